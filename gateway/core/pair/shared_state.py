@@ -80,3 +80,6 @@ class SharedTable(NamedTuple):
     is_public: bool = False
     follower: Follower | None = None
     confirm_with: Callable[[Confirm], None] | None = None  # called once, before any change
+    # Called with the key and value of a local edit before a concurrent edit of the partner replaces it, and
+    # possibly again. Returns a text for the warning, which states what has become of the value.
+    on_conflict: Callable[[str, bytes | None], Awaitable[str]] | None = None

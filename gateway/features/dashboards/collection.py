@@ -68,8 +68,7 @@ class Collection(Generic[Item]):
         self, caller: Caller, listing: Listing[Item], item: Item, old: Stored[Item] | None, summary: str = ""
     ) -> Stored[Item]:
         """Audit and write a new item, or the replacement of `old`. `summary` describes the change."""
-        if (namesake := listing.find(item.name)) is not None and namesake is not old:
-            raise ApiError(409, f"a {self._noun} named {namesake.item.name} already exists", field="name")
+        self._check_name(listing, item, old)
         if old is None and len(listing.entries) >= self._count_max:
             raise ApiError(409, f"the limit of {self._count_max} {self._noun}s is reached: delete one first")
         if not may_write_format(item.format_version):
@@ -77,14 +76,28 @@ class Collection(Generic[Item]):
         action = f"{'create' if old is None else 'change'} {self._noun}"
         await self._parts.audit.change(caller, action, f"{item.name}: {summary}" if summary else item.name)
         stamped = replace(item, changed_by=caller.name, changed_ms=self._clock.wall_ns() // 1_000_000)
-        return await self._run(lambda: self._folder.write(stamped, "" if old is None else old.file))
+        return await self._run(lambda: self._write_if_unchanged(stamped, old))
+
+    def _check_name(self, listing: Listing[Item], item: Item, old: Stored[Item] | None) -> None:
+        if (namesake := listing.find(item.name)) is not None and namesake is not old:
+            raise ApiError(409, f"a {self._noun} named {namesake.item.name} already exists", field="name")
+
+    def _write_if_unchanged(self, item: Item, old: Stored[Item] | None) -> Stored[Item]:
+        """Check again and write. A pair copies its partner's edits in the same thread, but without `lock`."""
+        listing = self._folder.read()
+        current = None if old is None else self.require(listing, old.item.name, old.version)
+        self._check_name(listing, item, current)
+        return self._folder.write(item, "" if current is None else current.file)
+
+    def _delete_if_unchanged(self, old: Stored[Item]) -> None:
+        self._folder.delete(self.require(self._folder.read(), old.item.name, old.version).file)
 
     async def delete(self, caller: Caller, name: str, version: str) -> None:
         """Audit and delete an item."""
         async with self.lock:
             entry = self.require(await self.read(), name, version)
             await self._parts.audit.change(caller, f"delete {self._noun}", entry.item.name)
-            await self._run(lambda: self._folder.delete(entry.file))
+            await self._run(lambda: self._delete_if_unchanged(entry))
 
     async def discard(self, caller: Caller, file: str) -> None:
         """Audit and rename a damaged file, so that it is no longer reported."""

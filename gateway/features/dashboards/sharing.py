@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final, Generic
 
@@ -10,7 +11,7 @@ import msgspec
 
 from gateway.api.ports import Ports
 from gateway.core.pair.shared_state import Absence, Entries, Replacement, SharedTable
-from gateway.features.dashboards.model import Dashboard, TrendView
+from gateway.features.dashboards.model import NAME_MAX, Dashboard, TrendView
 from gateway.features.dashboards.store import FOLDER, VIEWS_FOLDER, Folder, Item, may_write_format
 
 
@@ -31,6 +32,25 @@ class SharedFolder(Generic[Item]):
         from gateway.api.management.parts import management
 
         return await management(self._ports).worker.run(lambda: list(self._merge(changes)))
+
+    async def keep_copy(self, _name: str, value: bytes | None) -> str:
+        """As `SharedTable.on_conflict`: save the local version under another name."""
+        from gateway.api.management.parts import management
+
+        if value is None:
+            return "it had been deleted here"
+        name = await management(self._ports).worker.run(lambda: self._write_copy(value))
+        return f"the version of this gateway is kept as {name}"
+
+    def _write_copy(self, value: bytes) -> str:
+        fields = msgspec.json.decode(value)
+        fields.pop("former_names", None)  # they still open the original
+        suffix = f" (conflict {hashlib.sha256(value).hexdigest()[:6]})"
+        fields["name"] = fields["name"][: NAME_MAX - len(suffix)] + suffix
+        item = msgspec.convert(fields, self._kind)
+        if self._folder.read().find(item.name) is None:
+            self._folder.write(item)
+        return item.name
 
     def _read(self) -> Entries:
         listing = self._folder.read()
@@ -56,5 +76,6 @@ class SharedFolder(Generic[Item]):
 
 def tables(ports: Ports) -> Iterator[SharedTable]:
     """As `Feature.shared_tables`."""
-    yield SharedTable("dashboards", SharedFolder(ports, FOLDER, Dashboard))
-    yield SharedTable("trend views", SharedFolder(ports, VIEWS_FOLDER, TrendView))
+    dashboards, views = SharedFolder(ports, FOLDER, Dashboard), SharedFolder(ports, VIEWS_FOLDER, TrendView)
+    yield SharedTable("dashboards", dashboards, on_conflict=dashboards.keep_copy)
+    yield SharedTable("trend views", views, on_conflict=views.keep_copy)

@@ -187,3 +187,34 @@ def test_users_and_dashboards_pass_directly_and_damage_does_not_spread(tmp_path)
             assert not tokens.by_name
 
     run(main())
+
+
+def test_simultaneous_edits_keep_both_dashboards_and_report_the_replaced_user(tmp_path):
+    async def main():
+        async with PairRig(tmp_path) as rig:
+
+            def edit(member, author, role):
+                (folder := rig[member].state / FOLDER).mkdir(parents=True, exist_ok=True)
+                board = {"name": "Boiler", "changed_by": author, "widgets": []}
+                (folder / "boiler.json").write_text(json.dumps(board))
+                users = UserStore(rig[member].state)
+                users.replace({"dora": (users.read().get("dora"), User(role=role))})
+
+            def authors(member):
+                paths = (rig[member].state / FOLDER).glob("*.json")
+                return sorted(json.loads(path.read_text())["changed_by"] for path in paths)
+
+            def warnings():
+                return str([rig.service(member).health().warnings for member in (1, 2)])
+
+            edit(1, "anna", "viewer")
+            await asyncio.sleep(3)
+            assert "both gateways" not in warnings()
+            edit(1, "ben", "operator")
+            edit(2, "cleo", "engineer")
+            await asyncio.sleep(7)
+            assert authors(1) == authors(2) == ["ben", "cleo"]
+            assert "is kept as Boiler (conflict " in warnings()
+            assert "users: both gateways changed dora" in warnings()
+
+    run(main())

@@ -4,22 +4,25 @@ from __future__ import annotations
 
 import random
 
+from msgspec.structs import replace
+
 from gateway.core.pair.shared_state import Absence, Entries
-from gateway.features.redundancy.sharing.replica import PAST_MAX, Record, Replica
+from gateway.features.redundancy.sharing.replica import PAST_MAX, Replica
 from tests.support.declared_limits import reaches
 
 
 class Gateway:
     def __init__(self, member):
         self.member, self.values, self.saved = member, {}, ([], {})
+        self.kept = []
         self.restart()
 
     def restart(self):
         self.replica = Replica(self.member, *self.saved)
 
     def save(self):
-        records = [Record(each.key, each.stamp, each.digest) for each in self.replica.records.values()]
-        self.saved = records, dict(self.replica.seen)
+        records = [replace(each, value=None) for each in self.replica.records.values()]
+        self.saved = records, dict(self.replica.seen), set(self.replica.conflicts)
 
     def reconcile(self, revision, partner=None, *, is_available=True, crash=""):
         entries = (
@@ -30,6 +33,7 @@ class Gateway:
         self.save()
         if is_available and crash != "before applying":
             changes = self.replica.replacements()
+            self.kept += [changes[key].old for key in self.replica.conflicts & changes.keys()]
             merged = self.values | {key: change.new for key, change in changes.items()}
             self.values = {key: value for key, value in merged.items() if value is not None}
             self.replica.mark_applied(changes)
@@ -82,3 +86,20 @@ def test_only_the_oldest_past_records_are_forgotten():
     assert replica.trim() == ["oldest"]
     replica.observe(Entries({"listed": b""}, Absence.MISSING), 3)
     assert replica.trim() == []
+
+
+def test_an_edit_is_lost_only_as_a_conflict_and_an_included_edit_is_none():
+    for seed in range(300):
+        chance, pair, edits = random.Random(seed), [Gateway(1), Gateway(2)], set()
+        for revision in range(1, 30):
+            gateway, partner = chance.sample(pair, 2)
+            if chance.random() < 0.7:
+                gateway.reconcile(revision, partner, crash=chance.choice(("", "", "before applying")))
+            else:
+                gateway.values["a"] = gateway.values.get("a", b"") + bytes([revision])
+                edits.add(revision)
+        settle(*pair, 30)
+        final, kept = pair[0].values["a"], pair[0].kept + pair[1].kept
+        assert pair[1].values["a"] == final
+        assert set(b"".join([final, *kept])) == edits, seed
+        assert not any(map(final.startswith, kept)), seed

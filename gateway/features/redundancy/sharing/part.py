@@ -26,7 +26,8 @@ _CHECKPOINTS: Final = "checkpoints of totals"
 
 def _tables(pair: Pair) -> Iterator[SharedTable]:
     ports = pair.ports
-    yield SharedTable("users", SharedUsers(ports, pair.spec.partner))
+    users = SharedUsers(ports, pair.spec.partner)
+    yield SharedTable("users", users, on_conflict=users.audit_conflict)
     yield SharedTable(
         "stored tags", StoredTags(ports), is_public=True, confirm_with=ports.host(Devices).confirm_with
     )
@@ -81,10 +82,12 @@ class StatePart(PairPart):
         await self._totals.save()
 
     def health(self) -> ServiceHealth:
-        """Warn about each kind of state that is not being shared."""
+        """Warn about each kind of state that is not being shared, and about conflicts."""
         errors = [*self._errors.items(), ("totals", self._totals.file.error)]
         errors += [(each.table.name, each.error) for each in self._replicators]
-        return ServiceHealth(warnings=tuple(f"cannot share {name}: {text}" for name, text in errors if text))
+        warnings = [f"cannot share {name}: {text}" for name, text in errors if text]
+        warnings += [text for each in self._replicators for text in each.warnings()]
+        return ServiceHealth(warnings=tuple(warnings))
 
     async def _serve(self, follower: Follower, query: bytes) -> bytes:
         return follower.snapshot(query) if self._pair.gate.duty is Duty.ACTIVE else b""

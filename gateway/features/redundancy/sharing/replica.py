@@ -36,6 +36,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True):
     stamp: Stamp
     digest: str  # empty for a deletion
     value: bytes | None = None  # also None if a private value is not known since the start
+    base: Stamp | None = None  # the other gateway's latest version that its author had applied
 
     @property
     def is_complete(self) -> bool:
@@ -49,12 +50,15 @@ def digest_of(value: bytes | None) -> str:
 
 
 class Replica:
-    """Call `observe`, then `receive`, and save `records` and `seen` before applying `replacements`."""
+    """Call `observe`, then `receive`, and save `records`, `seen` and `conflicts` before `replacements`."""
 
-    def __init__(self, member: int, records: Iterable[Record], seen: Mapping[str, str]) -> None:
+    def __init__(
+        self, member: int, records: Iterable[Record], seen: Mapping[str, str], conflicts: Iterable[str] = ()
+    ) -> None:
         self.rank: Final = -member
         self.records: Final[dict[str, Record]] = {}  # in the order of their positions
         self.seen: Final = dict(seen)  # the digests of the owner's entries
+        self.conflicts: Final = set(conflicts)  # keys whose replacement does not include the local edit
         self.position = 0  # counts the changes to `records` in this run
         self._positions: Final[dict[str, int]] = {}
         self._entries = Entries({}, Absence.UNCHANGED)
@@ -80,9 +84,9 @@ class Replica:
                 self._put(Record(key, Stamp(since, 1, self.rank), digest, value))
             elif key in written or digest not in {record.digest, *self.seen.get(key, "").split(_UNLISTED)}:
                 stamp = Stamp(max(since, record.stamp.revision), record.stamp.changes + 1, self.rank)
-                self._put(Record(key, stamp, digest, value))
+                self._put(Record(key, stamp, digest, value, self._base_of_edit(record)))
             elif digest == record.digest and not record.is_complete:
-                self._put(Record(key, record.stamp, digest, value))
+                self._put(msgspec.structs.replace(record, value=value))
             self._see(key, digest)
         if entries.absence is Absence.MISSING:
             for key in absent if self._has_observed else self.records.keys() - entries.values.keys():
@@ -92,11 +96,18 @@ class Replica:
         self._has_observed = True
         self._entries, self._revision = entries, 0 if entries.confirms_edits else revision
 
+    def _base_of_edit(self, record: Record) -> Stamp | None:
+        if record.stamp.rank == self.rank:
+            return record.base
+        return record.stamp if record.digest == self.seen.get(record.key, "") else None
+
     def receive(self, records: Iterable[Record]) -> None:
         """Keep those of the partner's records that are newer."""
         for record in records:
             known = self.records.get(record.key)
             if record.is_complete and (known is None or _order(record) > _order(known)):
+                if known is not None and known.stamp.rank == self.rank and _is_concurrent(record, known):
+                    self.conflicts.add(record.key)
                 self._put(record)
 
     def replacements(self) -> dict[str, Replacement]:
@@ -129,6 +140,7 @@ class Replica:
         oldest = sorted(past, key=lambda key: self.records[key].stamp)[:-PAST_MAX]
         for key in oldest:
             del self.records[key], self._positions[key]
+            self.conflicts.discard(key)
             self._see(key, "")
         return oldest
 
@@ -142,6 +154,17 @@ class Replica:
         self.is_saved &= self.seen.pop(key, "") == digest
         if digest:
             self.seen[key] = digest
+        if key in self.conflicts and digest == self.records[key].digest:
+            self.conflicts.remove(key)
+            self.is_saved = False
+
+
+def _is_concurrent(newer: Record, older: Record) -> bool:
+    """Return whether another gateway made a different version without having the older one."""
+    is_included = newer.stamp.rank == older.stamp.rank or (
+        newer.base is not None and newer.base >= older.stamp
+    )
+    return newer.digest != older.digest and not is_included
 
 
 def _order(record: Record) -> tuple[Stamp, str, bool]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Collection, Iterable
 from itertools import count
 from typing import Final
@@ -12,6 +13,7 @@ import msgspec
 from gateway.aio.environment import current_environment
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.cluster.wire.commands import Delete, Put
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 from gateway.core.pair.shared_state import SharedTable
 from gateway.features.redundancy.partner import PartnerUnreachableError
@@ -19,16 +21,20 @@ from gateway.features.redundancy.ports import Pair
 from gateway.features.redundancy.sharing.replica import Record, Replica, digest_of
 from gateway.features.redundancy.state_file import StateFile
 
+_log = logging.getLogger("gateway.redundancy")
+
 SCAN_S: Final = 2.0
 FAILURES: Final = (GatewayError, msgspec.DecodeError)
 _SCANS_PER_PULL: Final = 5  # a notification causes a pull at once, but it may be lost
 _PAGE_BYTES: Final = 256 << 10
 _COMMIT_KEYS: Final = 100
+_WARNING_NS: Final = 3600 * NS_PER_S
 
 
 class _Saved(msgspec.Struct, frozen=True):
     records: list[Record] = []
     seen: dict[str, str] = {}
+    conflicts: list[str] = []
 
 
 class Cursor(msgspec.Struct, frozen=True):
@@ -55,7 +61,7 @@ class Replicator:
         self._subject: Final = f"state/1/{table.name}/"  # also the prefix in the store; 1 is the format
         self._file: Final = StateFile(pair, table.name, _Saved)
         saved = self._file.read()
-        self._replica: Final = Replica(pair.spec.member, saved.records, saved.seen)
+        self._replica: Final = Replica(pair.spec.member, saved.records, saved.seen, saved.conflicts)
         self._run: Final = current_environment().random_bytes(8)
         self._cursor = Cursor()
         self._committed: int | None = None  # the position that the store has; None until it was read
@@ -64,6 +70,7 @@ class Replicator:
         self._store_lock: Final = asyncio.Lock()
         self._has_news: Final = asyncio.Event()
         self._error = ""
+        self._warnings: dict[str, int] = {}  # the end of each warning about a conflict
         pair.partner.serve(self._subject, self._serve)
         pair.partner.subscribe(self._subject, lambda _: self._has_news.set())
         if table.confirm_with is not None:
@@ -73,6 +80,12 @@ class Replicator:
     def error(self) -> str:
         """The reason why the table may differ although the partner is reachable, or an empty string."""
         return self._error or self._file.error
+
+    def warnings(self) -> list[str]:
+        """Return a warning for each local edit that a concurrent one has recently replaced."""
+        now_ns = self._pair.ports.clock.monotonic_ns()
+        self._warnings = {text: end_ns for text, end_ns in self._warnings.items() if now_ns < end_ns}
+        return list(self._warnings)
 
     async def run(self) -> None:
         """Exchange changes until cancelled."""
@@ -127,17 +140,33 @@ class Replicator:
                 self._trimmed.update(trimmed)
             await self._save()  # first, or a crash would make the replacements look like local changes
             if not written and (changes := replica.replacements()):
+                for key in sorted(replica.conflicts & changes.keys()):
+                    await self._report_conflict(key, changes[key].old)
                 replica.mark_applied(await owner.merge_entries(changes))
                 await self._save()
+
+    async def _report_conflict(self, key: str, value: bytes | None) -> None:
+        if self.table.on_conflict is None:
+            return
+        outcome = await self.table.on_conflict(key, value)
+        text = (
+            f"{self.table.name}: both gateways changed {key}, and the version of gateway "
+            f"{self._pair.spec.partner} applies; {outcome}"
+        )
+        if text not in self._warnings:
+            _log.warning("conflicting changes in a pair", extra={"reason": text})
+        self._warnings[text] = self._pair.ports.clock.monotonic_ns() + _WARNING_NS
 
     async def _save(self) -> None:
         replica = self._replica
         if not replica.is_saved:
             records = [
-                record if self.table.is_public else Record(record.key, record.stamp, record.digest)
+                record if self.table.is_public else msgspec.structs.replace(record, value=None)
                 for record in replica.records.values()
             ]
-            replica.is_saved = await self._file.write(_Saved(records, dict(replica.seen)))
+            replica.is_saved = await self._file.write(
+                _Saved(records, dict(replica.seen), sorted(replica.conflicts))
+            )
 
     async def _pull(self, timeout_s: float = 3.0) -> bool:
         """Apply the partner's changes, and return whether it was reachable."""

@@ -30,6 +30,13 @@ class SharedUsers:
         values = {name: msgspec.json.encode(user) for name, user in self._store.read().items()}
         return Entries(values, Absence.DELETED if values or self._store.path.exists() else Absence.MISSING)
 
+    async def audit_conflict(self, name: str, value: bytes | None) -> str:
+        """As `SharedTable.on_conflict`. No copy is kept, because it would be a second account."""
+        from gateway.api.management.parts import management
+
+        await management(self._ports).audit.record(self._by, "", "discard-user-change", whom=name)
+        return f"check the user, and repeat the {'removal' if value is None else 'change'} that was made here"
+
     async def merge_entries(self, changes: Mapping[str, Replacement]) -> Collection[str]:
         """Replace users, and revoke the tokens that a removed or demoted user has created here."""
         from gateway.api.management.auth.token_revocation import revoke_feature_tokens
