@@ -137,7 +137,8 @@ async def poll_events(member, seconds):
     reader, writer = await asyncio.open_connection("127.0.0.1", 20000 + member)
     values = []
     with closing(writer):
-        for poll in range(4 * seconds):
+        for poll in range(int(4 * seconds)):
+            await asyncio.sleep(0.25 if poll else 0)
             control = 0xC0 | poll % 16
             writer.writelines(encode_all(0xC4, 10, 1, [bytes([0xC0, control, 1, 32, 2, 7, 1])]))
             while True:
@@ -149,11 +150,22 @@ async def poll_events(member, seconds):
                     break
             if segment[5:]:
                 values.append(int.from_bytes(segment[-2:], "little"))
-            await asyncio.sleep(0.25)
     return values
 
 
-@pytest.mark.parametrize(("site", "receive"), [(serving, receive_events), (outstation, poll_events)])
+async def poll_and_disconnect(member, seconds):
+    """Act as a DNP3 master that opens a new connection for each poll."""
+    values = []
+    for _ in range(2 * seconds):
+        values += await poll_events(member, 0.25)
+        await asyncio.sleep(0.5)
+    return values
+
+
+@pytest.mark.parametrize(
+    ("site", "receive"),
+    [(serving, receive_events), (outstation, poll_events), (outstation, poll_and_disconnect)],
+)
 def test_a_control_centre_gets_only_unconfirmed_events_from_the_other_gateway(tmp_path, site, receive):
     async def play(rig):
         seen = set()

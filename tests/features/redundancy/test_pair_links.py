@@ -117,3 +117,31 @@ def test_the_standby_serves_values_and_rejects_writes(tmp_path):
             assert [write.value for write in rig.writes] == [7]
 
     run(main())
+
+
+@pytest.mark.simulation
+def test_a_disabled_device_keeps_its_exclusive_link_closed_and_is_no_fault(tmp_path):
+    class Rig(PairRig):
+        async def _serve_plc(self, reader, writer):
+            connections.append(member_of(writer))
+            await super()._serve_plc(reader, writer)
+
+    async def main():
+        async with Rig(tmp_path, site) as rig:
+            await rig.switch()
+            await asyncio.sleep(20)  # a lost exclusive link would be tested, or move the role
+            assert (rig.active(), connections) == (2, [])
+            for member in (1, 2):
+                assert (await rig[member].request("GET", "/healthz")).status == 200
+            assert b"blocked" in [item.payload for item in rig.messages if item.topic == "north/plc"][-1]
+
+            site["devices"]["plc"]["enabled"] = True
+            rig.configure(1)
+            assert await rig[1].reload() == ()
+            await rig.until(lambda: rig.ports(2).read("plc", "count").quality == 0)
+            assert connections == [2]
+
+    site, connections = copy.deepcopy(SITE) | {"redundancy": {"switch_after": "2s"}}, []
+    site["links"]["plc"]["shared"] = False
+    site["devices"]["plc"]["enabled"] = False
+    run(main())
