@@ -49,14 +49,19 @@ refused, and nothing changed:
 in the gateway:
   only the leader executes commands: {status: done, proof: [tests/cluster/test_leading_commands.py]}
   a pair does not repeat a command without an id that an unbroken connection delays: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
-  a pair never repeats a command without an id: {status: todo, why: "a copy that is over 30 s old looks like a new command if the broker delivers it more than 3 s after a reconnection"}
+  a pair does not repeat a command without an id that arrives long after a reconnection: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
+  a pair never repeats a command without an id: {status: todo, why: "a copy looks like a new command if the broker delays it for over 1,000 s, or for over 30 s and across a restart of the gateway"}
+  a gateway that reconnects does not replace its partner's newer retained values: {status: done, proof: [tests/simulation/gateway/test_stories.py]}
+  a retained value of a pair never goes back in time: {status: todo, why: "a message that an unbroken connection delays cannot be recalled, and the active gateway retains the triggered records that have waited"}
+  a pair keeps unsent command responses across every reconnection: {status: todo, why: "an uplink is replaced when its unconfirmed values are recalled; a repeated id gets the result"}
+  a disabled device on an exclusive link of a pair: {status: done, proof: [tests/features/redundancy/test_pair_links.py]}
   a pair warns of each bridged pulse that it misses: {status: todo, why: "an edge is not seen if the source was not read at the time, as on an exclusive link during a failover"}
   command ids survive a forced period and restarts around it: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py]}
   a forced gateway and its partner share ids without any contact: {status: exempt, why: "no message can carry them; the warning of `force` says so"}
   the role of a pair stays if both gateways have the same fault: {status: todo, why: "the standby can test only a TCP connection; for a serial line, or a peer that accepts but does not work, the role moves once as a trial"}
   the gateways of a pair never use the same client id: {status: todo, why: "a cloud identity and the session of an exclusive MQTT link move with the role; another id would be rejected, or lose the queued messages"}
   a standby delivers its backlog to Sparkplug and cloud receivers without a switch: {status: todo, why: "only the active gateway has the session, and records do not pass between the two"}
-  a pair merges simultaneous edits of one dashboard or user: {status: todo, why: "within 2 s, both gateways accept an edit, and one replaces the other without a warning"}
+  simultaneous edits in a pair keep both dashboards, and report a replaced change to a user: {status: done, proof: [tests/features/redundancy/test_pair_state.py, tests/features/redundancy/test_replica_model.py]}
   a pair rolls an unconfirmed change back if its gateway dies: {status: todo, why: "the standby has committed it after its own health check, and keeps it until the partner returns"}
   a failover soon after a return repeats no notification: {status: todo, why: "an alarm that became active again while the gateway was down can cause one reminder"}
   the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, why: "renewals, marks and heartbeats cost about 1.3 % of a core, which makes it 1.5 times; see `script/bench --only 'pair cpu'`"}

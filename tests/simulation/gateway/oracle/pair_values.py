@@ -14,6 +14,7 @@ FAILOVER_S = 8
 ISOLATION_S = 9  # until a gateway has noticed that it has no majority
 REJOIN_S = 6  # for members to connect again and elect a leader
 RECONNECT_S = 35
+REPORT_S = 1.2  # until a gateway has committed the report of a delivery
 
 
 def _delivered(facts: Facts) -> list[tuple[Reading, Message]]:
@@ -33,6 +34,13 @@ def _is_accepted(facts: Facts, reading: Reading) -> bool:
 def _was_acknowledged(facts: Facts, message: Message) -> bool:
     """Return whether no cut held up a message or its acknowledgement. Otherwise it counts as undelivered."""
     return not facts.upsets({"broker", "all"}, message.at_s - 0.002, message.at_s, message.member)
+
+
+def _was_reported(facts: Facts, message: Message) -> bool:
+    """Return whether the sender had time to report a delivery. Its partner cannot know of it otherwise."""
+    failures = (ABSENCES - {"stop"}) | PARTITIONS
+    upsets = facts.upsets(failures, message.at_s, message.at_s + REPORT_S, message.member)
+    return not any(upset.from_s >= message.at_s for upset in upsets)
 
 
 def values_are_genuine(facts: Facts) -> Iterator[Violation]:
@@ -75,7 +83,7 @@ def _overlaps(facts: Facts) -> Iterator[tuple[float, float]]:
         yield role.at_s - overlap_s, role.at_s
         for cut in facts.upsets({"broker"}, role.at_s - RECONNECT_S, role.at_s, 3 - role.member):
             yield cut.from_s - overlap_s, cut.from_s  # the last deliveries before this failover
-    for upset in facts.upsets(ABSENCES | {"plc", "all", "edit", "disk"}, 0, facts.end_s):
+    for upset in facts.upsets(ABSENCES | {"plc", "all", "edit", "tags", "disk"}, 0, facts.end_s):
         if upset.member != 3:
             scans = (r.at_s for r in facts.readings if (r.member, r.device) == (upset.member, "plc"))
             resumed_s = next((at_s for at_s in scans if at_s > upset.to_s + 0.01), facts.end_s)
@@ -107,7 +115,8 @@ def _duplicates(facts: Facts) -> Iterator[tuple[Reading, Message, Reading, Messa
 def the_overlap_is_short(facts: Facts) -> Iterator[Violation]:
     periods = [_extend(facts, *period) for period in _overlaps(facts)]
     for other, first, reading, message in _duplicates(facts):
-        if not any(from_s <= r.at_s <= to_s for from_s, to_s in periods for r in (other, reading)):
+        is_in_overlap = any(from_s <= r.at_s <= to_s for from_s, to_s in periods for r in (other, reading))
+        if not is_in_overlap and _was_reported(facts, first):
             yield Violation("duplicate outside the overlap", f"{reading}: {first} and {message}")
 
 

@@ -18,7 +18,7 @@ from typing import Any, Self
 from examples.deduplicate import Deduplicator
 from gateway.core.pair.duty import Duty
 from tests.features.redundancy.rig import PairRig, member_of
-from tests.simulation.gateway.oracle.pair_facts import Message, Reading, Request
+from tests.simulation.gateway.oracle.pair_facts import Message, Reading, Request, Upset
 from tests.simulation.gateway.parts.modbus import READ, WRITE_ONE, frame, read_frame
 from tests.simulation.gateway.peers.broker import BrokerConnection
 from tests.simulation.gateway.stream import Stream
@@ -67,6 +67,8 @@ class Plant(PairRig):
         for member, machine in self.machines.items():
             machine.clock.drift_ppm = self.options.get(f"drift{member}", 0)
         self.network.on_send = self._on_send
+        self._widths = {1: 1, 2: 1}  # the registers of `plc` that each gateway reads
+        self._difference: Upset | None = None
         self._serials = count(1)
         self._deduplicator = Deduplicator()
 
@@ -111,11 +113,24 @@ class Plant(PairRig):
         self.note("reading", Reading(self.now_s(), member, device, value))
         return value
 
+    def _note_width(self, member: int, registers: int) -> None:
+        """Note the periods in which the gateways have different tags, as after the rollback of one."""
+        if self._widths[member] == registers:
+            return
+        self._widths[member] = registers
+        if self._difference is None:
+            self._difference = Upset("tags", member, self.now_s())
+            self.note("upset", self._difference)
+        else:
+            self._difference.to_s, self._difference = self.now_s(), None
+
     async def _serve_device(self, name: str, reader: Any, writer: Any) -> None:
         with closing(writer), suppress(EOFError, OSError):
             while True:
                 transaction, request = await read_frame(reader)
                 function, address, word = struct.unpack(">BHH", request)
+                if name == "plc":
+                    self._note_width(member_of(writer), word)
                 if function == WRITE_ONE:
                     self.registers[address], response = word, request
                     await asyncio.sleep(self.options.get("write_s", 0))
