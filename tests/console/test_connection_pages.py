@@ -122,6 +122,10 @@ def test_causes_and_the_last_good_value(console, plant):
     await_cause(console, "hoist/load", "overridden")
 
 
+def test_calculated_tags_are_listed_under_the_heading_of_their_device(console):
+    assert console.client("vera").page("/tags").body.count(b'tags?device=hoist"') == 1
+
+
 def test_an_administrator_trusts_a_rejected_client_certificate(console, open_page):
     erik = console.client("erik")
 

@@ -18,8 +18,13 @@ async def show_tags(page_request: PageRequest) -> dict[str, Any]:
     """Return the template values for the Tags page."""
     query = msgspec.structs.replace(page_request.fields(TagQuery), limit=ROWS_MAX)
     page = find_tags(page_request.image, query)
+    listed = page.rows
+    if not query.sort:  # the image has the calculated tags after those of all devices
+        devices = dict.fromkeys(row.group.device for row in listed)
+        places = {name: place for place, name in enumerate(devices)}
+        listed = sorted(listed, key=lambda row: places[row.group.device])
     return {
-        "devices": [(name, list(rows)) for name, rows in groupby(page.rows, lambda row: row.group.device)],
+        "devices": [(name, list(rows)) for name, rows in groupby(listed, lambda row: row.group.device)],
         "count": page.count,
         "all": len(page_request.image),
         "query": query,
