@@ -110,17 +110,21 @@ def show(page: Any, path: str) -> None:
 def take_all_screenshots(browser: Any, url: str, folder: Path) -> None:
     """Save full-length PNG screenshots of every page in `folder`."""
     page = log_in(browser, url, WIDE)
-    for console_page in all_parts().pages:
+    links: list[str] = []
+    for console_page in sorted(all_parts().pages, key=lambda item: "{" in item.path):
         path = re.sub(r"{\w+}", lambda found: EXAMPLES.get(found[0], found[0]), console_page.path[1:])
-        if "{" not in path:
-            show(page, path)
-            for (device, size), scheme in product(
-                {"desktop": WIDE, "phone": PHONE}.items(), ("light", "dark")
-            ):
-                page.set_viewport_size(size)
-                page.emulate_media(color_scheme=scheme)
-                file = f"{path.replace('/', '-') or 'overview'}-{device}-{scheme}.png"
-                page.screenshot(path=folder / file, full_page=True)
+        pattern = re.sub(r"{\w+}", "[^/]+", path)
+        path = next((link for link in links if re.fullmatch(pattern, link)), path)
+        if "{" in path:
+            print(f"{path}: skipped, because no page links to an example", file=sys.stderr)
+            continue
+        show(page, path)
+        links += page.evaluate("[...document.links].map((link) => link.pathname.slice(1))")
+        for (device, size), scheme in product({"phone": PHONE, "desktop": WIDE}.items(), ("light", "dark")):
+            page.set_viewport_size(size)
+            page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
+            file = f"{path.replace('/', '-') or 'overview'}-{device}-{scheme}.png"
+            page.screenshot(path=folder / file, full_page=True)
 
 
 def take_screenshot(browser: Any, url: str, name: str, path: str, size: dict[str, int], click: str) -> int:

@@ -35,7 +35,7 @@ def first_device(page: Any, folder: Path) -> Iterator[str]:
         choose_device(page)
         fill(page, {"name": "meter", "link.host": f"127.0.0.1:{port}"})
         assert run_test(page)[0] == "passed"
-        yield "add-device"
+        yield from _with_whole_dialog(page, "add-device")
         save(page)
 
         page.click("[data-node='hr:0'] .cell:text-is('230.5')")
@@ -48,4 +48,14 @@ def first_device(page: Any, folder: Path) -> Iterator[str]:
         save(page, {"name": "plant", "url": f"mqtt://127.0.0.1:{broker.port}"})
         page.click("#draft-review")
         page.wait_for_selector("#review-dialog button.main:enabled")
-        yield "review"
+        yield from _with_whole_dialog(page, "review")
+
+
+def _with_whole_dialog(page: Any, name: str) -> Iterator[str]:
+    """Yield `name` while the window has the size of the open dialog, with a margin."""
+    size = page.viewport_size
+    page.set_viewport_size(size | {"height": 2000})
+    box = page.locator("dialog[open]").bounding_box()
+    page.set_viewport_size({side: round(box[side]) + 80 for side in size})
+    yield name
+    page.set_viewport_size(size)
