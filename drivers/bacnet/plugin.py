@@ -1,21 +1,9 @@
 """The plug-in entry point of the BACnet/IP driver. Each part is imported on demand."""
 
-from __future__ import annotations
+from typing import Final
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
-
-from gateway.core.driver import CompileLink
-from gateway.core.plugin import CaseCodec, DriverPlugin, ImportFormat
-
-if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DriverModels
-    from gateway.core.browse import MakeBrowser
-    from gateway.core.connection_test import Tester
-    from gateway.core.explain_steps import Explainer
-    from gateway.kit.simulate.site import SiteSimulator
+from gateway.config.plugins.packages import lazy_part
+from gateway.core.plugin import DriverPlugin
 
 
 class BacnetPlugin(DriverPlugin):
@@ -23,60 +11,17 @@ class BacnetPlugin(DriverPlugin):
 
     contract = 1
 
-    def models(self) -> DriverModels:
-        from drivers.bacnet.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.bacnet.assemble import LinkParts
-
-        return LinkParts
-
-    def explain(self) -> Explainer:
-        from drivers.bacnet import explain
-
-        return explain
-
-    def cases(self) -> CaseCodec:
-        from drivers.bacnet import cases
-
-        return cases
-
-    def browse(self) -> MakeBrowser:
-        from drivers.bacnet.browse import BacnetBrowser
-
-        return BacnetBrowser
-
-    def connection_tester(self, model: object) -> Tester:  # noqa: ARG002 - the same for all
-        from drivers.bacnet.connection_test import TESTER
-
-        return TESTER
-
-    def probe(self) -> click.Command:
-        from drivers.bacnet.tools.commands import probe
-
-        return probe
-
-    def scan(self) -> click.Command:
-        from drivers.bacnet.tools.commands import scan
-
-        return scan
-
-    def simulate(self) -> click.Command:
-        from drivers.bacnet.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.bacnet.tools.simulate import simulate_site
-
-        return simulate_site
-
-    def import_formats(self) -> Sequence[ImportFormat]:
-        from drivers.bacnet.tools.importing import FORMATS
-
-        return FORMATS
+    models = lazy_part("drivers.bacnet.models:MODELS")
+    client = lazy_part("drivers.bacnet.assemble:LinkParts")
+    explain = lazy_part("drivers.bacnet.explain")
+    cases = lazy_part("drivers.bacnet.cases")
+    browse = lazy_part("drivers.bacnet.browse:BacnetBrowser")
+    connection_tester = lazy_part("drivers.bacnet.connection_test:TESTER")
+    probe = lazy_part("drivers.bacnet.tools.commands:probe")
+    scan = lazy_part("drivers.bacnet.tools.commands:scan")
+    simulate = lazy_part("drivers.bacnet.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.bacnet.tools.simulate:simulate_site")
+    import_formats = lazy_part("drivers.bacnet.tools.importing:FORMATS")
 
 
 PLUGIN: Final = BacnetPlugin()

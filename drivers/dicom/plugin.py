@@ -4,17 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.document_transport import MakeDestination, MakeSource
-from gateway.core.documents.document import DocumentKind
+from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin
-from gateway.core.validation import Validate
 
 if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DocumentModels
     from gateway.core.connection_test import Tester
-    from gateway.kit.simulate.site import SiteSimulator
 
 
 class DicomPlugin(DriverPlugin):
@@ -25,50 +19,15 @@ class DicomPlugin(DriverPlugin):
     secret_files = (("dicom/pseudonyms.key*", "is a secret key"),)
     document_types = ("dicom",)
 
-    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - only one kind
-        from drivers.dicom.documents import KIND
-
-        return KIND
-
-    def document_models(self) -> DocumentModels:
-        from drivers.dicom.config import MODELS
-
-        return MODELS
-
-    def document_source(self) -> MakeSource:
-        from drivers.dicom.receiver import DicomReceiver
-
-        return DicomReceiver
-
-    def document_destination(self) -> MakeDestination:
-        from drivers.dicom.destinations import make_destination
-
-        return make_destination
-
-    def probe(self) -> click.Command:
-        from drivers.dicom.tools.commands import probe
-
-        return probe
-
-    def simulate(self) -> click.Command:
-        from drivers.dicom.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.dicom.tools.simulated_site import simulate_site
-
-        return simulate_site
-
-    def command(self) -> click.Command:
-        from drivers.dicom.tools.commands import dicom
-
-        return dicom
-
-    def validate(self) -> Validate:
-        from drivers.dicom.validation import validate
-
-        return validate
+    document = lazy_part("drivers.dicom.documents:KIND")
+    document_models = lazy_part("drivers.dicom.config:MODELS")
+    document_source = lazy_part("drivers.dicom.receiver:DicomReceiver")
+    document_destination = lazy_part("drivers.dicom.destinations:make_destination")
+    probe = lazy_part("drivers.dicom.tools.commands:probe")
+    simulate = lazy_part("drivers.dicom.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.dicom.tools.simulated_site:simulate_site")
+    command = lazy_part("drivers.dicom.tools.commands:dicom")
+    validate = lazy_part("drivers.dicom.validation:validate")
 
     def recognises(self, start: bytes) -> bool:
         """Return whether the data starts like a DICOM file (PS3.10, 7.1)."""

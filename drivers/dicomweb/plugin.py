@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.document_transport import MakeDestination, MakeSource
+from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin
 
 if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DocumentModels
     from gateway.core.connection_test import Tester
 
 
@@ -19,25 +16,10 @@ class DicomWebPlugin(DriverPlugin):
 
     contract = 1
 
-    def document_models(self) -> DocumentModels:
-        from drivers.dicomweb.config import MODELS
-
-        return MODELS
-
-    def document_source(self) -> MakeSource:
-        from drivers.dicomweb.server.source import DicomWebServer
-
-        return DicomWebServer
-
-    def document_destination(self) -> MakeDestination:
-        from drivers.dicomweb.destination import StowDestination
-
-        return StowDestination
-
-    def probe(self) -> click.Command:
-        from drivers.dicomweb.tools.commands import probe
-
-        return probe
+    document_models = lazy_part("drivers.dicomweb.config:MODELS")
+    document_source = lazy_part("drivers.dicomweb.server.source:DicomWebServer")
+    document_destination = lazy_part("drivers.dicomweb.destination:StowDestination")
+    probe = lazy_part("drivers.dicomweb.tools.commands:probe")
 
     def connection_tester(self, model: object) -> Tester:
         from drivers.dicomweb.connection_test import DESTINATION, SOURCE

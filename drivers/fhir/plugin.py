@@ -4,20 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.document_transport import MakeDestination, MakeSource
-from gateway.core.documents.document import DocumentKind
+from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin
-from gateway.core.validation import CustomValidator, Validate
+from gateway.core.validation import CustomValidator
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    import click
-
-    from gateway.config.kinds import DocumentModels
     from gateway.core.connection_test import Tester
-    from gateway.kit.simulate.site import SiteSimulator
 
 _NAMESPACE: Final = b"http://hl7.org/fhir"  # XML namespace of resources
 
@@ -29,50 +24,15 @@ class FhirPlugin(DriverPlugin):
     command_summary = "Show FHIR rejections and the audit log."
     document_types = ("fhir",)
 
-    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is only one kind
-        from drivers.fhir.documents import KIND
-
-        return KIND
-
-    def document_models(self) -> DocumentModels:
-        from drivers.fhir.config import MODELS
-
-        return MODELS
-
-    def document_source(self) -> MakeSource:
-        from drivers.fhir.server.source import FhirServer
-
-        return FhirServer
-
-    def document_destination(self) -> MakeDestination:
-        from drivers.fhir.rest.destinations import make_destination
-
-        return make_destination
-
-    def probe(self) -> click.Command:
-        from drivers.fhir.tools.commands import probe
-
-        return probe
-
-    def simulate(self) -> click.Command:
-        from drivers.fhir.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.fhir.tools.simulated_site import simulate_site
-
-        return simulate_site
-
-    def command(self) -> click.Command:
-        from drivers.fhir.tools.commands import fhir
-
-        return fhir
-
-    def validate(self) -> Validate:
-        from drivers.fhir.validation import validate
-
-        return validate
+    document = lazy_part("drivers.fhir.documents:KIND")
+    document_models = lazy_part("drivers.fhir.config:MODELS")
+    document_source = lazy_part("drivers.fhir.server.source:FhirServer")
+    document_destination = lazy_part("drivers.fhir.rest.destinations:make_destination")
+    probe = lazy_part("drivers.fhir.tools.commands:probe")
+    simulate = lazy_part("drivers.fhir.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.fhir.tools.simulated_site:simulate_site")
+    command = lazy_part("drivers.fhir.tools.commands:fhir")
+    validate = lazy_part("drivers.fhir.validation:validate")
 
     def validate_by(self, packages: Sequence[Path], profiles: Sequence[str]) -> CustomValidator:
         from drivers.fhir.validation.custom_rules import load_custom_rules

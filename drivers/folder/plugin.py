@@ -1,15 +1,9 @@
 """Folders as sources and destinations of documents."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-from gateway.core.document_transport import MakeDestination, MakeSource
+from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin
-
-if TYPE_CHECKING:
-    from gateway.config.kinds import DocumentModels
-    from gateway.core.connection_test import Tester
 
 
 class FolderPlugin(DriverPlugin):
@@ -17,25 +11,10 @@ class FolderPlugin(DriverPlugin):
 
     contract = 1
 
-    def document_models(self) -> DocumentModels:
-        from drivers.folder.config import MODELS
-
-        return MODELS
-
-    def document_source(self) -> MakeSource:
-        from drivers.folder.source import FolderSource
-
-        return FolderSource
-
-    def document_destination(self) -> MakeDestination:
-        from drivers.folder.destination import FolderDestination
-
-        return FolderDestination
-
-    def connection_tester(self, model: object) -> Tester:  # noqa: ARG002 - the same for all
-        from drivers.folder.connection_test import TESTER
-
-        return TESTER
+    document_models = lazy_part("drivers.folder.config:MODELS")
+    document_source = lazy_part("drivers.folder.source:FolderSource")
+    document_destination = lazy_part("drivers.folder.destination:FolderDestination")
+    connection_tester = lazy_part("drivers.folder.connection_test:TESTER")
 
 
 PLUGIN: Final = FolderPlugin()

@@ -4,17 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.document_transport import MakeDestination, MakeSource
-from gateway.core.documents.document import DocumentKind
+from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin
-from gateway.core.validation import Validate
 
 if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DocumentModels
     from gateway.core.connection_test import Tester
-    from gateway.kit.simulate.site import SiteSimulator
 
 
 class Hl7Plugin(DriverPlugin):
@@ -24,50 +18,15 @@ class Hl7Plugin(DriverPlugin):
     command_summary = "Check HL7 messages for missing segments."
     document_types = ("hl7v2",)
 
-    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is only one kind
-        from drivers.hl7.documents import KIND
-
-        return KIND
-
-    def document_models(self) -> DocumentModels:
-        from drivers.hl7.config import MODELS
-
-        return MODELS
-
-    def document_source(self) -> MakeSource:
-        from drivers.hl7.receiver import Hl7Receiver
-
-        return Hl7Receiver
-
-    def document_destination(self) -> MakeDestination:
-        from drivers.hl7.destination import Hl7Destination
-
-        return Hl7Destination
-
-    def probe(self) -> click.Command:
-        from drivers.hl7.tools.commands import probe
-
-        return probe
-
-    def simulate(self) -> click.Command:
-        from drivers.hl7.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.hl7.tools.simulated_site import simulate_site
-
-        return simulate_site
-
-    def command(self) -> click.Command:
-        from drivers.hl7.tools.commands import hl7
-
-        return hl7
-
-    def validate(self) -> Validate:
-        from drivers.hl7.validation import validate
-
-        return validate
+    document = lazy_part("drivers.hl7.documents:KIND")
+    document_models = lazy_part("drivers.hl7.config:MODELS")
+    document_source = lazy_part("drivers.hl7.receiver:Hl7Receiver")
+    document_destination = lazy_part("drivers.hl7.destination:Hl7Destination")
+    probe = lazy_part("drivers.hl7.tools.commands:probe")
+    simulate = lazy_part("drivers.hl7.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.hl7.tools.simulated_site:simulate_site")
+    command = lazy_part("drivers.hl7.tools.commands:hl7")
+    validate = lazy_part("drivers.hl7.validation:validate")
 
     def recognises(self, start: bytes) -> bool:
         """Return whether these first bytes look like an HL7 v2 message or batch."""

@@ -4,17 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.driver import CompileLink
-from gateway.core.plugin import CaseCodec, DriverPlugin
+from gateway.config.plugins.packages import lazy_part
+from gateway.core.plugin import DriverPlugin
 
 if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DriverModels
-    from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
-    from gateway.core.explain_steps import Explainer
-    from gateway.kit.simulate.site import SiteSimulator
 
 
 class HttpPlugin(DriverPlugin):
@@ -22,50 +16,19 @@ class HttpPlugin(DriverPlugin):
 
     contract = 1
 
-    def models(self) -> DriverModels:
-        from drivers.http.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.http.assemble import LinkParts
-
-        return LinkParts
-
-    def explain(self) -> Explainer:
-        from drivers.http import explain
-
-        return explain
-
-    def cases(self) -> CaseCodec:
-        from drivers.http import cases
-
-        return cases
-
-    def browse(self) -> MakeBrowser:
-        from drivers.http.browse import HttpBrowser
-
-        return HttpBrowser
+    models = lazy_part("drivers.http.models:MODELS")
+    client = lazy_part("drivers.http.assemble:LinkParts")
+    explain = lazy_part("drivers.http.explain")
+    cases = lazy_part("drivers.http.cases")
+    browse = lazy_part("drivers.http.browse:HttpBrowser")
+    probe = lazy_part("drivers.http.tools.commands:probe")
+    simulate = lazy_part("drivers.http.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.http.tools.simulate:simulate_site")
 
     def connection_tester(self, model: object) -> Tester:
         from drivers.http.connection_test import POLLING_TESTER, WEBHOOK_TESTER
 
         return POLLING_TESTER if getattr(model, "listen", None) is None else WEBHOOK_TESTER
-
-    def probe(self) -> click.Command:
-        from drivers.http.tools.commands import probe
-
-        return probe
-
-    def simulate(self) -> click.Command:
-        from drivers.http.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.http.tools.simulate import simulate_site
-
-        return simulate_site
 
 
 PLUGIN: Final = HttpPlugin()

@@ -1,14 +1,9 @@
 """The plug-in entry point of the memory driver. Each part is imported on demand."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-from gateway.core.driver import CompileLink
+from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin
-
-if TYPE_CHECKING:
-    from gateway.config.kinds import DriverModels
 
 
 class MemoryPlugin(DriverPlugin):
@@ -16,15 +11,8 @@ class MemoryPlugin(DriverPlugin):
 
     contract = 1
 
-    def models(self) -> DriverModels:
-        from drivers.memory.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.memory.driver import MemoryLinkPlan
-
-        return MemoryLinkPlan
+    models = lazy_part("drivers.memory.models:MODELS")
+    client = lazy_part("drivers.memory.driver:MemoryLinkPlan")
 
 
 PLUGIN: Final = MemoryPlugin()

@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.driver import CompileLink, CompileServer
-from gateway.core.explain_steps import Explainer
-from gateway.core.plugin import CaseCodec, DriverPlugin, ImportFormat, ServedPlant
+from gateway.config.plugins.packages import lazy_part
+from gateway.core.plugin import DriverPlugin, ServedPlant
 
 if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DriverModels
-    from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
     from gateway.core.map_discovery import MapDiscovery
     from gateway.kit.simulate.plant import Plant
-    from gateway.kit.simulate.site import SiteSimulator
 
 
 class ModbusPlugin(DriverPlugin):
@@ -25,65 +18,22 @@ class ModbusPlugin(DriverPlugin):
 
     contract = 1
 
-    def models(self) -> DriverModels:
-        from drivers.modbus.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.modbus.assemble import compile_link
-
-        return compile_link
-
-    def server(self) -> CompileServer:
-        from drivers.modbus.assemble_server import compile_server
-
-        return compile_server
-
-    def explain(self) -> Explainer:
-        from drivers.modbus import explain
-
-        return explain
-
-    def cases(self) -> CaseCodec:
-        from drivers.modbus import cases
-
-        return cases
-
-    def browse(self) -> MakeBrowser:
-        from drivers.modbus.browse.browser import ModbusBrowser
-
-        return ModbusBrowser
+    models = lazy_part("drivers.modbus.models:MODELS")
+    client = lazy_part("drivers.modbus.assemble:compile_link")
+    server = lazy_part("drivers.modbus.assemble_server:compile_server")
+    explain = lazy_part("drivers.modbus.explain")
+    cases = lazy_part("drivers.modbus.cases")
+    browse = lazy_part("drivers.modbus.browse.browser:ModbusBrowser")
+    probe = lazy_part("drivers.modbus.tools.commands:probe")
+    scan = lazy_part("drivers.modbus.tools.commands:scan")
+    simulate = lazy_part("drivers.modbus.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.modbus.tools.simulated_site:simulate_site")
+    import_formats = lazy_part("drivers.modbus.tools.formats:FORMATS")
 
     def map_discoveries(self) -> dict[str, MapDiscovery]:
         from drivers.modbus.sunspec.catalogue import SUNSPEC
 
         return {"sunspec": SUNSPEC}
-
-    def probe(self) -> click.Command:
-        from drivers.modbus.tools.commands import probe
-
-        return probe
-
-    def scan(self) -> click.Command:
-        from drivers.modbus.tools.commands import scan
-
-        return scan
-
-    def simulate(self) -> click.Command:
-        from drivers.modbus.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.modbus.tools.simulated_site import simulate_site
-
-        return simulate_site
-
-    def import_formats(self) -> Sequence[ImportFormat]:
-        from drivers.modbus.tools.formats import FORMATS
-
-        return FORMATS
 
     def serve_plant(self, plant: Plant, port: int) -> ServedPlant:
         from drivers.modbus.tools.plant import PlantServer

@@ -2,24 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.driver import CompileLink, CompileServer
-from gateway.core.explain_steps import Explainer
-from gateway.core.plugin import CaseCodec, DriverPlugin, ImportFormat
+from gateway.config.plugins.packages import lazy_part
+from gateway.core.plugin import DriverPlugin
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    import click
-
-    from gateway.config.kinds import DriverModels
     from gateway.config.site import LinkSpec
-    from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
     from gateway.core.trust import TrustStore
-    from gateway.kit.simulate.site import SiteSimulator
 
 
 class OpcUaPlugin(DriverPlugin):
@@ -29,65 +22,22 @@ class OpcUaPlugin(DriverPlugin):
     command_summary = "Manage OPC UA server and client certificates."
     secret_files = (("opcua/*/key.pem", "holds a private key"),)
 
-    def models(self) -> DriverModels:
-        from drivers.opcua.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.opcua.client.assemble import compile_link
-
-        return compile_link
-
-    def server(self) -> CompileServer:
-        from drivers.opcua.assemble_server import compile_server
-
-        return compile_server
-
-    def browse(self) -> MakeBrowser:
-        from drivers.opcua.client.browse import OpcUaBrowser
-
-        return OpcUaBrowser
+    models = lazy_part("drivers.opcua.models:MODELS")
+    client = lazy_part("drivers.opcua.client.assemble:compile_link")
+    server = lazy_part("drivers.opcua.assemble_server:compile_server")
+    browse = lazy_part("drivers.opcua.client.browse:OpcUaBrowser")
+    probe = lazy_part("drivers.opcua.tools.commands:probe")
+    simulate = lazy_part("drivers.opcua.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.opcua.tools.simulate:simulate_site")
+    command = lazy_part("drivers.opcua.tools.commands:opcua")
+    explain = lazy_part("drivers.opcua.client.explain")
+    cases = lazy_part("drivers.opcua.client.cases")
+    import_formats = lazy_part("drivers.opcua.tools.import_nodes:FORMATS")
 
     def trust_store(self, link: LinkSpec, config_dir: Path, state: Path) -> TrustStore:
         from drivers.opcua.security.trust_store import FolderTrustStore
 
         return FolderTrustStore(link, config_dir, state)
-
-    def probe(self) -> click.Command:
-        from drivers.opcua.tools.commands import probe
-
-        return probe
-
-    def simulate(self) -> click.Command:
-        from drivers.opcua.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.opcua.tools.simulate import simulate_site
-
-        return simulate_site
-
-    def command(self) -> click.Command:
-        from drivers.opcua.tools.commands import opcua
-
-        return opcua
-
-    def explain(self) -> Explainer:
-        from drivers.opcua.client import explain
-
-        return explain
-
-    def cases(self) -> CaseCodec:
-        from drivers.opcua.client import cases
-
-        return cases
-
-    def import_formats(self) -> Sequence[ImportFormat]:
-        from drivers.opcua.tools.import_nodes import FORMATS
-
-        return FORMATS
 
     def connection_tester(self, model: object) -> Tester:
         from drivers.opcua.connection_test import CLIENT, SERVER

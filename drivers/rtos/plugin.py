@@ -1,18 +1,9 @@
 """The plug-in entry point of the RTOS driver. Each part is imported on demand."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-from gateway.core.driver import CompileLink
+from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin
-
-if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DriverModels
-    from gateway.core.connection_test import Tester
-    from gateway.kit.simulate.site import SiteSimulator
 
 
 class RtosPlugin(DriverPlugin):
@@ -20,35 +11,12 @@ class RtosPlugin(DriverPlugin):
 
     contract = 1
 
-    def models(self) -> DriverModels:
-        from drivers.rtos.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.rtos.assemble import compile_link
-
-        return compile_link
-
-    def probe(self) -> click.Command:
-        from drivers.rtos.tools.commands import probe
-
-        return probe
-
-    def simulate(self) -> click.Command:
-        from drivers.rtos.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.rtos.tools.simulated_site import simulate_site
-
-        return simulate_site
-
-    def connection_tester(self, model: object) -> Tester:  # noqa: ARG002 - the same for all
-        from drivers.rtos.connection_test import TESTER
-
-        return TESTER
+    models = lazy_part("drivers.rtos.models:MODELS")
+    client = lazy_part("drivers.rtos.assemble:compile_link")
+    probe = lazy_part("drivers.rtos.tools.commands:probe")
+    simulate = lazy_part("drivers.rtos.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.rtos.tools.simulated_site:simulate_site")
+    connection_tester = lazy_part("drivers.rtos.connection_test:TESTER")
 
 
 PLUGIN: Final = RtosPlugin()

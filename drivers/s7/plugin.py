@@ -1,22 +1,9 @@
 """The plug-in entry point of the Siemens S7 driver. Each part is imported on demand."""
 
-from __future__ import annotations
+from typing import Final
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
-
-from gateway.core.driver import CompileLink
-from gateway.core.plugin import DriverPlugin, ImportFormat
-
-if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DriverModels
-    from gateway.core.browse import MakeBrowser
-    from gateway.core.connection_test import Tester
-    from gateway.core.explain_steps import Explainer
-    from gateway.core.plugin import CaseCodec
-    from gateway.kit.simulate.site import SiteSimulator
+from gateway.config.plugins.packages import lazy_part
+from gateway.core.plugin import DriverPlugin
 
 
 class S7Plugin(DriverPlugin):
@@ -24,55 +11,16 @@ class S7Plugin(DriverPlugin):
 
     contract = 1
 
-    def models(self) -> DriverModels:
-        from drivers.s7.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.s7.assemble import LinkParts
-
-        return LinkParts
-
-    def explain(self) -> Explainer:
-        from drivers.s7 import explain
-
-        return explain
-
-    def browse(self) -> MakeBrowser:
-        from drivers.s7.browse import S7Browser
-
-        return S7Browser
-
-    def cases(self) -> CaseCodec:
-        from drivers.s7 import cases
-
-        return cases
-
-    def probe(self) -> click.Command:
-        from drivers.s7.tools.commands import probe
-
-        return probe
-
-    def import_formats(self) -> Sequence[ImportFormat]:
-        from drivers.s7.tools.commands import FORMATS
-
-        return FORMATS
-
-    def simulate(self) -> click.Command:
-        from drivers.s7.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.s7.tools.simulated_site import simulate_site
-
-        return simulate_site
-
-    def connection_tester(self, model: object) -> Tester:  # noqa: ARG002 - the same for all
-        from drivers.s7.connection_test import TESTER
-
-        return TESTER
+    models = lazy_part("drivers.s7.models:MODELS")
+    client = lazy_part("drivers.s7.assemble:LinkParts")
+    explain = lazy_part("drivers.s7.explain")
+    browse = lazy_part("drivers.s7.browse:S7Browser")
+    cases = lazy_part("drivers.s7.cases")
+    probe = lazy_part("drivers.s7.tools.commands:probe")
+    import_formats = lazy_part("drivers.s7.tools.commands:FORMATS")
+    simulate = lazy_part("drivers.s7.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.s7.tools.simulated_site:simulate_site")
+    connection_tester = lazy_part("drivers.s7.connection_test:TESTER")
 
 
 PLUGIN: Final = S7Plugin()

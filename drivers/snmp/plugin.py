@@ -1,20 +1,9 @@
 """The plug-in entry point of the SNMP driver. Each part is imported on demand."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-from gateway.core.driver import CompileLink
-from gateway.core.plugin import CaseCodec, DriverPlugin
-
-if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DriverModels
-    from gateway.core.browse import MakeBrowser
-    from gateway.core.connection_test import Tester
-    from gateway.core.explain_steps import Explainer
-    from gateway.kit.simulate.site import SiteSimulator
+from gateway.config.plugins.packages import lazy_part
+from gateway.core.plugin import DriverPlugin
 
 
 class SnmpPlugin(DriverPlugin):
@@ -22,50 +11,15 @@ class SnmpPlugin(DriverPlugin):
 
     contract = 1
 
-    def models(self) -> DriverModels:
-        from drivers.snmp.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.snmp.assemble import LinkParts
-
-        return LinkParts
-
-    def explain(self) -> Explainer:
-        from drivers.snmp import dry_run
-
-        return dry_run
-
-    def cases(self) -> CaseCodec:
-        from drivers.snmp import dry_run
-
-        return dry_run
-
-    def browse(self) -> MakeBrowser:
-        from drivers.snmp.browse import SnmpBrowser
-
-        return SnmpBrowser
-
-    def connection_tester(self, model: object) -> Tester:  # noqa: ARG002 - the same for all links
-        from drivers.snmp.connection_test import TESTER
-
-        return TESTER
-
-    def probe(self) -> click.Command:
-        from drivers.snmp.tools.commands import probe
-
-        return probe
-
-    def simulate(self) -> click.Command:
-        from drivers.snmp.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.snmp.tools.simulate import simulate_site
-
-        return simulate_site
+    models = lazy_part("drivers.snmp.models:MODELS")
+    client = lazy_part("drivers.snmp.assemble:LinkParts")
+    explain = lazy_part("drivers.snmp.dry_run")
+    cases = lazy_part("drivers.snmp.dry_run")
+    browse = lazy_part("drivers.snmp.browse:SnmpBrowser")
+    connection_tester = lazy_part("drivers.snmp.connection_test:TESTER")
+    probe = lazy_part("drivers.snmp.tools.commands:probe")
+    simulate = lazy_part("drivers.snmp.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.snmp.tools.simulate:simulate_site")
 
 
 PLUGIN: Final = SnmpPlugin()

@@ -1,19 +1,9 @@
 """The plug-in entry point of the text driver. Each part is imported on demand."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-from gateway.core.driver import CompileLink
-from gateway.core.plugin import CaseCodec, DriverPlugin
-
-if TYPE_CHECKING:
-    import click
-
-    from gateway.config.kinds import DriverModels
-    from gateway.core.connection_test import Tester
-    from gateway.core.explain_steps import Explainer
-    from gateway.kit.simulate.site import SiteSimulator
+from gateway.config.plugins.packages import lazy_part
+from gateway.core.plugin import DriverPlugin
 
 
 class TextPlugin(DriverPlugin):
@@ -21,45 +11,14 @@ class TextPlugin(DriverPlugin):
 
     contract = 1
 
-    def models(self) -> DriverModels:
-        from drivers.text.models import MODELS
-
-        return MODELS
-
-    def client(self) -> CompileLink:
-        from drivers.text.assemble import LinkParts
-
-        return LinkParts
-
-    def explain(self) -> Explainer:
-        from drivers.text import dry_run
-
-        return dry_run
-
-    def cases(self) -> CaseCodec:
-        from drivers.text import dry_run
-
-        return dry_run
-
-    def connection_tester(self, model: object) -> Tester:  # noqa: ARG002 - all links are tested alike
-        from drivers.text.tools.probe import TESTER
-
-        return TESTER
-
-    def probe(self) -> click.Command:
-        from drivers.text.tools.commands import probe
-
-        return probe
-
-    def simulate(self) -> click.Command:
-        from drivers.text.tools.commands import simulate
-
-        return simulate
-
-    def site_simulator(self) -> SiteSimulator:
-        from drivers.text.tools.simulate import simulate_site
-
-        return simulate_site
+    models = lazy_part("drivers.text.models:MODELS")
+    client = lazy_part("drivers.text.assemble:LinkParts")
+    explain = lazy_part("drivers.text.dry_run")
+    cases = lazy_part("drivers.text.dry_run")
+    connection_tester = lazy_part("drivers.text.tools.probe:TESTER")
+    probe = lazy_part("drivers.text.tools.commands:probe")
+    simulate = lazy_part("drivers.text.tools.commands:simulate")
+    site_simulator = lazy_part("drivers.text.tools.simulate:simulate_site")
 
 
 PLUGIN: Final = TextPlugin()

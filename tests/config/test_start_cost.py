@@ -17,7 +17,7 @@ from gateway.pipeline.plan.kinds import kinds
 
 TAGS_OF_DEVICE = 100
 CALLS_MAX = 100  # per tag
-ONCE = {"plugin.py:models", "main.py:__setattr__", "enum.py:__call__"}
+ONCE = {"packages.py:import_part", "main.py:__setattr__", "enum.py:__call__"}
 """Slow calls with constant results: a driver's models, pydantic's checks and enum member lookups."""
 
 

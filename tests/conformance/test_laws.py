@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from driver_conformance import applicable_laws, check_law
+from gateway.pipeline.plan.plugins import has_part
 from tests.conformance.bacnet_device import BacnetCovDevice, BacnetDevice
 from tests.conformance.can_nodes import CanOpenNode, J1939Node, RawCanNode
 from tests.conformance.dnp3_outstation import Dnp3Outstation
@@ -102,7 +103,7 @@ def test_every_shipped_driver_that_writes_is_checked_for_inhibits():
 
 def test_every_shipped_value_driver_is_a_subject():
     value_drivers = {
-        path.parent for path in ROOT.glob("drivers/*/plugin.py") if "def client(" in path.read_text()
+        path.parent for path in ROOT.glob("drivers/*/plugin.py") if has_part(path.parent.name, "client")
     }
     value_drivers.remove(ROOT / "drivers/memory")  # the laws are about a peer, and it has none
     assert value_drivers == {ROOT / folder for _, folder, _ in SUBJECTS.values()} - {EXAMPLE}

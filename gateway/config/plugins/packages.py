@@ -1,10 +1,11 @@
-"""Loads plug-ins from third-party packages, turning failures into errors that name the package."""
+"""Loads plug-ins and their parts, turning failures into errors that name the package."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from importlib import import_module
 from importlib.metadata import EntryPoint
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from gateway.core.errors import GatewayError
 
@@ -23,6 +24,17 @@ class Plugin(Protocol):
 
 
 PluginT = TypeVar("PluginT", bound=Plugin)
+
+
+def lazy_part(reference: str) -> Callable[..., Any]:
+    """Return a plug-in method that imports and returns `"module:NAME"` or `"module"`, for any arguments."""
+    module, _, name = reference.partition(":")
+
+    def import_part(*_args: object, **_keywords: object) -> object:
+        imported = import_module(module)
+        return getattr(imported, name) if name else imported
+
+    return import_part
 
 
 def package_name(package: EntryPoint) -> str:

@@ -1,11 +1,9 @@
 """Uplink plug-in that turns published values into documents, for systems that expect documents."""
 
-from __future__ import annotations
-
 from typing import Final
 
-from gateway.config.models import Uplink as UplinkModel
-from gateway.pipeline.flow.uplink import CompileUplink, UplinkPlugin
+from gateway.config.plugins.packages import lazy_part
+from gateway.pipeline.flow.uplink import UplinkPlugin
 
 
 class DocumentsPlugin(UplinkPlugin):
@@ -13,15 +11,8 @@ class DocumentsPlugin(UplinkPlugin):
 
     contract = 1
 
-    def model(self) -> type[UplinkModel]:
-        from gateway.uplink.documents.config import DocumentsUplink
-
-        return DocumentsUplink
-
-    def uplink(self) -> CompileUplink:
-        from gateway.uplink.documents.uplink import CompiledDocuments
-
-        return CompiledDocuments
+    model = lazy_part("gateway.uplink.documents.config:DocumentsUplink")
+    uplink = lazy_part("gateway.uplink.documents.uplink:CompiledDocuments")
 
 
 PLUGIN: Final = DocumentsPlugin()

@@ -1,0 +1,58 @@
+"""Finds the parts that shipped plug-ins declare with `lazy_part`.
+
+mypy does not follow these strings. `script/test mypy` therefore runs this file, which runs mypy on
+the project and on a temporary module that passes each part where its method's return type is expected.
+"""
+
+import ast
+import os
+import subprocess
+import sys
+import tempfile
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+HEADER = """\
+from collections.abc import Callable
+from typing import TypeVar
+from gateway.core.plugin import DriverPlugin
+from gateway.pipeline.flow.uplink import UplinkPlugin
+T = TypeVar("T")
+def result_of(method: Callable[..., T]) -> Callable[[T], None]:
+    return lambda part: None
+"""
+
+
+def declared_parts() -> Iterator[tuple[str, str, str]]:
+    """Yield the package, method name and reference of each part."""
+    for path in sorted([*ROOT.glob("drivers/*/plugin.py"), *ROOT.glob("gateway/uplink/*/plugin.py")]):
+        for node in ast.walk(ast.parse(path.read_text())):
+            match node:
+                case ast.Assign([ast.Name(method)], ast.Call(ast.Name("lazy_part"), [reference])):
+                    yield ".".join(path.parent.relative_to(ROOT).parts), method, ast.literal_eval(reference)
+
+
+def typed_module() -> str:
+    """Return the source of the module for mypy."""
+    lines = [HEADER]
+    for package, method, reference in declared_parts():
+        base = "DriverPlugin" if package.startswith("drivers.") else "UplinkPlugin"
+        module, _, name = reference.replace(":", ".").rpartition(".")
+        alias = f"{package}.{method}".replace(".", "_")
+        lines.append(f"from {module} import {name} as {alias}; result_of({base}.{method})({alias})\n")
+    return "".join(lines)
+
+
+def run_mypy(options: list[str]) -> int:
+    packages = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["mypy"]["packages"]
+    targets = ["--module=declared_parts", *(f"--package={package}" for package in packages)]
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "declared_parts.py").write_text(typed_module())
+        command = [sys.executable, "-m", "mypy", "--pretty", *options, *targets]  # --pretty quotes the line
+        return subprocess.call(command, cwd=ROOT, env={**os.environ, "MYPYPATH": directory})
+
+
+if __name__ == "__main__":
+    sys.exit(run_mypy(sys.argv[1:]))
