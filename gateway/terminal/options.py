@@ -48,6 +48,16 @@ def address(port: int) -> ParsedType:
 DURATION: Final = ParsedType("DURATION", _parse_duration)
 FILE: Final = click.Path(path_type=Path, dir_okay=False)
 
+SOURCE_DIRECTORY: Final = click.argument(
+    "source", metavar="DIR", type=click.Path(path_type=Path, exists=True)
+)
+STOP_AFTER: Final = click.option(
+    "--for",
+    "for_s",
+    type=ParsedType("DURATION", lambda text: _parse_duration(text) / 1e9),
+    help="Stop after this time, such as 20s.",
+)
+
 
 class AddressOption(click.Option):
     """An option that specifies a device's address, for tools that can also use a link from a

@@ -9,7 +9,7 @@ from typing import Any, Final
 import click
 
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION
+from gateway.terminal.options import DURATION, SOURCE_DIRECTORY, STOP_AFTER
 
 _INSTANCE: Final = click.IntRange(0, 4_194_302)
 _LINK_OPTIONS: Final = (
@@ -82,9 +82,9 @@ def scan(address: str | None, low: int | None, high: int | None, wait_ns: int, *
 
 
 @click.command(short_help="Simulate BACnet/IP devices.")
-@click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
-def simulate(source: Path, for_ns: int | None) -> None:
+@SOURCE_DIRECTORY
+@STOP_AFTER
+def simulate(source: Path, for_s: float | None) -> None:
     """Simulate the BACnet devices configured in DIR.
 
     Each listens at its `address`, which must be on this machine, and has the objects that its tags refer to.
@@ -92,4 +92,4 @@ def simulate(source: Path, for_ns: int | None) -> None:
     """
     from drivers.bacnet.tools.simulate import run_simulator
 
-    run_simulator(source, for_s=None if for_ns is None else for_ns / 1e9)
+    run_simulator(source, for_s=for_s)

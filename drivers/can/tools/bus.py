@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
 
@@ -16,7 +16,6 @@ from drivers.can.bus.network_interface import read_interface
 from drivers.can.bus.opening import open_bus
 from drivers.can.models import CanLink
 from drivers.can.wire.frame import Frame
-from gateway.aio.host.process import on_stop_signal
 from gateway.core.errors import GatewayError
 from gateway.kit.probe.links import link_of_options
 from gateway.terminal.control_options import Command
@@ -134,12 +133,3 @@ async def send(bus: Bus, frame: Frame) -> None:
 def lost_frames(report: BusReport) -> int:
     """Return the number of frames that reached this computer but were dropped before being read."""
     return sum(count for name, count in report.counters.items() if name.startswith("frames dropped"))
-
-
-async def run_until_stopped(work: Awaitable[None], *, for_s: float | None) -> None:
-    """Await `work` until it finishes, Ctrl-C or SIGTERM arrives, or `for_s` seconds have passed."""
-    task = asyncio.ensure_future(work)
-    on_stop_signal(task.cancel)
-    with contextlib.suppress(TimeoutError, asyncio.CancelledError):
-        async with asyncio.timeout(for_s):
-            await task

@@ -10,7 +10,7 @@ import click
 
 from drivers.can.tools.bus import build_link, bus_options
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION, ParsedType
+from gateway.terminal.options import DURATION, STOP_AFTER, ParsedType
 
 _FILE: Final = click.Path(path_type=Path, dir_okay=False)
 _DATABASE: Final = click.option(
@@ -20,7 +20,6 @@ _DATABASE: Final = click.option(
     metavar="FILE",
     help="DBC, KCD, SYM or ARXML file that defines the messages. May be given several times.",
 )
-_FOR: Final = click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
 
 _TRANSMIT: Final = click.option(
     "--transmit", is_flag=True, help="Allow sending to a real bus, where machines may act on the frames."
@@ -48,10 +47,6 @@ _ZONE: Final = click.option(
 )
 
 
-def _seconds(ns: int | None) -> float | None:
-    return None if ns is None else ns / 1e9
-
-
 @click.group()
 def can() -> None:
     """Monitor, record and replay CAN traffic.
@@ -75,7 +70,7 @@ def can() -> None:
     help="Show only messages whose identifier or name matches: '0x18FEF1*', 'EEC*'. On J1939 also a PGN "
     "(pgn:65265) or a source address (@0x00).",
 )
-@_FOR
+@STOP_AFTER
 @bus_options
 @json_option
 def sniff(
@@ -83,7 +78,7 @@ def sniff(
     database: tuple[Path, ...],
     j1939: bool,  # noqa: FBT001 - click passes flags as bool
     only: tuple[str, ...],
-    for_ns: int | None,
+    for_s: float | None,
     **bus: Any,
 ) -> None:
     """Show each message's rate, data and values.
@@ -107,16 +102,16 @@ def sniff(
     if Path(channel).is_file() or Path(channel).suffix.removeprefix(".") in FORMATS:
         raise SystemExit(sniff_recording(Path(channel), traffic))
     link = build_link(channel, **bus)
-    raise SystemExit(run_loop(show(link, traffic, for_s=_seconds(for_ns))))
+    raise SystemExit(run_loop(show(link, traffic, for_s=for_s)))
 
 
 @can.command(short_help="Record a bus to a file.")
 @click.argument("channel")
 @click.argument("file", type=_FILE, required=False)
 @_ZONE
-@_FOR
+@STOP_AFTER
 @bus_options
-def record(channel: str, file: Path | None, zone: datetime.tzinfo, for_ns: int | None, **bus: Any) -> None:
+def record(channel: str, file: Path | None, zone: datetime.tzinfo, for_s: float | None, **bus: Any) -> None:
     """Record a bus until Ctrl-C. Sends nothing.
 
     The extension of FILE selects the format: .log (candump), .asc or .blf (CANalyzer), .trc (PCAN). Default:
@@ -129,7 +124,7 @@ def record(channel: str, file: Path | None, zone: datetime.tzinfo, for_ns: int |
     now = datetime.datetime.now().astimezone()
     name = "".join(letter if letter.isalnum() else "-" for letter in channel).strip("-")
     path = file or Path(f"{name}-{now:%Y%m%d-%H%M%S}.log")
-    raise SystemExit(run_loop(write(link, path, zone=zone, for_s=_seconds(for_ns))))
+    raise SystemExit(run_loop(write(link, path, zone=zone, for_s=for_s)))
 
 
 @can.command(short_help="Replay a recording on a bus.")
@@ -141,7 +136,7 @@ def record(channel: str, file: Path | None, zone: datetime.tzinfo, for_ns: int |
 @click.option("--channel", "recorded", metavar="NAME", help="Recorded channel to replay. Default: the first.")
 @_TRANSMIT
 @_ZONE
-@_FOR
+@STOP_AFTER
 @bus_options
 def replay(
     file: Path,
@@ -150,7 +145,7 @@ def replay(
     recorded: str | None,
     transmit: bool,  # noqa: FBT001 - click passes flags as bool
     zone: datetime.tzinfo,
-    for_ns: int | None,
+    for_s: float | None,
     **bus: Any,
 ) -> None:
     """Replay a recording on a virtual bus.
@@ -170,7 +165,7 @@ def replay(
     link = build_link(channel, **bus)
     check_may_send(link, is_meant=transmit)
     player = Replay(file, zone=zone, speed=_parse_speed(speed), channel=recorded)
-    raise SystemExit(run_loop(send(link, player, for_s=_seconds(for_ns))))
+    raise SystemExit(run_loop(send(link, player, for_s=for_s)))
 
 
 def _parse_speed(text: str) -> float | None:
@@ -217,14 +212,14 @@ def convert(file: Path, new_file: Path, zone: datetime.tzinfo, to_zone: datetime
 )
 @click.option("--seed", type=int, default=0, show_default=True, help="Random seed for the faults.")
 @_TRANSMIT
-@_FOR
+@STOP_AFTER
 @bus_options
 def simulate(
     channel: str,
     nodes: tuple[int, ...],
     seed: int,
     transmit: bool,  # noqa: FBT001 - click passes flags as bool
-    for_ns: int | None,
+    for_s: float | None,
     **bus: Any,
 ) -> None:
     """Simulate a J1939 engine and transmission.
@@ -242,7 +237,7 @@ def simulate(
 
     link = build_link(channel, **bus)
     check_may_send(link, is_meant=transmit)
-    raise SystemExit(run_loop(run(link, nodes=nodes, seed=seed, for_s=_seconds(for_ns))))
+    raise SystemExit(run_loop(run(link, nodes=nodes, seed=seed, for_s=for_s)))
 
 
 @click.command(short_help="List the messages and nodes on a bus.")

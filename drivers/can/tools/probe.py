@@ -12,7 +12,7 @@ import msgspec
 from drivers.can.bus.interface import Bus, BusReport
 from drivers.can.j1939.parameters import common_parameters
 from drivers.can.models import CanLink
-from drivers.can.tools.bus import listening, run_until_stopped, send
+from drivers.can.tools.bus import listening, send
 from drivers.can.tools.traffic import Traffic, identifier_texts
 from drivers.can.wire.canopen import network
 from drivers.can.wire.canopen.network import State, parse_state
@@ -22,6 +22,7 @@ from drivers.can.wire.j1939 import identifier as pgns
 from drivers.can.wire.j1939 import name as node_name
 from drivers.can.wire.j1939.identifier import ADDRESS_MAX, NULL, address_text, join, pgn_bytes, split
 from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
+from gateway.aio.host.process import run_until_stopped
 from gateway.core.formatting import format_count, rate
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo

@@ -12,8 +12,9 @@ from typing import Final
 from drivers.can.models import CanLink
 from drivers.can.recording.open import Recording, open_writer
 from drivers.can.recording.recorded import ReaderNotes, Recorded, Writer
-from drivers.can.tools.bus import listening, lost_frames, run_until_stopped
+from drivers.can.tools.bus import listening, lost_frames
 from drivers.can.wire.frame import Frame
+from gateway.aio.host.process import run_until_stopped
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import duration
 from gateway.disk.durable import sync_file

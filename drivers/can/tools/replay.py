@@ -11,9 +11,10 @@ from typing import Final
 
 from drivers.can.models import CanLink
 from drivers.can.recording.open import Recording
-from drivers.can.tools.bus import listening, run_until_stopped, send
+from drivers.can.tools.bus import listening, send
 from drivers.can.tools.record import print_unreadable, zone_text
 from drivers.can.wire.frame import ERROR, Frame
+from gateway.aio.host.process import run_until_stopped
 from gateway.core.formatting import duration
 from gateway.terminal.text import echo
 

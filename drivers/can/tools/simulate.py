@@ -9,10 +9,11 @@ from typing import Final, Protocol
 
 from drivers.can.bus.interface import Bus
 from drivers.can.models import CanLink
-from drivers.can.tools.bus import listening, run_until_stopped
+from drivers.can.tools.bus import listening
 from drivers.can.tools.control_unit import ControlUnit
 from drivers.can.tools.simulated_truck import Truck
 from drivers.can.wire.frame import Frame
+from gateway.aio.host.process import run_until_stopped
 from gateway.aio.host.stdin_lines import on_lines
 from gateway.kit.simulate.screen import print_line
 

@@ -14,12 +14,13 @@ from rich.live import Live
 from drivers.can.database.model import Database
 from drivers.can.models import CanLink
 from drivers.can.recording.open import Recording
-from drivers.can.tools.bus import listening, lost_frames, run_until_stopped
+from drivers.can.tools.bus import listening, lost_frames
 from drivers.can.tools.record import print_unreadable
 from drivers.can.tools.traffic import Row, Traffic, identifier_texts
 from drivers.can.tools.traffic_table import TrafficTable
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK
 from drivers.can.wire.j1939.identifier import split
+from gateway.aio.host.process import run_until_stopped
 from gateway.terminal.console import Console
 from gateway.terminal.json_output import emit, is_json
 from gateway.terminal.text import echo

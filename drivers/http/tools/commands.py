@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION
+from gateway.terminal.options import SOURCE_DIRECTORY, STOP_AFTER
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
@@ -39,9 +39,9 @@ def probe(source: str, device: str | None, payload_format: str, **options: objec
 
 
 @click.command(short_help="Simulate HTTP servers and webhook senders.")
-@click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
-def simulate(source: Path, for_ns: int | None) -> None:
+@SOURCE_DIRECTORY
+@STOP_AFTER
+def simulate(source: Path, for_s: float | None) -> None:
     """Simulate the HTTP devices configured in DIR.
 
     A link with a `url` on this machine gets a server that accepts any login. A link with `listen` gets a
@@ -49,4 +49,4 @@ def simulate(source: Path, for_ns: int | None) -> None:
     """
     from drivers.http.tools.simulate import run_simulator
 
-    run_simulator(source, for_s=None if for_ns is None else for_ns / 1e9)
+    run_simulator(source, for_s=for_s)

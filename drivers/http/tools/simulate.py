@@ -15,7 +15,7 @@ from drivers.http.link_plan import DevicePlan, LinkPlan
 from drivers.http.models import HttpDevice, HttpLink, HttpTag
 from drivers.http.server_connection import Response, ServerConnection
 from gateway.aio.clock import SystemClock
-from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.process import run_until_stopped
 from gateway.aio.http.server_session import RequestHead
 from gateway.aio.server.listener import Listener
 from gateway.aio.transport.pump import explain
@@ -194,11 +194,7 @@ def run_simulator(directory: Path, *, for_s: float | None) -> None:
             await asyncio.sleep(1)
 
     async def main() -> None:
-        tasks = [asyncio.create_task(work) for work in (move(), *(link.run(1, print_line) for link in links))]
-        on_stop_signal(tasks[0].cancel)
-        done, _ = await asyncio.wait(tasks, timeout=for_s, return_when=asyncio.FIRST_COMPLETED)
-        for task in done:
-            if not task.cancelled():
-                task.result()
+        work = asyncio.gather(move(), *(link.run(1, print_line) for link in links))
+        await run_until_stopped(work, for_s=for_s)
 
     asyncio.run(main())

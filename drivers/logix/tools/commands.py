@@ -9,7 +9,7 @@ import click
 
 from gateway.core.plugin import ImportFormat
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION
+from gateway.terminal.options import SOURCE_DIRECTORY, STOP_AFTER
 
 if TYPE_CHECKING:
     from gateway.config.draft import Draft
@@ -57,9 +57,9 @@ def probe(
 
 
 @click.command(short_help="Simulate Allen-Bradley Logix controllers.")
-@click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
-def simulate(source: Path, for_ns: int | None) -> None:
+@SOURCE_DIRECTORY
+@STOP_AFTER
+def simulate(source: Path, for_s: float | None) -> None:
     """Simulate the Logix controllers configured in DIR.
 
     Each listens at the `host` of its link and has the tags, arrays and structures that the configuration
@@ -67,7 +67,7 @@ def simulate(source: Path, for_ns: int | None) -> None:
     """
     from drivers.logix.tools.simulate import run_controllers
 
-    run_controllers(source, for_s=None if for_ns is None else for_ns / 1e9)
+    run_controllers(source, for_s=for_s)
 
 
 def _read_l5x(data: bytes, file: str, **options: str) -> Draft:

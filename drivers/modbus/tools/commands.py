@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION, FILE, AddressOption, ParsedType, address
+from gateway.terminal.options import DURATION, FILE, STOP_AFTER, AddressOption, ParsedType, address
 from gateway.terminal.text import echo
 
 _TRANSPORTS: Final = ("tcp", "tls", "udp", "rtu", "ascii", "rtu_over_tcp", "ascii_over_tcp")
@@ -88,7 +88,7 @@ def _list_faults(context: click.Context, _parameter: click.Parameter, is_set: bo
     is_flag=True,
     help="Return 0 for unused addresses between values, instead of an exception.",
 )
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
+@STOP_AFTER
 def simulate(directory: Path | None, map_file: Path | None, config: Path | None, **options: Any) -> None:
     """Simulate the devices of the configuration in DIR or of a map, with changing values. Writes take effect.
 

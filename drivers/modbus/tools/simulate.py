@@ -112,7 +112,7 @@ def run_modbus(
     faults: Sequence[str],
     seed: int,
     fills_holes: bool,
-    for_ns: int | None,
+    for_s: float | None,
 ) -> int:
     """Run the simulator and return the exit code. Raises `ConfigError`, `LinkError` or `click.UsageError`."""
     if sum(map(bool, (listen, serial, is_pty))) > 1:
@@ -128,7 +128,6 @@ def run_modbus(
     links = links_to_simulate(modbus_links(load_map(source), link), options)
     rules = [read_fault(text) for text in faults]
     logging.getLogger("gateway").addHandler(logging.NullHandler())  # the dashboard shows everything relevant
-    for_s = None if for_ns is None else for_ns / 1e9
     return run_loop(simulate(links, faults=rules, seed=seed, fills_holes=fills_holes, for_s=for_s))
 
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import click
 
-from gateway.terminal.options import DURATION
+from gateway.terminal.options import DURATION, SOURCE_DIRECTORY, STOP_AFTER
 
 
 @click.command("mqtt", short_help="Simulate the MQTT devices of a configuration, and their broker.")
-@click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
+@SOURCE_DIRECTORY
 @click.option("--link", metavar="NAME", help="Simulate only this link.")
 @click.option(
     "--every", "every_ns", type=DURATION, default="1s", show_default=True, help="How often devices publish."
@@ -19,7 +19,7 @@ from gateway.terminal.options import DURATION
 @click.option(
     "--seed", type=int, default=0, show_default=True, help="Random seed. Another number gives other values."
 )
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
+@STOP_AFTER
 def simulate(source: Path, **options: Any) -> None:
     """Simulate every MQTT device of a configuration, with changing values. Commands take effect.
 

@@ -151,7 +151,7 @@ async def simulate_site(plant: SimulatedSite) -> None:
             group.create_task(link.run(every_ns=plant.step_ns, second=plant.second, ready=lambda _line: None))
 
 
-def run_devices(source: Path, *, link: str | None, seed: int, every_ns: int, for_ns: int | None) -> None:
+def run_devices(source: Path, *, link: str | None, seed: int, every_ns: int, for_s: float | None) -> None:
     """Run the devices of a configuration until stopped. Raises `ConfigError` or `LinkError`."""
     site, clock = load(source, kinds()), SystemClock()
     specs = {name: spec for name, spec in site.links.items() if isinstance(spec.model, MqttLink)}
@@ -161,7 +161,7 @@ def run_devices(source: Path, *, link: str | None, seed: int, every_ns: int, for
     if not chosen:
         raise ConfigError(f"{site.directory}: found no device of driver mqtt, expected one to simulate")
     links = [SimulatedLink(site, spec, seed=seed, clock=clock) for spec in chosen]
-    run_loop(_serve(links, clock, every_ns=every_ns, for_s=None if for_ns is None else for_ns / 1e9))
+    run_loop(_serve(links, clock, every_ns=every_ns, for_s=for_s))
 
 
 async def _serve(links: list[SimulatedLink], clock: Clock, *, every_ns: int, for_s: float | None) -> None:

@@ -8,7 +8,7 @@ from typing import Any, Final
 import click
 
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION, FILE, address
+from gateway.terminal.options import FILE, STOP_AFTER, address
 
 _KEY: Final = click.option(
     "--key", "key_file", type=FILE, metavar="FILE", help="File with the key for signing changes."
@@ -95,9 +95,9 @@ def probe(arguments: tuple[str, ...], *, is_sure: bool, **wire: Any) -> None:
     help="UDP address to listen on.",
 )
 @_KEY
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
+@STOP_AFTER
 def simulate(
-    source: Path | None, link: str | None, listen: Any, key_file: Path | None, for_ns: int | None
+    source: Path | None, link: str | None, listen: Any, key_file: Path | None, for_s: float | None
 ) -> None:
     """Simulate a board with a real-time operating system.
 
@@ -120,7 +120,7 @@ def simulate(
     except ValueError as error:
         raise click.UsageError(f"{key_file}: found {error}, expected 64 hexadecimal digits") from None
     board = make_board(source, link, key)
-    raise SystemExit(run_loop(run(board, listen, for_s=None if for_ns is None else for_ns / 1e9)))
+    raise SystemExit(run_loop(run(board, listen, for_s=for_s)))
 
 
 def _no_tls(_spec: object, _link: object) -> tuple[None, tuple[()]]:

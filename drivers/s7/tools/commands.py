@@ -9,7 +9,7 @@ import click
 
 from gateway.core.plugin import ImportFormat
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION
+from gateway.terminal.options import SOURCE_DIRECTORY, STOP_AFTER
 
 if TYPE_CHECKING:
     from gateway.config.draft import Draft
@@ -53,11 +53,11 @@ def probe(
 
 
 @click.command(short_help="Simulate Siemens S7 controllers.")
-@click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
+@SOURCE_DIRECTORY
+@STOP_AFTER
 @click.option("--pdu", "pdu_bytes", type=click.IntRange(240, 960), default=480, show_default=True,
               metavar="BYTES", help="PDU size: 240 as an S7-1200, 960 as an S7-1500.")  # fmt: skip
-def simulate(source: Path, for_ns: int | None, pdu_bytes: int) -> None:
+def simulate(source: Path, for_s: float | None, pdu_bytes: int) -> None:
     """Simulate the S7 controllers configured in DIR.
 
     Each listens at the `host` of its link and has the variables that the tags refer to. Values change
@@ -65,7 +65,7 @@ def simulate(source: Path, for_ns: int | None, pdu_bytes: int) -> None:
     """
     from drivers.s7.tools.simulate import run_controllers
 
-    run_controllers(source, for_s=None if for_ns is None else for_ns / 1e9, pdu_bytes=pdu_bytes)
+    run_controllers(source, for_s=for_s, pdu_bytes=pdu_bytes)
 
 
 def _read_export(data: bytes, file: str, **options: str) -> Draft:

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION
+from gateway.terminal.options import SOURCE_DIRECTORY, STOP_AFTER
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
@@ -46,9 +46,9 @@ def probe(source: str, request: str, oids: tuple[str, ...], link: str | None, **
 
 
 @click.command(short_help="Simulate SNMP agents.")
-@click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
-def simulate(source: Path, for_ns: int | None) -> None:
+@SOURCE_DIRECTORY
+@STOP_AFTER
+def simulate(source: Path, for_s: float | None) -> None:
     """Simulate the SNMP agents configured in DIR, with version 1 or 2c and any community.
 
     Values change plausibly for their units and names. Counters increase by 1,000 per second.
@@ -57,4 +57,4 @@ def simulate(source: Path, for_ns: int | None) -> None:
 
     from drivers.snmp.tools.simulate import run_simulator
 
-    asyncio.run(run_simulator(source, for_s=None if for_ns is None else for_ns / 1e9))
+    asyncio.run(run_simulator(source, for_s=for_s))

@@ -16,7 +16,7 @@ from drivers.snmp.tools.agent import Agent
 from drivers.snmp.wire import ber, syntax
 from drivers.snmp.wire.ber import INTEGER, OCTETS
 from gateway.aio.clock import SystemClock
-from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.process import run_until_stopped
 from gateway.aio.transport.pump import explain
 from gateway.config.load import load
 from gateway.config.site import Site
@@ -121,10 +121,5 @@ async def simulate_site(plant: SimulatedSite) -> None:
 
 async def run_simulator(directory: Path, *, for_s: float | None) -> None:
     """Simulate the agents until Ctrl-C or for `for_s` seconds. Raises `ConfigError`."""
-    task = asyncio.create_task(
-        _serve(load(directory, kinds()), SystemClock(), 10**9, lambda *_: None, print_line)
-    )
-    on_stop_signal(task.cancel)
-    await asyncio.wait([task], timeout=for_s)
-    if task.done() and not task.cancelled():
-        task.result()
+    work = _serve(load(directory, kinds()), SystemClock(), 10**9, lambda *_: None, print_line)
+    await run_until_stopped(work, for_s=for_s)

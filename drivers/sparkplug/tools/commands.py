@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION, FILE
+from gateway.terminal.options import DURATION, FILE, SOURCE_DIRECTORY, STOP_AFTER
 
 
 @click.command(short_help="Show the messages of Sparkplug edge nodes.")
@@ -61,9 +61,9 @@ def probe(source: tuple[str, ...], node: str | None, for_ns: int, *, rebirth: bo
 
 
 @click.command(short_help="Simulate Sparkplug edge nodes.")
-@click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
-def simulate(source: Path, for_ns: int | None) -> None:
+@SOURCE_DIRECTORY
+@STOP_AFTER
+def simulate(source: Path, for_s: float | None) -> None:
     """Simulate the edge nodes that the configuration in DIR reads.
 
     They publish at the links' brokers, which must be on this machine. If no broker listens there, a small one
@@ -74,4 +74,4 @@ def simulate(source: Path, for_ns: int | None) -> None:
     from gateway.config.load import load
     from gateway.pipeline.plan.kinds import kinds
 
-    run(simulate_for(load(source, kinds()), None if for_ns is None else for_ns / 1e9))
+    run(simulate_for(load(source, kinds()), for_s))

@@ -12,7 +12,7 @@ from drivers.sparkplug.link_plan import DevicePlan, plan_device
 from drivers.sparkplug.models import SparkplugLink
 from drivers.sparkplug.values import write_metric
 from gateway.aio.clock import SystemClock
-from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.process import run_until_stopped
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.site import Site
 from gateway.core.clock import Clock
@@ -154,10 +154,9 @@ async def simulate_site(plant: SimulatedSite) -> None:
 
 async def simulate_for(site: Site, for_s: float | None) -> None:
     """Simulate the edge nodes of a site until a signal arrives or `for_s` has passed."""
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(for_s) as timeout:
-            on_stop_signal(lambda: None if timeout.expired() else timeout.reschedule(0))
-            await _simulate(site, SystemClock(), 1.0, lambda _name, _value: None, echo)
+    await run_until_stopped(
+        _simulate(site, SystemClock(), 1.0, lambda _name, _value: None, echo), for_s=for_s
+    )
 
 
 async def _simulate(

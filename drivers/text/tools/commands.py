@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION
+from gateway.terminal.options import DURATION, SOURCE_DIRECTORY, STOP_AFTER
 
 
 @click.command(short_help="Show the lines that a device sends.")
@@ -28,14 +28,14 @@ def probe(request: str | None, pattern: str | None, for_ns: int, **link_keys: ob
 
 
 @click.command(short_help="Simulate devices that send lines of text.")
-@click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
+@SOURCE_DIRECTORY
 @click.option("--send", "lines", multiple=True, help="A line for the devices with `pattern`. Repeatable.")
-@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
-def simulate(source: Path, lines: tuple[str, ...], for_ns: int | None) -> None:
+@STOP_AFTER
+def simulate(source: Path, lines: tuple[str, ...], for_s: float | None) -> None:
     """Simulate the text devices configured in DIR, whose links need a `host` on this machine.
 
     A device responds to its `request`, or else sends a line every second.
     """
     from drivers.text.tools.simulate import run_simulator
 
-    run_simulator(source, lines, for_s=None if for_ns is None else for_ns / 1e9)
+    run_simulator(source, lines, for_s=for_s)

@@ -11,7 +11,7 @@ from typing import Final, cast
 from drivers.text.link_plan import LinkPlan
 from drivers.text.models import TextDevice, TextLink, TextTag, to_bytes
 from gateway.aio.clock import SystemClock
-from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.process import run_until_stopped
 from gateway.aio.transport.pump import explain
 from gateway.config.load import load
 from gateway.config.site import Site
@@ -117,9 +117,6 @@ def run_simulator(directory: Path, examples: Sequence[str], *, for_s: float | No
 
     async def main() -> None:
         work = asyncio.gather(*(link.run(10**9, lambda *_: None, print_line) for link in links))
-        on_stop_signal(work.cancel)
-        with contextlib.suppress(TimeoutError, asyncio.CancelledError):
-            async with asyncio.timeout(for_s):
-                await work
+        await run_until_stopped(work, for_s=for_s)
 
     asyncio.run(main())

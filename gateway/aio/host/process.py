@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import signal
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, NoReturn
 
 from gateway.aio.host.backports import patch_asyncio
@@ -29,3 +30,13 @@ def on_stop_signal(stop: Callable[[], object], *more: signal.Signals) -> None:
     """Call `stop` on the running event loop for each SIGINT, SIGTERM or signal in `more`."""
     for number in (signal.SIGINT, signal.SIGTERM, *more):
         asyncio.get_running_loop().add_signal_handler(number, stop)
+
+
+async def run_until_stopped(work: Awaitable[object], *, for_s: float | None) -> None:
+    """Await `work` until it finishes, Ctrl-C or SIGTERM arrives, or `for_s` seconds have passed."""
+    task = asyncio.ensure_future(work)
+    on_stop_signal(task.cancel)
+    if for_s is not None:
+        asyncio.get_running_loop().call_later(for_s, task.cancel)
+    with contextlib.suppress(asyncio.CancelledError):
+        await task

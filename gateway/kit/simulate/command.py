@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from gateway.terminal.options import DURATION, address
+from gateway.terminal.options import DURATION, SOURCE_DIRECTORY, STOP_AFTER, address
 
 if TYPE_CHECKING:
     from gateway.kit.simulate.stations import Simulator
@@ -24,7 +24,7 @@ def station_command(
     """
 
     @click.command(kind, short_help="Simulate the stations of a configuration.")
-    @click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
+    @SOURCE_DIRECTORY
     @click.option("--link", metavar="NAME", help="Simulate only this link.")
     @click.option(
         "--listen",
@@ -42,7 +42,7 @@ def station_command(
         show_default=True,
         help="Random seed. A different number gives different values.",
     )
-    @click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
+    @STOP_AFTER
     def simulate(source: Path, **options: Any) -> None:
         from gateway.kit.simulate.stations import run_stations
 

@@ -61,7 +61,7 @@ def run_stations(
     listen: HostPort | None,
     seed: int,
     every_ns: int,
-    for_ns: int | None,
+    for_s: float | None,
 ) -> int:
     """Run the simulated stations until stopped and return the exit code. Raises `ConfigError`."""
     clock = SystemClock()
@@ -82,7 +82,7 @@ def run_stations(
         for number, spec in enumerate(_links(site, kind, link))
     ]
     set_up_logs(level="WARNING")  # logs why a port cannot be bound
-    return run_loop(_serve(served, for_s=None if for_ns is None else for_ns / 1e9))
+    return run_loop(_serve(served, for_s=for_s))
 
 
 async def serve_stations(
