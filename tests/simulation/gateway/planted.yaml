@@ -197,8 +197,8 @@ receipts-ignored:
   with: [pair]
   edits:
     - file: gateway/features/redundancy/commands/receipts.py
-      old: "if not (times :="
-      new: "if True or not (times :="
+      old: "times.pop() if (times :="
+      new: "times.pop() if False and (times :="
 inhibit-confirmed-at-once:
   with: [pair]
   edits:
