@@ -18,8 +18,8 @@ from gateway.core.errors import Problem
 SEGMENT_ACTIONS: Final = ("insert", "join", "renumber", "split", "extract")
 ACTIONS: Final = ("set", "copy", "remove", "lookup", "replace", "charset", "build", "time", *SEGMENT_ACTIONS)
 
-TableColumns: TypeAlias = tuple[str, str | None, str | None]
-"""The file of a lookup table, and the titles of its key and value columns, as the configuration has them."""
+TableColumns: TypeAlias = tuple[str, str | None, str | None, str | None]
+"""The file of a lookup table, the titles of its key and value columns, and its encoding, as configured."""
 LookupTables: TypeAlias = Mapping[TableColumns, Mapping[str, str]]
 
 
@@ -55,11 +55,17 @@ class Lookup(Model):
         description="What happens to a value that is not in the table: reject (the document is "
         "dead-lettered) or keep (the value stays).",
     )
+    encoding: str | None = Field(
+        None,
+        min_length=1,
+        description="Encoding of a table without a byte order mark, such as cp1251 or cp932. Default: UTF-8, "
+        "or else a guess with a warning.",
+    )
 
     @property
     def columns(self) -> TableColumns:
         """The key of this table in `LookupTables`."""
-        return self.table, self.key, self.value
+        return self.table, self.key, self.value, self.encoding
 
 
 class Replacement(Model):

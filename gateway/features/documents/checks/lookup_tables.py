@@ -13,7 +13,7 @@ from typing import Final
 from gateway.config.document_edits import Lookup
 from gateway.config.parsing.scalars import choice
 from gateway.core.encoding.code_pages import sample_words
-from gateway.core.encoding.text_files import decode_stable
+from gateway.core.encoding.text_files import decode_file, decode_stable, marked_encoding
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.tag_cells import clean_cell
 from gateway.pipeline.plan.tables.tag_sheet import csv_rows
@@ -39,16 +39,30 @@ def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], No
     if is_workbook(data):
         raise ValueError(f"found a workbook in {name}, expected a CSV table: save it as CSV UTF-8")
     try:
+        text = _decode(data, lookup, warn)
+        return _table(_rows(text.removesuffix("\x1a"), name), lookup, warn)
+    except ConfigError as error:
+        position, _, reason = str(error).partition(": found ")
+        if not reason:  # an unknown encoding has no position
+            raise ValueError(str(error)) from None
+        found, _, expected = reason.partition(", expected ")
+        raise ValueError(f"found {found} in {position}, expected {expected or 'CSV UTF-8'}") from None
+
+
+def _decode(data: bytes, lookup: Lookup, warn: Callable[[str, str], None]) -> str:
+    name = lookup.table
+    if lookup.encoding is None or marked_encoding(data):
         text, encoding, guessed_line, _ = decode_stable(data, name)
         if guessed_line:
             words = ", ".join(map(repr, sample_words(text, 3)))
             found = f"text in {name} that is not UTF-8 and is read as {encoding} ({words})"
-            warn(found, "a table saved as CSV UTF-8")
-        return _table(_rows(text.removesuffix("\x1a"), name), lookup, warn)
-    except ConfigError as error:
-        position, _, reason = str(error).partition(": found ")
-        found, _, expected = reason.partition(", expected ")
-        raise ValueError(f"found {found} in {position}, expected {expected or 'CSV UTF-8'}") from None
+            warn(found, "a table saved as CSV UTF-8, or `encoding` with its code page")
+        return text
+    text = decode_file(data, name, lookup.encoding).text
+    detected = decode_file(data, name)
+    if not detected.is_guessed and detected.text != text:
+        warn(f"valid UTF-8 in {name}, which is read as {lookup.encoding}", "no `encoding` for a UTF-8 table")
+    return text
 
 
 def _rows(text: str, name: str) -> Iterator[Row]:

@@ -97,3 +97,26 @@ def test_a_western_word_does_not_become_partly_chinese():
 def test_the_warning_shows_the_words_as_they_are_sent():
     read("old;new\na;Počet\n".encode("cp1250"), warnings := [])
     assert "'Poèet'" in warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("encoding", "word"), [("cp1251", "Хирургия"), ("cp1250", "Łóżko"), ("cp949", "내과")]
+)
+def test_a_named_encoding_applies_unless_the_file_has_a_byte_order_mark(encoding, word):
+    for saved in (encoding, "utf-8-sig", "utf-16"):
+        assert read(f"old,new\na,{word}\n".encode(saved), encoding=encoding) == {"a": word}
+    assert Lookup(table="t.csv", encoding=encoding).columns != Lookup(table="t.csv").columns
+
+
+def test_a_named_encoding_for_valid_utf_8_gets_a_warning():
+    read("old,new\na,Süd\n", warnings := [], encoding="cp1250")
+    assert "valid UTF-8" in warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("encoding", "message"),
+    [("zlib", "encoding 'zlib'"), ("russian", "encoding 'russian'"), ("utf-8", "the byte 0xfc in t.csv:2")],
+)
+def test_a_wrong_encoding_is_an_error(encoding, message):
+    with pytest.raises(ValueError, match=f"^found {message}"):
+        read(b"old,new\na,S\xfcd\n", encoding=encoding)
