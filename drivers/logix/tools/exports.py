@@ -55,6 +55,7 @@ class Export(msgspec.Struct, kw_only=True):
     strings: set[str] = set()
     modules: dict[str, Declaration] = {}  # the tags of I/O modules, which aliases refer to
     ignored: list[tuple[int, str]] = []  # line and reason
+    guessed_encoding: tuple[int, str] | None = None  # the first line that is not UTF-8, and the code page
 
 
 class _Open(msgspec.Struct):
@@ -202,8 +203,9 @@ def parse_l5x(data: bytes, file: str) -> Export:
             f"{file}:1:1: found a file that is not XML, expected an L5X file: in Studio 5000, choose File > "
             "Save As and the type L5X. For a CSV tag list, use `gateway import logix-csv`"
         )
-    text = decode_file(data, file).text  # editors change the encoding, but not its declaration
-    body, reader = text.lstrip("\ufeff \t\r\n"), _L5xReader(file)
+    reader = _L5xReader(file)
+    text = _decode(data, file, reader.export)  # editors change the encoding, but not its declaration
+    body = text.lstrip("\ufeff \t\r\n")
     try:
         reader.parser.Parse(body.rstrip("\x1a"), True)
     except expat.ExpatError as error:
@@ -220,7 +222,7 @@ def parse_csv(data: bytes, file: str) -> Export:
     by_name: dict[tuple[str, str], Declaration] = {}
     notes: list[tuple[int, dict[str, str]]] = []
     has_header, is_escaped = False, True
-    for line, cells in _rows(data, file):
+    for line, cells in _rows(data, file, export):
         headings = [re.sub(r"[\W_]", "", cell).upper() for cell in cells]
         if {"TYPE", "SCOPE"} <= set(headings):  # each section of the file has its own header
             columns = headings if {"NAME", "DATATYPE"} <= set(headings) else []
@@ -275,12 +277,19 @@ def _csv_tag(row: dict[str, str], line: int, export: Export) -> Declaration | No
     return tag
 
 
-def _rows(data: bytes, file: str) -> Iterator[tuple[int, list[str]]]:
+def _decode(data: bytes, file: str, export: Export) -> str:
+    decoded = decode_file(data, file)
+    if decoded.is_guessed:
+        export.guessed_encoding = decoded.guessed_line, decoded.encoding
+    return decoded.text
+
+
+def _rows(data: bytes, file: str, export: Export) -> Iterator[tuple[int, list[str]]]:
     if is_workbook(data):
         for _, rows in read_sheets(data, file, None, rows_max=_SHEET_ROWS_MAX).sheets:
             yield from ((row.number, row.cells) for row in rows)
         return
-    text = decode_file(data, file).text
+    text = _decode(data, file, export)
     header = re.search(r'(?im)^[^\n]{0,200}?\b(?:TYPE|SCOPE|NAME)\b"? ?([,;\t|])[^\n]*DATA.?TYPE', text)
     reader = csv.reader(
         io.StringIO(text), delimiter=header[1] if header else ",", skipinitialspace=True, strict=False

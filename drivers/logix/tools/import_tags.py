@@ -109,10 +109,7 @@ class _Converter:
             "slot": export.slot or 0,
         }
         draft.devices[self._device.name] = self._device
-        if not export.host:
-            self._remark(1, f"the file has no address: replace `host: {PLACEHOLDER_HOST}`, and check `slot`")
-        for line, reason in export.ignored:
-            self._remark(line, f"skipped: {reason}")
+        self._remark_on_file(export)
         for owner, members in export.types.items():
             for name, member in members.items():
                 if member.alias_for and not member.type:
@@ -143,6 +140,16 @@ class _Converter:
                 "of a tag or member, such as 'Motor[2].*' or 'Program:Main.*'",
             )
         return draft
+
+    def _remark_on_file(self, export: Export) -> None:
+        if not export.host:
+            self._remark(1, f"the file has no address: replace `host: {PLACEHOLDER_HOST}`, and check `slot`")
+        if export.guessed_encoding:
+            line, encoding = export.guessed_encoding
+            advice = "check the descriptions, or save the file as UTF-8"
+            self._remark(line, f"the file is not UTF-8 and is read as {encoding}: {advice}")
+        for line, reason in export.ignored:
+            self._remark(line, f"skipped: {reason}")
 
     def _skip(self, operand: str, expected: str) -> None:
         """Record a part of the current tag that cannot be imported, if the pattern asks for it."""

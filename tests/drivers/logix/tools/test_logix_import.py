@@ -203,3 +203,10 @@ def test_arrays_can_be_imported_whole_or_by_element():
     ]
     found = rows(read_l5x(L5X.encode(), "a.L5X", arrays="elements", match="Grid"))
     assert found[-1] == "Grid[1,2] | REAL | °C"
+
+
+@pytest.mark.parametrize(("read", "text"), [(read_csv, CSV), (read_l5x, L5X)], ids=["csv", "l5x"])
+@pytest.mark.parametrize("encoding", ["utf-8", "cp1252"])
+def test_a_guessed_encoding_gets_a_remark(read, text, encoding):
+    draft = read((text + "\n<!-- Kühlung -->\n").encode(encoding, "replace"), "a")
+    assert ("is not UTF-8" in str(draft.remarks)) == (encoding == "cp1252")
