@@ -66,6 +66,7 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
             CLIENTS: ("full",),
         },
         labels={"full": "At the connection limit"},
+        choices={"full": {"refuse": "refuse the new client", "drop_idle": "disconnect an idle client"}},
         shown_if={"inbox_max": ("inbox",)},
     )
 

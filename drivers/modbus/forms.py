@@ -87,7 +87,11 @@ def server_hints(keys: Mapping[str, Collection[str]]) -> FormHints:
             "listen": "Address and port. `0.0.0.0` stands for all network interfaces.",
             "ca": "File with the CA certificates that verify the clients (PEM).",
         },
-        choices={"transport": _TRANSPORTS, "serial": SERIAL_CHOICES},
+        choices={
+            "transport": _TRANSPORTS,
+            "serial": SERIAL_CHOICES,
+            "full": {"refuse": "refuse the new client", "drop_idle": "disconnect an idle client"},
+        },
         examples={"listen": "0.0.0.0:502"},
         shown_if=_by_transport(keys),
     )
@@ -111,7 +115,13 @@ DEVICE: Final = FormHints(
         "watch": "Watch a life counter",
         "heartbeat": "Write a heartbeat",
     },
-    help={"unit": "Also called slave address. Many TCP devices expect 1 or 255."},
+    choices={
+        "bit_write": {"refuse": "not allowed", "mask": "mask write (FC 22)", "rmw": "read-modify-write"}
+    },
+    help={
+        "unit": "Also called slave address. Many TCP devices expect 1 or 255.",
+        "bit_write": "Read-modify-write loses a change that another client makes at the same time.",
+    },
 )
 
 CODING: Final = FormHints(

@@ -5,16 +5,19 @@ const OTHER_POSITION = / \((?:at |in )?\S+\.ya?ml:\d+(?::\d+)?\)| (?:at|in) \S+\
 const LONG_FORM = /(?:[,;:]? (?:or|such as) |[,:] )\{[^{}]*: [^{}]*\}/g;
 const DECIMAL_COMMA = /^'([-+]?\d+),(\d+)'$/;
 const KEY = /\bno '(\w+)'|'[^']*'|`(\w+)`|(?<![\w/.:{-])([a-z][a-z\d_]*)(?![\w/}-])(: )?/g;
-const BEFORE_KEY = /(?:^|\b(?:no|with|without|both|and|or|than|above|below) )$/;
+const BEFORE_KEY = /(?:^|\b(?:no|with|without|both|and|or|than|above|below|(?:exactly|least|most|only) one of) )$/;
 
 export const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()) + (/[.?!]$/.test(text) ? "" : "."); // a file name keeps its case
 
 /** Replaces keys with labels. Quoted text is the user's. A plain word counts as a key only where messages put keys. */
 function withLabels(text, labels) {
+  let keyEnd; // a list continues after a key and a comma
   return text.replace(KEY, (match, missing, code, word, colon = "", offset) => {
     const key = missing ?? code ?? word;
     if (!Object.hasOwn(labels, key)) return match;
-    const isProse = word && !word.includes("_") && (!BEFORE_KEY.test(text.slice(0, offset)) || /^at (most|least|or) /.test(text.slice(offset)));
+    const isAtKey = BEFORE_KEY.test(text.slice(0, offset)) || (keyEnd && text.slice(keyEnd, offset) === ", ");
+    const isProse = word && !word.includes("_") && (!isAtKey || /^at (most|least|or) /.test(text.slice(offset)));
+    if (!isProse) keyEnd = offset + match.length;
     return isProse ? match : `${missing ? "no " : ""}“${labels[key]}”${colon}`;
   });
 }

@@ -130,3 +130,14 @@ def test_a_wrong_database_url_does_not_ask_for_a_topic(open_page, erik):
     open_form(page, kind="uplink")
     assert "USER@HOST" in rejected(page, "url", {"name": "db", "kind": "postgres", "url": "127.0.0.1"})
     assert "'topic'" not in page.inner_text(FORM)
+
+
+def test_an_error_that_lists_fields_has_the_label_of_each(open_page):
+    page = open_page("erik", "connections")
+    page.get_by_role("button", name="Add recipient").click()
+    page.locator(FORM).get_by_label("Name").first.fill("shift")
+    page.locator(FORM).get_by_text("Save to draft").click()
+    assert page.locator(FORM).get_by_text("expected exactly one").first.text_content() == (
+        "Found no “Mail addresses”, “Webhook URL” or “Publish to a topic”, "
+        "expected exactly one of “Mail addresses”, “Webhook URL” and “Publish to a topic”."
+    )
