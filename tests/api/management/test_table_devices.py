@@ -174,3 +174,39 @@ def test_a_new_device_at_the_address_of_another_gets_a_note(rig):
 def test_a_decimal_comma_does_not_split_an_invalid_value(rig, cell, is_ambiguous):
     errors = upload(rig, f"device;tag;at;type;invalid\noven;x;hr:8;float32;{cell}\n")["errors"]
     assert [error["column"] for error in errors] == ["invalid"] * is_ambiguous
+
+
+@pytest.mark.parametrize("header", ["device;link;unit;use", "Name;Link;Unit ID;Template"])
+@pytest.mark.parametrize("unit", ["010", "10,0"])
+def test_usual_titles_and_formatted_integers(rig, header, unit):
+    table = f"{header}\n007;plc;{unit};eastron-sdm120\n{header}\n"
+    assert rig.request("POST tags/inspect", table.encode())[1]["is_table"]
+    assert upload(rig, table)["errors"] == []
+    assert drafted(rig).devices["007"].model.unit == 10
+    assert upload(rig, table)["notes"] == []
+
+
+def test_the_driver_decides_whether_digits_are_a_number_or_text(rig):
+    table = (
+        "device,link,link.driver,link.host,link.slot,link.url,link.client_id,topic\n"
+        "m,cpu,s7,127.0.0.1,02,,,\nn,broker,mqtt,,,mqtt://127.0.0.1,1.10,n\n"
+    )
+    assert upload(rig, table)["errors"] == []
+    site = drafted(rig)
+    assert (site.links["cpu"].model.slot, site.links["broker"].model.client_id) == (2, "1.10")
+
+
+def test_address_is_a_key_of_the_device_in_a_list_of_devices(rig):
+    assert upload(rig, "device,link,link.driver,instance,address\nm,b,bacnet,5,127.0.0.2\n")["errors"] == []
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        "device,link,unit,use\nm,plc,2\n",
+        "device,link,unit,Unit ID\nm,plc,2,3\n",
+        "device,link,device.unit,unit\nm,plc,2,3\n",
+    ],
+)
+def test_a_missing_or_second_cell_for_a_key_is_an_error(rig, table):
+    assert len(upload(rig, table)["errors"]) == 1

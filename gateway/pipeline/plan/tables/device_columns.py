@@ -5,14 +5,17 @@ They never change an existing one: rows are often copied from one device to anot
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
+from functools import cache
 from typing import Any, Final, NamedTuple
 
 from gateway.config.editing.document import Path
 from gateway.config.editing.operations import Operation
 from gateway.config.editing.short_forms import Settings, merged
-from gateway.config.model import UID
+from gateway.config.model import UID, Model
 from gateway.config.parsing.scalars import clip
+from gateway.config.resolve.identities import driver_of
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.site_tags import TagTables
 from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, cell_at
@@ -20,6 +23,8 @@ from gateway.pipeline.plan.tables.workbook import Row
 
 _LINK: Final = "link"
 _NAMES: Final = frozenset({(_LINK,), ("use",)})  # always text
+_FORMATTED_INTEGER: Final = re.compile(r"([0-9]{1,15})(?:[.,]00?)?")  # 010 or 10,0, but not 1,000
+_Types = dict[tuple[str, ...], set[str]]
 
 
 class _Column(NamedTuple):
@@ -43,6 +48,7 @@ class DeviceColumns:
         self._errors: Final = errors
         self._new: Final[dict[tuple[str, str], _Entry]] = {}
         self._ignored: Final[dict[str, dict[str, None]]] = {}  # the columns that differ, by existing device
+        places: dict[tuple[str, tuple[str, ...]], int] = {}
         for at, title in enumerate(header.cells):
             owner, *keys = title.split(".")
             if not keys or owner not in {DEVICE, _LINK}:
@@ -52,7 +58,9 @@ class DeviceColumns:
             if keys[0] in {UID, "tags"}:
                 text = f"found the key {keys[0]}, expected a setting that a new {owner} can copy"
                 errors.append(RowError(header.number, title, text))
-            self.columns[at] = _Column(title, f"{owner}s", tuple(keys))
+            column = self.columns[at] = _Column(title, f"{owner}s", tuple(keys))
+            if places.setdefault(column[1:], at) != at:
+                errors.append(RowError(header.number, title, "found this column twice, expected it once"))
 
     def cell(self, row: Row, key: str) -> str:
         """Return a row's cell for a key of its device, or an empty string."""
@@ -69,7 +77,7 @@ class DeviceColumns:
                     if cell:
                         self._read(device, row, column, cell)
         return [
-            Operation("add", path, self._settings(entry, uses_commas=uses_commas))
+            Operation("add", path, self._settings(entry, self._types(*path), uses_commas=uses_commas))
             for path, entry in self._new.items()
         ]
 
@@ -108,10 +116,30 @@ class DeviceColumns:
         if text:
             self._errors.append(RowError(row.number, column.title, text))
 
-    def _settings(self, entry: _Entry, *, uses_commas: bool) -> Settings:
+    def _text_at(self, path: Path) -> str:
+        """Return a setting of a new device or link, or else of the configuration."""
+        section, name, *keys = map(str, path)
+        if (entry := self._new.get((section, name))) is None:
+            return self._tables.workspace.text_at(path)
+        return next((cell for column, (cell, _) in entry.cells.items() if column.keys == tuple(keys)), "")
+
+    def _types(self, section: str, name: str) -> _Types:
+        """Return the types of the keys of a new device or link, which depend on its driver."""
+        kinds, is_device = self._tables.workspace.kinds, section == "devices"
+        driver = (
+            driver_of(self._text_at, kinds, name) if is_device else self._text_at((section, name, "driver"))
+        )
+        models = kinds.drivers.get(driver)
+        return {} if models is None else _key_types(models.device if is_device else models.link)
+
+    def _settings(self, entry: _Entry, types: _Types, *, uses_commas: bool) -> Settings:
         settings: Settings = {}
         for column, (cell, row) in entry.cells.items():
-            is_text = column.keys in _NAMES or column.keys[:-1] == ("attributes",)
+            is_text = (
+                column.keys in _NAMES
+                or column.keys[:-1] == ("attributes",)
+                or types.get(column.keys) == {"string"}
+            )
             try:
                 value = tag_cells.value_of_cell("", cell, uses_commas=uses_commas)
             except tag_cells.CellError as error:
@@ -119,6 +147,8 @@ class DeviceColumns:
                 continue
             if is_text and not isinstance(value, str):
                 value = cell
+            elif types.get(column.keys) == {"integer"} and (integer := _integer(cell)) is not None:
+                value = integer
             for key in reversed(column.keys):
                 value = {key: value}
             if value != {"defaults": {}}:
@@ -126,7 +156,22 @@ class DeviceColumns:
         return settings
 
 
+@cache
+def _key_types(model: type[Model]) -> _Types:
+    """Return the JSON Schema types of each key, other than null."""
+    return {
+        (key,): {str(option.get("type")) for option in schema.get("anyOf", [schema])} - {"null"}
+        for key, schema in model.model_json_schema().get("properties", {}).items()
+    }
+
+
+def _integer(cell: str) -> int | None:
+    return int(match[1]) if (match := _FORMATTED_INTEGER.fullmatch(cell)) else None
+
+
 def _has_value(settings: Any, keys: tuple[str, ...], cell: str) -> bool:
     for key in keys:
         settings = settings.get(key, {}) if isinstance(settings, dict) else {}
+    if isinstance(settings, int) and _integer(cell) == settings:
+        return True
     return cell == settings or tag_cells.is_unchanged("", cell, settings)

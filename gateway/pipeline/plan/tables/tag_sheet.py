@@ -23,7 +23,8 @@ TAG: Final = "tag"
 ROWS_MAX: Final = 100_000
 _TITLE_ROWS_MAX: Final = 20
 _SEPARATORS: Final = ",;\t|"
-_ALIASES: Final = {"name": TAG, "tag_name": TAG, "address": "at"}
+_TAG_ALIASES: Final = {"name": TAG, "tag_name": TAG, "address": "at"}
+_DEVICE_ALIASES: Final = {"name": DEVICE, "device_name": DEVICE, "unit_id": "unit", "template": "use"}
 _NO_HEADER: Final = (
     "found no header with the column 'tag', expected one such as device,tag,at,type,unit, or "
     "device,link,unit,use for a list of devices"
@@ -53,7 +54,8 @@ def read_tag_sheet(data: bytes, file: str, encoding: str | None = None) -> TagSh
     """Read a table of tags. Blocks. Raises `ConfigError`."""
     notes: list[str] = []
     if is_workbook(data):
-        sheets = read_sheets(data, file, None, rows_max=ROWS_MAX + _TITLE_ROWS_MAX).sheets
+        book = read_sheets(data, file, None, rows_max=ROWS_MAX + _TITLE_ROWS_MAX)
+        sheets = sorted(book.sheets, key=lambda sheet: sheet[0] in book.hidden)
         tables = [(name, rows) for name, rows in sheets if _header_index(rows) is not None]
         if len(tables) > 1:
             notes.append(f"Only the sheet {tables[0][0]} is read, not {', '.join(n for n, _ in tables[1:])}.")
@@ -68,12 +70,15 @@ def read_tag_sheet(data: bytes, file: str, encoding: str | None = None) -> TagSh
         raise ConfigError(f"{file}: {_NO_HEADER}")
     header = Row(rows[index].number, _titles(rows[index]))
     body = [Row(row.number, [clean_cell(cell) for cell in row.cells]) for row in rows[index + 1 :]]
+    first_title = clean_cell(rows[index].cells[0]).casefold()
     # joined tables repeat their header
-    body = [row for row in body if any(row.cells) and not _is_header_again(row, header)]
+    body = [row for row in body if any(row.cells) and not _is_header_again(row, header, first_title)]
     if len(body) > ROWS_MAX:
         raise ConfigError(f"{file}: found more than {ROWS_MAX} rows, expected at most that many")
     written = {clean_cell(cell).casefold() for cell in rows[index].cells}
-    is_native = "address" not in written and not written.isdisjoint({TAG, DEVICE})
+    is_native = TAG not in header.cells or (
+        "address" not in written and not written.isdisjoint({TAG, DEVICE})
+    )
     return TagSheet(header, body, notes, is_native)
 
 
@@ -90,7 +95,17 @@ def _title(cell: str) -> str:
 
 def _titles(row: Row) -> list[str]:
     titles = [_title(cell) for cell in row.cells]
-    return [title if _ALIASES.get(title, title) in titles else _ALIASES[title] for title in titles]
+    aliases = _DEVICE_ALIASES if _lists_devices(set(titles)) else _TAG_ALIASES
+    return [title if aliases.get(title, title) in titles else aliases[title] for title in titles]
+
+
+def _lists_devices(titles: set[str]) -> bool:
+    """Return whether each row is a device. `name` is a tag beside another device name or an address."""
+    if titles & {TAG, "tag_name", "at", "type"}:
+        return False
+    if "name" in titles:
+        return bool(titles & {"link", "host"}) and not titles & {DEVICE, "device_name", "address"}
+    return True
 
 
 def _is_header(titles: list[str]) -> bool:
@@ -99,8 +114,8 @@ def _is_header(titles: list[str]) -> bool:
     return TAG in titles or (DEVICE in titles and not keys.isdisjoint({"link", "host", "use"}))
 
 
-def _is_header_again(row: Row, header: Row) -> bool:
-    return row.cells[0].casefold() == header.cells[0].casefold() and _titles(row) == header.cells
+def _is_header_again(row: Row, header: Row, first_title: str) -> bool:
+    return row.cells[0].casefold() == first_title and _titles(row) == header.cells
 
 
 def _header_index(rows: Sequence[Row]) -> int | None:

@@ -112,12 +112,11 @@ class TagImport:
     def _read_header(self, header: Row) -> dict[str, int]:
         columns: dict[str, int] = {}
         for at, title in enumerate(header.cells):
-            is_of_device = at in self._device_columns.columns
-            if title in columns or (is_of_device and header.cells.index(title) < at):
+            if title in columns:
                 self.errors.append(
                     RowError(header.number, title, "found this column twice, expected it once")
                 )
-            elif is_of_device:
+            elif at in self._device_columns.columns:
                 continue
             elif title in {DEVICE, TAG} or self._tables.is_key(title):
                 columns[title] = at
@@ -144,9 +143,10 @@ class TagImport:
 
     def _read_row(self, device: str, row: Row, header: Row) -> None:
         name = cell_at(row, self._columns[TAG]) if TAG in self._columns else ""
-        if missing := next((key for key, at in self._columns.items() if at >= len(row.cells)), ""):
+        needed = [*self._columns.values(), *(() if TAG in self._columns else self._device_columns.columns)]
+        if missing := next((header.cells[at] for at in needed if at >= len(row.cells)), ""):
             text = (
-                f"found {len(row.cells)} cells, expected {max(self._columns.values()) + 1}: "
+                f"found {len(row.cells)} cells, expected {max(needed) + 1}: "
                 "add the missing values, or a separator for each empty cell"
             )
             self.errors.append(RowError(row.number, missing, text))

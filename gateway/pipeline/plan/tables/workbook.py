@@ -38,6 +38,7 @@ class WorkbookResult(msgspec.Struct):
 
     sheets: list[tuple[str, list[Row]]] = []
     names: list[str] = []
+    hidden: list[str] = []  # the names of the sheets that a spreadsheet does not show
     fault: str = ""
 
 

@@ -13,7 +13,7 @@ from datetime import date, datetime, time, timedelta
 from typing import Any, Final
 
 import msgspec
-from python_calamine import CalamineError, CalamineWorkbook, PasswordError, SheetTypeEnum
+from python_calamine import CalamineError, CalamineWorkbook, PasswordError, SheetTypeEnum, SheetVisibleEnum
 
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT, marked_cells
 from gateway.pipeline.plan.tables.workbook import Row, WorkbookResult
@@ -39,7 +39,8 @@ def read(data: bytes, sheet_name: str | None, rows_max: int) -> WorkbookResult:
     """Read all worksheets, or only the named one."""
     book = CalamineWorkbook.from_filelike(io.BytesIO(data))
     names = [metadata.name for metadata in book.sheets_metadata if metadata.typ is SheetTypeEnum.WorkSheet]
-    result = WorkbookResult(names=names)
+    hidden = [sheet.name for sheet in book.sheets_metadata if sheet.visible != SheetVisibleEnum.Visible]
+    result = WorkbookResult(names=names, hidden=hidden)
     marked = marked_cells(data)
     for name in names:
         if sheet_name not in {None, name}:
@@ -54,16 +55,23 @@ def read(data: bytes, sheet_name: str | None, rows_max: int) -> WorkbookResult:
 
 
 def _rows(sheet: Any, marked: dict[tuple[int, int], str], rows_max: int) -> list[Row]:
-    """Return the non-empty rows. A merged cell's value is repeated in all its rows and columns."""
+    """Return the non-empty rows, starting at the first column in use.
+
+    A merged cell's value is repeated in all its rows and columns.
+    """
+    omitted = sheet.start[1] if sheet.start else 0  # by `iter_rows`; marks and ranges count from column A
+    margin = min([omitted, *(column for _, column in marked)])
+    padding = [""] * min(omitted - margin, _COLUMNS_MAX)
     rows: list[Row] = []
     for number, values in enumerate(sheet.iter_rows(), 1):
-        cells = [_text(value) for value in values[:_COLUMNS_MAX]]
+        cells = [_text(value) for value in (padding + values)[:_COLUMNS_MAX]]
         if any(cells):
             rows.append(Row(number, cells))
             if len(rows) > rows_max:
                 return rows
     cells_by_row = {row.number: row.cells for row in rows}
-    for (number, column), mark in marked.items():
+    for (number, sheet_column), mark in marked.items():
+        column = sheet_column - margin
         if mark == NO_RESULT and column < _COLUMNS_MAX:  # the library may have omitted its row or column
             cells = cells_by_row.setdefault(number, [""] * (len(rows[0].cells) if rows else 0))
             cells += [""] * (column + 1 - len(cells))
@@ -72,16 +80,19 @@ def _rows(sheet: Any, marked: dict[tuple[int, int], str], rows_max: int) -> list
             is_percentage = mark == "%" and _is_number(row_cells[column])
             row_cells[column] = f"{100 * float(row_cells[column]):.12g}%" if is_percentage else mark
     rows = [Row(number, cells) for number, cells in sorted(cells_by_row.items())]
-    _spread(rows, sheet.merged_cell_ranges or ())
+    _spread(rows, sheet.merged_cell_ranges or (), margin)
     return rows
 
 
-def _spread(rows: Sequence[Row], ranges: Sequence[tuple[tuple[int, int], tuple[int, int]]]) -> None:
+def _spread(
+    rows: Sequence[Row], ranges: Sequence[tuple[tuple[int, int], tuple[int, int]]], margin: int
+) -> None:
     """Copy the text of each merged range into all its cells. The ranges use zero-based rows and columns."""
     numbers = [row.number for row in rows]
-    for (top, left), (bottom, right) in ranges:
+    for (top, first), (bottom, last) in ranges:
+        left, right = first - margin, last - margin
         inside = rows[bisect_left(numbers, top + 1) : bisect_left(numbers, bottom + 2)]
-        if not inside or inside[0].number != top + 1 or left >= len(inside[0].cells):
+        if not inside or inside[0].number != top + 1 or not 0 <= left < len(inside[0].cells):
             continue
         text = inside[0].cells[left]
         for row in inside:
