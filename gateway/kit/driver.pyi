@@ -23,6 +23,7 @@ from gateway.config.section_models.links import Demote, Device, Link
 from gateway.config.section_models.servers import Exposed, Exposure, ServerLink
 from gateway.config.site import DeviceSpec, ExposedPoint, LinkSpec, ScanClass, Site
 from gateway.config.tag import Tag
+from gateway.config.tag_parts import Write
 from gateway.config.tags.device_tags import per_template
 from gateway.config.tags.tag_spec import TagSpec
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size
@@ -266,12 +267,13 @@ __all__ = [
     "Tester", "Timetable", "TlsFiles", "TrustStore", "UdpOpener", "UnmappedPoints", "UplinkIntakes",
     "UsesGate", "UsesWrittenValues", "Validate", "ValidatingTarget", "Value", "ValueForm",
     "ValueHoldingDriver", "ValueLimits", "ValueShape", "ValueType", "Verdict", "WaitsForEarlierVersion",
-    "Watches", "WebClient", "WebClientKeys", "WebCredentials", "WireCounts", "Witness", "WriteError",
-    "WriteGuard", "WrittenValues", "apply_limit", "backoff_of", "command_limits", "confirm_request",
-    "current_environment", "decode_text", "device_layout", "echo", "emit", "encode_text", "format_ranges",
-    "generator_for", "has_lost_role", "inhibition_check", "is_same_value", "is_withdrawn", "json_option",
-    "layouts_by_scan", "limits_of", "link_of_config", "link_of_options", "link_report", "no_claims",
-    "open_tls", "part_of", "per_template", "quality", "raise_if_cancelled", "ranges_of", "raw_connection",
-    "reject_if_inhibited", "report_clock", "scan_layouts", "select_page", "server_report", "station_command",
-    "step_connect", "step_listen", "step_open_port", "stream_opener", "tls_files", "write_outcome",
+    "Watches", "WebClient", "WebClientKeys", "WebCredentials", "WireCounts", "Witness", "Write",
+    "WriteError", "WriteGuard", "WrittenValues", "apply_limit", "backoff_of", "command_limits",
+    "confirm_request", "current_environment", "decode_text", "device_layout", "echo", "emit", "encode_text",
+    "format_ranges", "generator_for", "has_lost_role", "inhibition_check", "is_same_value", "is_withdrawn",
+    "json_option", "layouts_by_scan", "limits_of", "link_of_config", "link_of_options", "link_report",
+    "no_claims", "open_tls", "part_of", "per_template", "quality", "raise_if_cancelled", "ranges_of",
+    "raw_connection", "reject_if_inhibited", "report_clock", "scan_layouts", "select_page", "server_report",
+    "station_command", "step_connect", "step_listen", "step_open_port", "stream_opener", "tls_files",
+    "write_outcome",
 ]  # fmt: skip
