@@ -126,7 +126,7 @@ tools:
   scan of registers that can only be read together: {status: todo, why: "the scan tries single addresses; if a device rejects a read of half a value, the value is found only within a block that the device returns in full"}
   SunSpec discovery, compared with pysunspec2: {status: done, proof: [tests/drivers/modbus/test_sunspec.py, tests/console/editing/test_device_catalogue.py]}
   a map that does not fit gives no good value: {status: done, proof: [tests/drivers/modbus/polling/test_guards.py]}
-  SunSpec chains with a wrong model length: {status: todo, why: "discovery does not search for the next model, so the later ones are missing, with a remark"}
+  SunSpec chains with a wrong length in a repeating or vendor model: {status: todo, why: "later models are missing; there is no remark if the length is possible and leads to the registers 0xFFFF, 0"}
   ending a stored pulse on a link whose devices are all disabled: {status: todo, why: "the link stays closed, and health warns until a device is enabled"}
   SunSpec sync groups and network addresses: {status: todo, why: "points that must be written in one request are read-only; ipaddr, ipv6addr and eui48 are skipped with a remark"}
   parts of a slow scan with expect or distant scale factors: {status: todo, why: "its values are published together after the last check, with the time of the first response"}

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 from drivers.modbus.browse.ranges import Cause, Failure
+from drivers.modbus.sunspec.definitions import Group
 from drivers.modbus.wire.pdu import ADDRESS_COUNT
 from gateway.core.errors import ConfigError, LinkError
 
@@ -62,16 +63,20 @@ class ChainReader:
             f"found no SunSpec marker ({tried}): check the unit ID, and that SunSpec is turned on"
         )
 
-    async def headers(self, base: int, remark: Callable[[str], None]) -> list[ModelHeader]:
+    async def headers(
+        self, base: int, definitions: Mapping[int, Group], remark: Callable[[str], None]
+    ) -> list[ModelHeader]:
         """Return the models in order. Raises `ConfigError` if the chain is invalid."""
         headers: list[ModelHeader] = []
         start = base + len(MARKER)
         while True:
-            words = await self._request(start, HEADER) if start + HEADER <= ADDRESS_COUNT else None
+            words = await self._header_at(start)
             if words is None or words[0] == 0:
                 remark(f"the chain stops at hr:{start} without an end marker, so models may be missing")
                 return headers
             if words[0] == _END:
+                if words[1]:  # 0xFFFF is also the value "not implemented" within a model
+                    remark(f"the end marker at hr:{start} has length {words[1]}, so models may be missing")
                 return headers
             header = ModelHeader(words[0], start, words[1])
             if header.end > ADDRESS_COUNT:
@@ -83,7 +88,26 @@ class ChainReader:
             if len(headers) == MODELS_MAX:
                 raise ConfigError(f"found more than {MODELS_MAX} models, expected an end marker")
             headers.append(header)
-            start = header.end
+            start = await self._next_start(header, definitions, remark)
+
+    async def _next_start(
+        self, header: ModelHeader, definitions: Mapping[int, Group], remark: Callable[[str], None]
+    ) -> int:
+        """Return the address after a model. If its length is wrong, also try that of its definition."""
+        model = definitions.get(header.id)
+        if model is None or model.can_have(HEADER + header.length):
+            return header.end
+        problem = f"{header} has the wrong length {header.length}"
+        for start in sorted({header.end, header.end if model.groups else header.start + model.size}):
+            words = await self._header_at(start)
+            if words and words[0] in definitions and definitions[words[0]].can_have(HEADER + words[1]):
+                remark(f"{problem}; the chain continues with model {words[0]} at hr:{start}")
+                return start
+        remark(f"{problem}, so later models may be missing")
+        return header.end
+
+    async def _header_at(self, start: int) -> tuple[int, ...] | None:
+        return await self._request(start, HEADER) if start + HEADER <= ADDRESS_COUNT else None
 
     async def registers(self, header: ModelHeader) -> list[int] | None:
         """Return a model's registers, including its header, or None if the device rejects some of them."""

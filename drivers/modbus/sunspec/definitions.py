@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from importlib.resources import files
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 import msgspec
@@ -45,6 +46,21 @@ class Group(msgspec.Struct, frozen=True):
     count: str | int = 1  # a number, the name of the point that has it, or 0 to fill the model
     points: tuple[PointDefinition, ...] = ()
     groups: tuple[Group, ...] = ()
+
+    @property
+    def size(self) -> int:
+        """The number of registers without the inner groups. That of a model includes its header."""
+        return sum(point.size for point in self.points)
+
+    def can_have(self, size: int) -> bool:
+        """Return whether the model can have this many registers, for some number of repetitions."""
+        rest = size - self.size
+        if len(self.groups) > 1 or any(group.groups for group in self.groups):
+            return rest >= 0
+        last = self.groups[0] if self.groups else self
+        pads = takewhile(lambda point: point.type == "pad", reversed(last.points))  # these are optional
+        missing = -rest % last.size if self.groups and rest > 0 else -rest
+        return 0 <= missing <= sum(pad.size for pad in pads)
 
 
 class _ModelFile(msgspec.Struct):
@@ -91,7 +107,7 @@ class ModelLayout:
         self._add(model, (), {})
         # A device may reserve space for more instances of the last group than it has.
         last = model.groups[-1] if model.groups else None
-        spare = sum(point.size for point in last.points) if last and not last.groups else 0
+        spare = last.size if last and not last.groups else 0
         rest = len(words) - self._offset
         if rest > 0 and (not spare or rest % spare):
             raise ValueError(f"found length {len(words) - 2}, expected {self._offset - 2}")

@@ -39,7 +39,7 @@ async def discover(
     `source` names the device in remarks. Raises `LinkError` or `ConfigError`.
     """
     reader, builder = ChainReader(read, size_max), _MapBuilder(source)
-    headers = await reader.headers(await reader.find_base(), builder.remark)
+    headers = await reader.headers(await reader.find_base(), definitions, builder.remark)
     omitted, unknown = [], []
     for header, name in zip(headers, model_names(headers, definitions), strict=True):
         if header.id not in definitions:

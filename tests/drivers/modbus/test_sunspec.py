@@ -158,6 +158,28 @@ def test_irregular_chains_are_reported():
         assert text in remarks
 
 
+@pytest.mark.parametrize("length", [0, 48, 49, 51, 52, 157])
+def test_a_wrong_length_does_not_hide_the_later_models(length):
+    template, remarks = discovered(chain([103, length, *model(103)[2:]], model(203)))
+    expected, _ = discovered(chain(model(103), model(203)))
+    assert template.tags["meter-power"].keys == expected.tags["meter-power"].keys
+    assert "power" not in template.tags
+    assert f"has the wrong length {length}" in remarks
+
+
+@pytest.mark.parametrize(
+    "words",
+    [[120, 1, 0, 0xFFFF, 0], [126, 1, 0, 0xFFFF, 0], [705, 1, 0, 0xFFFF, 0], [64900, 0, 0xFFFF, 0xFFFF]],
+)
+def test_a_wrong_length_that_leads_to_a_false_end_marker_is_reported(words):
+    assert "models may be missing" in discovered(chain(words, model(203)))[1]
+
+
+def test_the_lengths_of_standard_models_are_accepted():
+    words = chain(*(model(number) for number in definitions() if number < 1000))
+    assert "length" not in discovered(words, models=())[1]
+
+
 def test_other_data_in_place_of_the_end_marker_ends_the_chain():
     template, remarks = discovered(chain(model(103), [64999, 60000]))
     assert "power" in template.tags
