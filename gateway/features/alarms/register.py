@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.alarms import REMOVED_COMMENT, AlarmPriority, AlarmState
-from gateway.core.quality import BAD
+from gateway.core.quality import BAD, BLOCKED
 from gateway.features.alarms.alarm import Alarm, AlarmSpec, ClockReading, Reading
 from gateway.features.alarms.flood import FloodCounter
 
@@ -165,9 +165,9 @@ class AlarmRegister:
         alarm.reading = reading
         if alarm.delay_started_ns is not None and alarm.bad_since_ns is None:
             alarm.bad_since_ns = now.monotonic_ns
-        is_shown = (
-            alarm.state.quality == reading.quality if reading.is_undecided else alarm.state.quality & BAD
-        )
+        # Other reasons of a bad value can alternate with each scan, so only the first is published.
+        difference = alarm.state.quality ^ reading.quality
+        is_shown = not (difference if reading.is_undecided else difference & (BAD | BLOCKED))
         if alarm.is_listed and not is_shown:
             self._update(alarm, now, quality=reading.quality)
 

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.alarms import AlarmState, Fault
-from gateway.core.quality import BAD, COMM_LOST
+from gateway.core.quality import BAD, COMM_LOST, DISABLED
 from gateway.features.alarms.alarm import Alarm, AlarmSpec, ClockReading, Reading
 from gateway.features.alarms.register import AlarmRegister
 
@@ -74,6 +74,15 @@ class ReportedFaults:
         for by_code in self._sets.get(device, {}).values():
             for alarm in by_code.values():
                 self._register.mark_bad_value(alarm, Reading(quality=BAD | COMM_LOST), now)
+
+    def set_disabled(self, devices: Collection[str], now: ClockReading) -> None:
+        """Show which active faults are of disabled devices. After enabling, they are bad until a report."""
+        for _part, by_code in self._parts():
+            for alarm in by_code.values():
+                if alarm.spec.source in devices and alarm.state.is_active:
+                    self._register.mark_bad_value(alarm, Reading(quality=DISABLED), now)
+                elif alarm.reading.quality == DISABLED:
+                    self._register.mark_bad_value(alarm, Reading(quality=BAD | COMM_LOST), now)
 
     def remove_normal(self, now: ClockReading) -> None:
         """Remove the alarms that have cleared and been acknowledged."""

@@ -177,6 +177,8 @@ class AlarmService(FlowService[AlarmPlan]):
                 if self._marks.was_interrupted
                 else tuple(dict.fromkeys((*saved.to_restate, *changed)))
             )
+        disabled = {name for name, device in section.points.devices.items() if not device.is_enabled}
+        self._reported.set_disabled(disabled, now)
         previous, self._layouts = self._layouts, {}
         for planned in section.layouts:
             before = previous.get(planned.layout)

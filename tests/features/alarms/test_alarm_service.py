@@ -10,7 +10,7 @@ import pytest
 
 from gateway.core.alarms import AlarmPriority, Fault
 from gateway.core.point import Priority
-from gateway.core.quality import BAD, COMM_LOST
+from gateway.core.quality import BAD, COMM_LOST, DISABLED
 from gateway.features.alarms.config import alarms_section
 from gateway.features.alarms.events import AlarmMessages
 from gateway.features.alarms.payloads import AlarmList, AlarmsDone
@@ -129,6 +129,27 @@ def test_onset_during_the_disk_write_is_not_acknowledged(tmp_path: Path) -> None
         rig.before_write = comes_again
         assert "again" in await rig.service.acknowledge("tank/level:high", by="anna")
         assert not rig.alarms_by_name()["tank/level:high"].is_acknowledged
+
+    run(main())
+
+
+def test_a_reported_fault_shows_that_its_device_is_disabled(tmp_path: Path) -> None:
+    text = """version: 1
+gateway: {name: gw}
+links: {bus: {driver: can, channel: can0}}
+devices: {tank: {link: bus, node: 1, enabled: %s, tags: {error: {at: emcy}}}}
+"""
+    enabled, disabled = (compile_config(tmp_path, text % value) for value in ("true", "false"))
+
+    async def main() -> None:
+        disk = FaultyFileSystem()
+        rig = await AlarmRig(disk).start(enabled)
+        rig.service.report("tank", [Fault(code="leak", text="Leak")])
+        await rig.seconds(2)
+        after = await AlarmRig(disk.after_crash(1)).start(disabled)
+        assert after.alarms_by_name()["tank:leak"].quality == DISABLED
+        after.use(enabled)
+        assert after.alarms_by_name()["tank:leak"].quality == BAD | COMM_LOST
 
     run(main())
 

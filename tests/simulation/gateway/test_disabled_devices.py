@@ -153,6 +153,26 @@ def test_disabling_ends_the_alarm_of_a_dead_link(simulate):
         assert await editor.alarms() == []
 
 
+def test_a_listed_alarm_shows_whether_its_device_is_disabled(simulate):
+    @simulate("plc")
+    async def _(editor, world):
+        async def quality():
+            alarms = (await world.get("/v1/alarms"))["alarms"]
+            return next(alarm["quality"] for alarm in alarms if alarm["name"].startswith("plc/a"))
+
+        tags = world.configuration()["devices"]["plc"]["tags"]
+        tags = tags | {"a": tags["a"] | {"alarm": {"high": 0.5}}}
+        await editor.set("plc", tags=tags)
+        await editor.set("plc", tags=tags, enabled=False)
+        await world.stop()
+        await world.start()
+        await editor.steps("plc goes refuse", "wait 3")
+        assert await quality() == DISABLED
+        await editor.set("plc", tags=tags)
+        await editor.steps("wait 10")
+        assert await quality() != DISABLED
+
+
 def test_a_duration_is_a_scan_class_across_reloads(simulate):
     @simulate("plc", "cloud")
     async def _(editor, world):
