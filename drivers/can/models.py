@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import Field
 
-from drivers.can.address import AddressField
+from drivers.can.address import AddressField, parse_address
 from drivers.can.bus.keys import INTERFACES, SOCKETCAN, BitRate, Channel, Files, is_interface
 from drivers.can.canopen.address import ObjectAddress
 from drivers.can.canopen.keys import CanopenKeys
@@ -195,9 +194,15 @@ class CanDevice(J1939DeviceKeys, CanopenKeys, SignalKeys, Device):
 
     @classmethod
     def fixed_addresses(cls, settings: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
-        addresses = (str(tag.get("at")) for tag in settings["tags"].values())
-        advice = "replace the identifier by a CANopen object or a J1939 parameter"
-        return [(address, advice) for address in addresses if re.match(r"(?i)0x[0-9a-f]+x?:", address)]
+        is_j1939 = settings.get("source") is not None or settings.get("name") is not None
+        for tag in settings["tags"].values():
+            try:
+                place = parse_address(str(tag.get("at"))).place
+            except ValueError:  # a calculated tag, or an error that validation reports
+                continue
+            is_identifier = isinstance(place, BitField) and not place.is_pgn
+            if is_identifier or (isinstance(place, NamedSignal) and not is_j1939):
+                yield tag["at"], "replace it by a CANopen object or a J1939 parameter"
 
     def files(self) -> tuple[str, ...]:
         return () if self.eds is None else (self.eds,)

@@ -19,7 +19,7 @@ reading:
   a silent topic turns bad: {status: done, proof: *driver}
   availability topics and last wills: {status: done, proof: *driver}
   wildcards discover devices, without losing their first messages: {status: done, proof: [tests/system/reloads/test_discovered_devices.py, tests/drivers/mqtt/test_mqtt_discovery.py]}
-  counting up `where` in a duplicated device: {status: todo, why: "a copy on the same topic selects the records of the original until it is edited"}
+  overlapping `where` in a duplicated device: {status: todo, why: "only equal conditions are refused, not a value that is also in the list of another device"}
   discovering devices by a field of a shared topic: {status: todo, why: "not implemented: a discovered device needs a topic of its own"}
   another gateway's messages, with quality and time, without duplicates: {status: done, proof: &collector [tests/system/publishing/test_collector.py, tests/drivers/mqtt/test_mqtt_gateway_format.py]}
   killing the sending or the collecting gateway loses nothing: {status: done, how: "only messages that the collector was writing can be stored twice", proof: *collector}

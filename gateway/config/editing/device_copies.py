@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from typing import Annotated, Any, ClassVar, Final
 
 import msgspec
 
+from gateway.config.editing.device_addresses import PEER_KEYS, WHERE, DeviceAddresses
 from gateway.config.editing.document import EditError, Path, as_integer
 from gateway.config.editing.references import with_own_references
 from gateway.config.editing.series import count_up
@@ -26,7 +27,7 @@ COPIES_MAX: Final = 1000
 # Limit (Console): Tags that the copies of one edit repeat, not counting those of a template or map.
 # Beyond: 422. Save the device as a template first.
 COPIED_TAGS_MAX: Final = 20_000
-_PEER_KEYS: Final = ("host", "url", "port")
+_CONDITION: Final = f"{WHERE}."  # the prefix of the keys of a series that name a path of `where`
 _INDIVIDUAL_KEYS: Final = ("link", "host", "enabled", "attributes", UID)
 _Addresses = Annotated[
     dict[str, Annotated[str, msgspec.Meta(max_length=1024)] | int], msgspec.Meta(max_length=8)
@@ -68,6 +69,10 @@ class Original:
         self._path: Final = path
         self._name: Final = str(path[1])
         self._written: Final[Settings] = written
+        self._settings: Final = merged(workspace.value_at(("templates", str(written.get("use")))), written)
+        self._conditions: Final[Settings] = (
+            where if isinstance(where := self._settings.get(WHERE), dict) else {}
+        )
         self._models: Final = workspace.kinds.drivers.get(
             driver_of(workspace.text_at, workspace.kinds, path[1])
         )
@@ -86,20 +91,24 @@ class Original:
         """Yield the device's addresses on its link, and then that of its peer."""
         if (models := self._models) is None:
             return
+        conditions = {f"{_CONDITION}{path}": f"Message field {path}" for path in self._conditions}
         for part, model, keys in (
-            ("device", models.device, (*models.device.address_keys, "host")),
-            ("link", models.link, _PEER_KEYS),
+            ("device", models.device, (*models.device.address_keys, *conditions, "host")),
+            ("link", models.link, PEER_KEYS),
         ):
+            labels = {**hints_of(model).labels, **conditions}
             for key in keys:
                 value = self._setting(part, key)
                 if value is None and part == "device" and key in model.model_fields:
                     value = model.model_fields[key].default
                 owner = self._link if part == "link" else self._path
-                if isinstance(value, str | int) and not self._values.has_secret((*owner, key), value):
+                if isinstance(value, str | int) and not self._values.has_secret(
+                    (*owner, *key.split(".", 1)), value
+                ):
                     yield AddressField(
                         part=part,
                         key=key,
-                        label=hints_of(model).labels.get(key, key.replace("_", " ").capitalize()),
+                        label=labels.get(key, key.replace("_", " ").capitalize()),
                         current=str(value),
                         suggested=self._free_address(part, key, value),
                     )
@@ -121,12 +130,7 @@ class Original:
             raise EditError(str(error)) from None
         for section in ("devices", "links") if series.link else ("devices",):
             _check_names(self._workspace, section, [copy.name for copy in copies])
-        owners = self._neighbours(series.device) if series.device and not series.link else {}
-        for copy in copies:
-            if owner := owners.get(tuple(map(str, copy.device.values()))):
-                raise EditError(f"the copy {copy.name} would have the address of {owner}: start at another")
-        if self._shares_peer(series):
-            self._refuse_fixed_addresses()
+        self._refuse_shared_field_points(copies)
         return copies
 
     def link_to_share(self, series: Series) -> Settings | None:
@@ -146,7 +150,7 @@ class Original:
             self._refuse_secret(self._link, {key: link[key] for key in link if key not in series.link})
         has_uid = device_takes_uid(workspace.text_at, workspace.kinds, self._name, "device")
         for copy in self.expand(series):
-            device = {**with_own_references(self._written, self._name, copy.name), **copy.device}
+            device = {**with_own_references(self._written, self._name, copy.name), **self._changed_keys(copy)}
             if copy.link:
                 yield self._link, copy.name, {**link, **copy.link}
                 device["link"] = copy.name
@@ -173,50 +177,89 @@ class Original:
         """Return whether the copies have addresses of their own at the peer of their original."""
         return bool(series.device) and not series.link and "host" not in series.device
 
-    def _refuse_fixed_addresses(self) -> None:
-        """Keep a copy from showing the values of its original, and from sending commands to it."""
-        if self._models is None:
-            return
-        template = self._workspace.value_at(("templates", str(self._written.get("use"))))
-        settings = merged(template, self._written)
-        written = settings["tags"] if isinstance(settings.get("tags"), dict) else {}
-        tags = {
-            name: merged(settings.get("defaults"), tag)
-            for name, tag in written.items()
-            if isinstance(tag, dict)
-        }
-        for address, advice in self._models.device.fixed_addresses(settings | {"tags": tags}):
-            raise EditError(
-                f"the copies would still use {format_value(address)} of {self._name}: first {advice}"
-            )
+    def _changed_keys(self, copy: Series) -> Settings:
+        keys: Settings = {}
+        for key, value in copy.device.items():
+            if key.startswith(_CONDITION):
+                keys.setdefault(WHERE, dict(self._conditions))[key.removeprefix(_CONDITION)] = value
+            elif key == WHERE:
+                raise EditError(f"found the key {WHERE}, expected one of its paths, as in {_CONDITION}id")
+            else:
+                keys[key] = value
+        return keys
 
-    def _neighbours(self, keys: Collection[str]) -> dict[tuple[str, ...], str]:
-        """Return the devices whose address differs from this one's only in `keys`, by the values of those."""
-        fixed = {"link", "host", *(self._models.device.address_keys if self._models else ())}.difference(keys)
+    def _refuse_shared_field_points(self, copies: list[Series]) -> None:
+        """Keep a copy from showing the values of another device, and from sending commands to it."""
+        if self._models is None or self._models.tag.is_stored_by_identity:
+            return
+        addresses = DeviceAddresses(self._workspace, self._models)
+        own = addresses.of(self._name, self._settings, {})
+        changed = [self._settings | self._changed_keys(copy) for copy in copies]
+        new = [addresses.of(copy.name, keys, copy.link) for copy, keys in zip(copies, changed, strict=True)]
+        peers = {address.peer for address in new}
+        owners = addresses.owners(peers) | {own: self._name}
+        for copy, address in zip(copies, new, strict=True):
+            if (owner := owners.setdefault(address, copy.name)) != copy.name:
+                advice = "enter another" if any(self.address_fields()) else "add a new device instead"
+                raise EditError(f"the copy {copy.name} would have the address of {owner}: {advice}")
+        if own.peer not in peers:
+            return
+        tags = self._tags()
+        for fixed, advice in self._models.device.fixed_addresses(self._settings | {"tags": tags}):
+            raise EditError(
+                f"the copies would still use {format_value(fixed)} of {self._name}: first {advice}"
+            )
+        if self._conditions and any(
+            addresses.of(copy.name, keys | {WHERE: self._conditions}, copy.link) == own
+            for copy, keys in zip(copies, changed, strict=True)
+        ):
+            self._refuse_unselected(tags)
+
+    def _refuse_unselected(self, tags: dict[str, Settings]) -> None:
+        """Refuse the commands and plain topics of copies that differ only in `where`, which ignores them."""
+        for name, tag in tags.items():
+            for part, value in (
+                ("command", tag.get("write")),
+                ("topic", "at" not in tag and tag.get("topic")),
+            ):
+                if value and "{device}" not in str(value):
+                    raise EditError(
+                        f"the copies would still reach {self._name}/{name}: put {{device}} in its {part}"
+                    )
+
+    def _tags(self) -> dict[str, Settings]:
+        tags, defaults = self._settings.get("tags"), self._settings.get("defaults")
+        written = tags if isinstance(tags, dict) else {}
+        return {name: merged(defaults, tag) for name, tag in written.items() if isinstance(tag, dict)}
+
+    def _taken(self, key: str) -> set[str]:
+        """Return the values of `key` in the devices whose address differs from this one's only there."""
+        fixed = {"link", "host", *(self._models.device.address_keys if self._models else ())} - {key}
         value_at = self._workspace.value_at
         return {
-            tuple(str(value_at(("devices", name, key))) for key in keys): str(name)
+            str(value_at(("devices", name, *key.split(".", 1))))
             for name in self._workspace.names("devices")
-            if all(value_at(("devices", name, key)) == self._written.get(key) for key in fixed)
+            if all(value_at(("devices", name, other)) == self._written.get(other) for other in fixed)
         }
 
     def _free_address(self, part: str, key: str, value: str | int) -> str:
-        taken = self._neighbours([key]) if part == "device" else {}
-        address = _successor(value, is_peer=key in _PEER_KEYS)
-        while address and (address,) in taken:
-            address = _successor(address, is_peer=key in _PEER_KEYS)
+        taken = self._taken(key) if part == "device" else set()
+        address = _successor(value, is_peer=key in PEER_KEYS)
+        while address and address in taken:
+            address = _successor(address, is_peer=key in PEER_KEYS)
         return address
 
     def _setting(self, part: str, key: str) -> Any:
         if part == "link":
             return self._workspace.value_at((*self._link, key))
-        inherited = self._workspace.value_at(("templates", str(self._written.get("use")), key))
-        return self._written.get(key, inherited)
+        if key.startswith(_CONDITION):
+            return self._conditions.get(key.removeprefix(_CONDITION))
+        return self._settings.get(key)
 
     def _addresses(self, part: str, first: dict[str, str | int], steps: int) -> dict[str, str | int]:
         addresses = {}
         for key, value in first.items():
-            address = count_up(value, steps, is_peer=key in _PEER_KEYS)
+            address = count_up(value, steps, is_peer=key in PEER_KEYS)
             addresses[key] = address if isinstance(self._setting(part, key), str) else as_integer(address)
         return addresses
 

@@ -174,6 +174,9 @@ def test_a_copy_at_another_unit_shares_the_host_of_its_original(tmp_path):
         ("mqtt", "topic", "availability: [{topic: '%s'}]", "tele/1/LWT", "bridge/state"),
         ("opcua", "root", "tags: {a: {at: '%s'}}", "ns=2;s=Press1.Speed", "/Speed"),
         ("can", "node", "tags: {a: {at: '%s'}}", "0x181:0|8@1+", "0x6041/0"),
+        ("can", "node", "tags: {a: {at: '%s'}}", "385:0|8@1+", "0x6041/0"),
+        ("can", "node", "tags: {a: {at: '%s'}}", "Pump.Speed", "0x6041/0"),
+        ("can", "source", "tags: {a: {at: '%s'}}", "0x181:0|8@1+", "EEC1.EngineSpeed"),
         ("snmp", "index", "tags: {a: {at: '%s'}, b: {at: 1.3.6.0}}", "1.3.6.1", "1.3.6.{index}"),
     ],
 )
@@ -189,3 +192,70 @@ def test_a_copy_at_another_address_never_reaches_its_original(
         edit(site(fixed), copy(device={key: "2"}))
     assert "m2" in edit(site(relative), copy(device={key: "2"}))
     assert "m2" in edit(site(fixed), copy(device={key: "2"}, link={"url": "other"}))
+
+
+BROKER = "driver: mqtt, url: 'mqtt://127.0.0.1'"
+
+
+def on_link(link, device):
+    head = "version: 1\ngateway: {name: gw}\n"
+    return f"{head}links:\n  bus: {{{link}}}\ndevices:\n  m1: {{link: bus, {device}}}\n"
+
+
+@pytest.mark.parametrize(
+    ("site", "series", "owner"),
+    [
+        (SITE, {}, "m1"),
+        (SITE, {"link": {"host": "127.0.0.7:1502"}, "count": 2}, "m1"),
+        (SITE, {"link": {"host": "127.0.0.8:1502"}, "device": {"unit": 99}}, "z"),
+        (SITE.replace("3s", "wrong"), {}, "m1"),
+        ("devices:\n  m1: {host: 127.0.0.1, unit: 1}\n", {"device": {"host": "127.0.0.1:502"}}, "m1"),
+        (on_link(BROKER, "topic: all, where: {id: 1}"), {}, "m1"),
+        (on_link(BROKER, "topic: all, where: {id: 1}"), {"device": {"where.id": "0"}, "count": 2}, "m1"),
+        (on_link("driver: http, listen: '127.0.0.1:1'", "where: {id: 1}"), {}, "m1"),
+        (on_link("driver: can, channel: can0", "tags: {a: {at: Pump.Speed}}"), {}, "m1"),
+        (on_link("driver: s7, host: 127.0.0.1", "tags: {a: {at: DB1.DBW0}}"), {}, "m1"),
+    ],
+    ids=lambda value: str(value)[-30:],
+)
+def test_no_copy_has_the_field_points_of_another_device(site, series, owner):
+    with pytest.raises(EditError, match=f"would have the address of {owner}"):
+        edit(site, copy(**series))
+
+
+@pytest.mark.parametrize(
+    "site",
+    [
+        on_link(BROKER, "topic: 'hall/{device}', tags: {a: {}}"),
+        on_link("driver: http, listen: '127.0.0.1:1'", "tags: {a: {at: a}}"),
+        on_link("driver: memory", "tags: {a: {type: float}}"),
+    ],
+    ids=["topic", "webhook", "memory"],
+)
+def test_a_new_name_can_be_enough(site):
+    assert "m3" in edit(site, copy(count=2))
+
+
+def test_a_condition_of_where_counts_up(tmp_path):
+    site = on_link(BROKER, "topic: all, where: {head.id: 1, kind: up}, tags: {a: {at: a}}")
+    for text in (site, edit(site, operation("extract", "devices.m1", "t"))):
+        devices = load(tmp_path, edit(text, copy(count=2, device={"where.head.id": "2"}))).devices
+        assert devices["m3"].model.field_address() == "all head.id=3 kind=up"
+
+
+@pytest.mark.parametrize("tag", ["at: a, write: {topic: './set%s'}", "topic: './state%s'"])
+def test_where_does_not_separate_commands_or_plain_topics(tag):
+    site = on_link(BROKER, f"topic: all, where: {{id: 1}}, tags: {{a: {{{tag}}}}}")
+    with pytest.raises(EditError, match="would still reach m1/a"):
+        edit(site % "", copy(device={"where.id": 2}))
+    assert "m2" in edit(site % "/{device}", copy(device={"where.id": 2}))
+
+
+def test_a_literal_topic_is_refused_if_only_the_name_changes():
+    with pytest.raises(EditError, match="would still use 'stat/1'"):
+        edit(on_link(BROKER, "topic: '{device}', tags: {a: {topic: stat/1}}"), copy())
+
+
+def test_fixed_identifiers_can_be_copied_to_another_bus():
+    site = on_link("driver: can, channel: can0", "tags: {a: {at: Pump.Speed}}")
+    assert "can2" in edit(site, copy(count=2, link={"channel": "can1"}))
