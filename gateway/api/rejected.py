@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, Protocol
+from typing import TYPE_CHECKING, Annotated, Final, Literal, Protocol
 
 import msgspec
 
@@ -32,11 +32,11 @@ _KEYS: Final = ("do", "uplink", "topic", "to", "via", "why", "by")
 
 
 class RejectedAction(msgspec.Struct, frozen=True, kw_only=True):
-    """A request to resend or discard the rejected messages of an uplink."""
+    """A request to resend or discard the rejected messages of an uplink, by default of all topics."""
 
     do: Literal["resend", "discard"]
     uplink: str
-    topic: str | tuple[str, ...] = ()  # default: all topics
+    topic: str | Annotated[tuple[str, ...], msgspec.Meta(min_length=1)] | msgspec.UnsetType = msgspec.UNSET
     to: str = ""  # another topic to resend to
     via: str = ""  # another uplink to resend through
     why: str = ""
@@ -61,7 +61,7 @@ def rejected_message_routes(ports: Ports) -> tuple[Route, ...]:
 
     def change(request: Request) -> asyncio.Future[Response]:
         if request.body:
-            request.json(RejectedAction)  # a topic of the wrong type, such as null, must not select all
+            request.json(RejectedAction)  # a topic that is null or an empty list must not select all
         execute = requests(request).execute
         with bad_request():
             return future_from_callbacks(

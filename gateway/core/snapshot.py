@@ -166,6 +166,16 @@ class Snapshot:
         received_ns = times if isinstance(times, int) else times[column]
         return (values[column], received_ns) if received_ns else None
 
+    def inherit_good_values(self, other: Snapshot) -> None:
+        """Take over the last good values of a snapshot that has the same points and is no longer updated."""
+        other._keep_good_values(q.BAD)
+        self._good = other._good
+
+    def inherit_good_value(self, column: int, other: Snapshot, other_column: int) -> None:
+        """Take over the last good value of one point."""
+        if (good := other.last_good(other_column)) is not None:
+            self._keep_good_value(column, *good)
+
     def _keep_good_values(self, new: Quality | tuple[Quality, ...]) -> None:
         """Remember the good values that a full scan with the quality `new` is about to replace."""
         self._merge()

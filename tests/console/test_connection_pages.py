@@ -172,7 +172,10 @@ def test_rejected_messages_are_resent_or_discarded_on_the_uplink_page(console, o
         return {topic["topic"] for topic in erik("GET", "uplinks/refused").json["topics"]}
 
     until(lambda: topics() == {"plant/sp", "plant/level"}, "rejected messages")
-    assert erik("PUT", "uplinks/refused", {"do": "discard", "uplink": "cloud", "topic": None}).code == 400
+    for topic in None, []:
+        assert (
+            erik("PUT", "uplinks/refused", {"do": "discard", "uplink": "cloud", "topic": topic}).code == 400
+        )
     assert b"Discard" not in console.client("otto").page("/uplinks/cloud").body
     until(lambda: re.search(rb'id="backlog">[1-9]', erik.page("/uplinks/cloud2").body), "a backlog")
     assert erik.page("/uplinks/other").code == 404

@@ -41,7 +41,7 @@ class TagDiagnosis(msgspec.Struct, frozen=True, kw_only=True):
     station: str  # the device's address on its link
     link: str
     peer: str
-    last_good: LastGoodValue | None  # null if there was none since the tag's configuration was loaded
+    last_good: LastGoodValue | None  # null if there was none since the start, or a new name, type or unit
     cause: QualityCause | None = None  # null if the tag is good
     summary: str = ""
     error: str = ""  # the last error of the device or its link

@@ -36,11 +36,31 @@ class Image:
         self._slots[batch.layout].update(batch, self.change)
 
     def adopt(self, other: Image) -> None:
-        """Reuse another image's snapshots for the layout objects that both images have."""
-        for layout, slot in other._slots.items():
-            if layout in self._slots:
-                self._slots[layout] = slot
+        """Reuse another image's snapshots for the layout objects that both images have.
+
+        In a new layout, a tag keeps its last good value if its name, identity, type and unit are unchanged.
+        """
+        for layout, slot in self._slots.items():
+            if layout in other._slots:
+                self._slots[layout] = other._slots[layout]
+            elif other.change:
+                other._copy_good_values(slot)
         self.change = max(self.change, other.change)
+
+    def _copy_good_values(self, target: Snapshot) -> None:
+        new = target.layout
+        same = self._index.with_same_tags(new, new.device)
+        if same is not None and (same.uids, same.declared_points) == (new.uids, new.declared_points):
+            target.inherit_good_values(self._slots[same])
+            return
+        for old, old_column, column in self.predecessors(new):
+            before, now = old.declared_points[old_column], new.declared_points[column]
+            if (old.identity(now.tag), before.type, before.unit) == (
+                new.identity(now.tag),
+                now.type,
+                now.unit,
+            ):
+                target.inherit_good_value(column, self._slots[old], old_column)
 
     def snapshot(self, layout: Layout) -> Snapshot:
         """Return the live snapshot of a layout. Later batches update the same object."""

@@ -20,5 +20,7 @@ queries:
   aggregates outlive the values: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_retention.py::test_aggregates_outlive_the_values_and_then_expire]}
   a trend costs at most twice the CPU time of VictoriaMetrics: {status: todo, why: "each span of each tag is computed in Python; docs/performance.md has the figures"}
   the cost of a trend is independent of the other tags: {status: todo, why: "the newest segment is read whole, and a larger site has more files for the same range"}
+  delta across a corrected scale, unit or address: {status: todo, why: "history queries count the step as a good rise; bar charts omit its period, unless the counter is calculated and its expression or an input changed, or only the host changed"}
+  aggregates of a tag that has not changed for longer than keep: {status: todo, why: "its only record has expired, so its bars are unknown until it changes"}
   further functions (with) on expired values: {status: exempt, why: "they need the recorded values; the query is rejected with the earliest possible start"}
   reading the files (--state) while many segments are being compacted: {status: todo, why: "the query fails with a message after five attempts; query the running gateway instead"}

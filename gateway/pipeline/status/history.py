@@ -24,6 +24,7 @@ from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.plan.subscriptions import LANES
 from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags
 from gateway.pipeline.views.source import HistoryStatus
+from gateway.pipeline.views.tag_lineage import Lineage
 
 _log = logging.getLogger("gateway.history")
 
@@ -56,20 +57,22 @@ class HistoryService(Service[JournalSection]):
         self.refused = 0
         self._steps = 0  # completed by the worker thread
         self._left_behind: dict[str, int] = {}  # identities that a rename has dropped, and since when
+        self.redefinitions: dict[str, tuple[int, ...]] = {}  # see `Lineage`
 
     def use_tags(self, tags: ConfiguredTags, file: RecordedTags) -> None:
         """Answer all later queries with the names and units of a new configuration."""
         now_ns, is_kept = self._clock.wall_ns(), self._journal.retention is not None
 
-        def update() -> dict[str, int]:
+        def update() -> Lineage:
             lineage = file.update(tags, now_ns, may_create=is_kept)
             self._historian.use_names(tags.names(lineage))
-            return {
+            return lineage
+
+        def done(lineage: Lineage) -> None:
+            self.redefinitions = lineage.redefinitions
+            self._left_behind = {
                 name: tag.removed_ns for name, tag in lineage.removed.items() if tag.successor and is_kept
             }
-
-        def done(left_behind: dict[str, int]) -> None:
-            self._left_behind = left_behind
 
         self._worker.submit(
             update,

@@ -13,12 +13,14 @@ import msgspec
 
 from gateway.config.resolve.outlines import outline_of
 from gateway.config.site import Site
+from gateway.config.tags.device_tags import per_template
 from gateway.core.changes.outline import DeviceOutline, Outline, Succession, TagOutline
 from gateway.core.errors import StorageError
 from gateway.core.identity import Entry, Uids
 from gateway.core.point import Layout, Point
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.status.tag_scalings import DeviceScalings, Scaling, redefined_tags, scalings_of
 from gateway.pipeline.views.history_names import HistoryNames
 from gateway.pipeline.views.tag_lineage import Lineage
 
@@ -34,6 +36,14 @@ class _Tags(msgspec.Struct, frozen=True):
     links: tuple[Entry, ...] = ()
     templates: list[dict[str, TagOutline]] = []
     devices: dict[str, tuple[str, str, str, int]] = {}  # uid, link, station and template
+    scalings: dict[int, dict[str, Scaling]] = {}  # by template
+
+    def device_scalings(self) -> dict[str, DeviceScalings]:
+        return {
+            uid or name: DeviceScalings(station, self.templates[template], self.scalings[template])
+            for name, (uid, _, station, template) in self.devices.items()
+            if template in self.scalings
+        }
 
     def outline(self) -> Outline:
         devices = {
@@ -49,8 +59,8 @@ class _Stored(msgspec.Struct, frozen=True, kw_only=True):
     tags: msgspec.Raw = msgspec.Raw(b"{}")  # `_Tags`, decoded only after a change
     lineage: Lineage = Lineage()
 
-    def outline(self) -> Outline:
-        return msgspec.json.decode(self.tags, type=_Tags).outline()
+    def decoded_tags(self) -> _Tags:
+        return msgspec.json.decode(self.tags, type=_Tags)
 
 
 class ConfiguredTags:
@@ -89,6 +99,8 @@ class ConfiguredTags:
             number = numbers.setdefault((*self._template_of(name), id(device.tags)), len(numbers))
             if number == len(stored.templates):
                 stored.templates.append(self._tags(name, device.tags))
+                if (spec := self._site.devices.get(name)) is not None:
+                    stored.scalings[number] = per_template(spec.tags, scalings_of)
             stored.devices[name] = uids.device, device.link, device.station, number
         return stored
 
@@ -122,7 +134,7 @@ class RecordedTags:
         stored = self._file.read_json(_Stored, default=_Stored())
         if not stored.digest:
             return None
-        devices = stored.outline().devices
+        devices = stored.decoded_tags().outline().devices
         uids = {
             name: Uids(device.uid, {tag: item.uid for tag, item in device.tags.items() if item.uid})
             for name, device in devices.items()
@@ -140,7 +152,10 @@ class RecordedTags:
             new, lineage = tags.stored_form(), stored.lineage
             encoded = msgspec.Raw(msgspec.json.encode(new))
             if stored.digest and encoded != stored.tags:
-                lineage = lineage.after(Succession(stored.outline(), new.outline()), now_ns)
+                old = stored.decoded_tags()
+                lineage = lineage.after(Succession(old.outline(), new.outline()), now_ns)
+                redefined = redefined_tags(old.device_scalings(), new.device_scalings())
+                lineage = lineage.with_redefined(redefined, now_ns)
             stored = self._unsaved = _Stored(digest=digest, tags=encoded, lineage=lineage)
         if self._unsaved is not None:
             try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -10,7 +11,7 @@ from gateway.core.changes.outline import Outline, Succession
 from gateway.core.point import ValueType
 
 _REMEMBERED: Final = 20_000  # the history of older entries appears as it was recorded
-_ABSENCES: Final = 32  # remembered for each tag
+_TIMES: Final = 32  # remembered for each tag
 
 
 class RemovedTag(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -29,6 +30,14 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
     removed: dict[str, RemovedTag] = {}
     merged: dict[str, str] = {}  # an identity that a tag had temporarily → the one that it returned to
     absences: dict[str, tuple[int, ...]] = {}  # when tags were removed that have returned since
+    redefinitions: dict[str, tuple[int, ...]] = {}  # when the address or scaling of tags changed
+
+    def with_redefined(self, identities: Iterable[str], now_ns: int) -> Lineage:
+        """Return the lineage after the address or scaling of some tags has changed."""
+        times = dict(self.redefinitions)
+        for identity in identities:
+            times[identity] = (*times.pop(identity, ()), now_ns)[-_TIMES:]
+        return msgspec.structs.replace(self, redefinitions=dict(list(times.items())[-_REMEMBERED:]))
 
     def after(self, change: Succession, now_ns: int) -> Lineage:
         """Return the lineage after a change of the configuration."""
@@ -63,8 +72,9 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
         for identity, entry in self.removed.items():
             if identity in configured and not (entry.successor and identity in continued):
                 times_ns = sorted((*absences.pop(identity, ()), entry.removed_ns))
-                absences[identity] = tuple(times_ns[-_ABSENCES:])
+                absences[identity] = tuple(times_ns[-_TIMES:])
         return Lineage(
+            redefinitions=self.redefinitions,
             absences=dict(list(absences.items())[-_REMEMBERED:]),
             removed=dict(left[-_REMEMBERED:]),
             merged=dict([item for item in merged.items() if item[0] not in configured][-_REMEMBERED:]),

@@ -190,6 +190,26 @@ def test_a_widget_moves_by_rows_and_is_resized_at_its_corner(open_page, console)
     assert [widget["width"] for widget in stored(console, path)] == [6, 3, 3]
 
 
+def test_escape_cancels_a_drag_and_the_page_follows_a_moved_widget(open_page, console):
+    path = create(
+        console, "Tall", *[widget | {"width": 6, "height": 4} for widget in (GAUGE, STATE, SETPOINT)]
+    )
+    page = open_page("otto", path)
+    page.click("#edit-dashboard")
+    page.hover("[data-kind=gauge] .handle")
+    page.mouse.down()
+    page.mouse.move(600, page.viewport_size["height"] - 3)
+    page.wait_for_function("() => scrollY > innerHeight")  # the page scrolls at its edge
+    page.hover(".widget[data-kind=setpoint]")
+    page.keyboard.press("Escape")
+    page.mouse.up()
+    page.hover("[data-kind=gauge] .handle")
+    page.keyboard.press("ArrowDown")
+    page.wait_for_selector("#edit-status:has-text('position 2 of 3')")
+    assert kinds(console, path) == ["state", "gauge", "setpoint"]
+    assert 0 < page.locator(":focus").bounding_box()["y"] < page.viewport_size["height"]
+
+
 def test_any_widgets_fill_the_grid(open_page, console):
     page, chance = open_page("vera", create(console, "Holes", GAUGE, STATE)), random.Random(1)
     page.wait_for_selector(POINTER, state="attached")

@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 import pytest
 
 from gateway.api.management.router import Router
+from gateway.api.management.tag_diagnosis import TagDiagnoses
 from gateway.api.management.tags.catalogue import catalogue
 from gateway.api.ports import Configuration
 from gateway.api.request import Caller, Request
@@ -43,6 +44,7 @@ class Meter(asyncio.Protocol):
 class Site(Machine):
     energy, power, connections = 1000, 20, 0
     scan = "1h"
+    retention = (("keep", "30d"), ("compact", False))
 
     async def use(self, tags=TAGS, *, name="meter", match="*/*", **devices):
         devices[name] = {"host": "127.0.0.1:5020", "unit": 1, "uid": "meter", "tags": tags}
@@ -50,7 +52,7 @@ class Site(Machine):
             "version": 1,
             "gateway": {"name": "gw", "time_zone": "Europe/Berlin"},
             "scan": {"normal": self.scan},
-            "journal": {"history": {"keep": "30d", "match": [match], "compact": False}},
+            "journal": {"history": dict(self.retention, match=[match])},
             "devices": devices,
         }
         self.configure(json.dumps(config))
@@ -78,7 +80,10 @@ class Site(Machine):
     async def api(self, method, path, **query):
         caller = Caller(name="otto", role=Role.OPERATOR)
         request = Request(caller=caller, method=method, path=path, query=urlencode(query), body=b"")
-        response = await self.call(lambda: Router(routes(self.gateway._ports)).respond(request))
+        ports = self.gateway._ports
+        response = await self.call(
+            lambda: Router([*routes(ports), TagDiagnoses(ports).route()]).respond(request)
+        )
         return response.code, json.loads(response.body)
 
     async def bars(self, tag="meter/energy", **query):
@@ -160,6 +165,60 @@ def test_bars_follow_a_rename_and_never_mix_units(tmp_path):
         assert (await site.bars())[-1] == (2, PARTIAL)
 
     play(tmp_path, story)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("correction", [{"scale": 10}, {"unit": "MWh"}])
+def test_a_corrected_counter_gives_no_false_total(tmp_path, correction, restarts):
+    async def story(site):
+        await site.count(1005)
+        if restarts:
+            await site.stop()
+        await site.use(TAGS | {"energy": TAGS["energy"] | correction})
+        await site.count(1005, 1006)
+        await site.stop()
+        await site.use(TAGS | {"energy": TAGS["energy"] | correction})
+        bars = await site.bars(every="1h", count=5)
+        assert [bar for bar in bars if bar[0]] == [(correction.get("scale", 1), "good")]
+
+    play(tmp_path, story, "2026-05-01T12:30+02:00")
+
+
+def test_a_correction_during_an_outage_affects_the_period_of_the_next_reading(tmp_path):
+    async def story(site):
+        await site.count(9999)
+        await site.use(TAGS | {"energy": TAGS["energy"] | {"scale": 10}})
+        await site.count(9999, 1000, 1001)
+        assert [bar for bar in await site.bars(every="1h", count=5) if bar[0]] == [(10, "good")]
+
+    play(tmp_path, story, "2026-05-01T12:30+02:00")
+
+
+def test_the_last_good_value_outlasts_reloads_but_not_its_unit(tmp_path):
+    async def story(site):
+        await site.count(9999)
+        for change, expected in [
+            ({"power": TAGS["power"] | {"scale": 0.5}}, 1000),
+            ({"added": TAGS["power"]}, 1000),
+            ({"added": TAGS["power"], "energy": TAGS["energy"] | {"unit": "MWh"}}, None),
+        ]:
+            await site.use(TAGS | change)
+            _, diagnosis = await site.api("GET", "/diagnosis/meter/energy")
+            assert (diagnosis["last_good"] or {}).get("value") == expected
+
+    play(tmp_path, story)
+
+
+def test_expired_values_give_no_false_total(tmp_path, monkeypatch):
+    async def story(site):
+        for site.energy in range(1001, 1030):
+            await site.skip(3600)
+        bars = (await site.bars(every="6h", count=5))[:-1]
+        assert (bars[0], bars[-1]) == ((None, "bad"), (6, "good"))
+        assert {value for value, quality in bars if quality == "good"} == {6}
+
+    monkeypatch.setattr(Site, "retention", {"keep": "14h", "compact": False})
+    play(tmp_path, story, "2026-05-01T12:30+02:00")
 
 
 def test_totals_that_cannot_be_known_are_rejected(tmp_path):

@@ -8,6 +8,9 @@ import { COLUMNS, ROWS_MAX, widgetForm } from "./dashboards-widget-form.js";
 import { ask, button } from "./dialogs.js";
 import { element } from "./elements.js";
 
+const EDGE_PX = 40; // a drag this close to the top or bottom of the window scrolls the page
+const SCROLL_PX = 16; // per frame
+
 const status = document.getElementById("edit-status");
 const tiles = () => [...grid.children];
 const titleOf = (tile) => tile.querySelector("h2").textContent;
@@ -54,7 +57,8 @@ function move(tile, target) {
     position = clamp(target(index), 0, widgets.length - 1);
     widgets.splice(position, 0, ...widgets.splice(index, 1));
   });
-  reported(saving, () => `Moved ${titleOf(tile)} to position ${position + 1} of ${tiles().length}.`);
+  const showHandle = () => tile.querySelector(".handle").scrollIntoView({ block: "nearest" });
+  reported(saving.then(showHandle), () => `Moved ${titleOf(tile)} to position ${position + 1} of ${tiles().length}.`);
 }
 
 /** Resizes a tile to the [width, height] that `size(widget)` returns. */
@@ -105,7 +109,7 @@ async function openWidgetDialog(tile) {
   });
 }
 
-// Dragging. The page previews the result, which is saved when the pointer is released.
+// Dragging. The page previews the result, which is saved when the pointer is released. Escape cancels.
 
 function onDrag(handle, tile, { start, during, finish }) {
   handle.addEventListener("pointerdown", (down) => {
@@ -120,7 +124,22 @@ function onDrag(handle, tile, { start, during, finish }) {
       finish(state, type === "pointerup");
     };
     tile.classList.add("dragged");
-    addEventListener("pointermove", (event) => during(event, state), { signal: listening.signal });
+    let pointer;
+    const scrollAtEdge = () => {
+      if (listening.signal.aborted) return;
+      const direction = pointer ? (pointer.clientY > innerHeight - EDGE_PX) - (pointer.clientY < EDGE_PX) : 0;
+      if (direction && direction * (pointer.clientY - down.clientY) > SCROLL_PX) { // not for a drag along the edge
+        scrollBy(0, direction * SCROLL_PX);
+        during(pointer, state);
+      }
+      requestAnimationFrame(scrollAtEdge);
+    };
+    scrollAtEdge();
+    addEventListener("pointermove", (event) => {
+      pointer = event;
+      during(event, state);
+    }, { signal: listening.signal });
+    addEventListener("keydown", (event) => { if (event.key === "Escape") end(event); }, { signal: listening.signal });
     for (const type of ["pointerup", "pointercancel"]) addEventListener(type, end, { signal: listening.signal });
   });
 }
