@@ -41,7 +41,8 @@ def scalings_of(specs: Mapping[str, TagSpec]) -> dict[str, Scaling]:
         scale, factor, offset = spec.model.scale, 1.0, 0.0
         if isinstance(scale, Scale):
             factor, offset, scale = scale.numerator / scale.denominator, scale.shift / scale.denominator, None
-        settings = repr((scale, *map(vars(spec.model).get, _DECODING_KEYS)))
+        # The `repr` of a type can contain memory addresses, which change at a restart.
+        settings = "\n".join(map(str, (scale, *map(vars(spec.model).get, _DECODING_KEYS))))
         scalings[name] = Scaling(factor, offset, hashlib.sha256(settings.encode()).hexdigest()[:8])
     return scalings
 
