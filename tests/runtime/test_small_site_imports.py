@@ -25,6 +25,7 @@ NEEDED_OF_FEATURES = {
         f"gateway.features.alarms.{name}"
         for name in (
             "compiling",
+            "system",
             "system.connection_alarms",
             "enabled",
             "system.loss_alarm",

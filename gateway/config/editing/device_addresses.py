@@ -66,7 +66,7 @@ class DeviceAddresses:
             }
 
         template = self._workspace.text_at(("devices", name, "use"))
-        return merged(read("templates", template), read("devices", name))
+        return dict(merged(read("templates", template), read("devices", name)))
 
     def _link(self, device: Settings) -> Settings:
         if "host" in device:
