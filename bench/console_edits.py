@@ -17,6 +17,7 @@ from bench.rows import GATEWAY, Figures
 from gateway.api.users.store import Role, UserStore
 
 TAGS: Final = 500  # of each device
+REGISTERS: Final = 100  # several tags read each
 DEVICES_PER_LINK: Final = 10
 SIZES: Final = (2, 200)  # in devices
 ROUNDS: Final = 7
@@ -44,7 +45,7 @@ def measure_edits(programs: Programs, folder: Path) -> Figures:
 
 
 def _tags(prefix: str) -> str:
-    return "    tags:\n" + "".join(f'      {prefix}r{n}: {{at: "hr:{n}"}}\n' for n in range(TAGS))
+    return "    tags:\n" + "".join(f'      {prefix}r{n}: {{at: "hr:{n % REGISTERS}"}}\n' for n in range(TAGS))
 
 
 def _write_site(site: Path, layout: str, count: int, ports: Sequence[int]) -> None:
@@ -73,7 +74,7 @@ def _save_times(programs: Programs, folder: Path, layout: str, devices: int) -> 
     UserStore(state).add("erik", Role.ENGINEER, PASSWORD)
     links = max(1, devices // DEVICES_PER_LINK)
     with plant(
-        programs, folder, mode=Mode.ALL, units=devices, registers=TAGS, ports=links, logs_reads=False
+        programs, folder, mode=Mode.ALL, units=devices, registers=REGISTERS, ports=links, logs_reads=False
     ) as load:
         _write_site(site, layout, devices, load.ports)
         with running("gateway", [GATEWAY, "run", site, "--state", state], folder=folder) as gateway:
