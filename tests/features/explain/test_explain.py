@@ -11,6 +11,7 @@ from click.testing import CliRunner, Result
 
 from drivers.modbus.cases import Registers
 from drivers.modbus.explain import read_steps, write_steps
+from drivers.modbus.polling.guards import MISMATCH
 from drivers.modbus.tag import ModbusTag
 from gateway.cli.main import cli
 from gateway.config.mapfiles.maps import is_equal, load_map
@@ -72,6 +73,8 @@ def test_trace_matches_the_test_cases_of_every_map(file: Path) -> None:
     for case, position in dry_run.map.cases:
         registers = Registers(case.given)
         for tag, expected in case.expect.items():
+            if expected.quality == describe(MISMATCH):
+                continue  # `expect` checks other registers; a trace gets only those of its tag
             data = _data(dry_run, tag, registers)
             value, quality = read_steps(dry_run.parts, DEVICE, tag, data)[1:]
             assert is_equal(value, expected.value), (position, tag)

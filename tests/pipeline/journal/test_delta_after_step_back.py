@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from gateway.core.aggregates.time_functions import FUNCTIONS, FunctionCall
-from gateway.pipeline.views.history import _quality
+from gateway.pipeline.views.history import span_quality
 from tests.pipeline.journal.historian_model import FAN, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS as S
 
@@ -38,7 +38,7 @@ def test_a_good_delta_is_the_rise_that_was_read_in_its_span(
         good = {
             (row.start_ns - start_ns) // (10 * S): FUNCTIONS["delta"].result(row.states[0], 0)
             for row in rows
-            if _quality(DELTA, row) == "good"
+            if span_quality(DELTA, row) == "good"
         }
         assert good == {index: rises[index] for index in good}
-        assert _quality(DELTA, rows[-2]) == "good"
+        assert span_quality(DELTA, rows[-2]) == "good"
