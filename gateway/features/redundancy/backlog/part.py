@@ -109,7 +109,7 @@ class Backlog(PairPart):
                 self._failure = str(error)
 
     async def _commit(self) -> None:
-        pair, layouts = self._pair, list(self._progress.readings)
+        pair, layouts = self._pair, [*self._progress.readings, *self._progress.replaced]
         report_key, layouts_key = _keys(pair.spec.member)
         changes = [Put(report_key, encode_report(self._progress.report(), layouts))]
         if layouts != self._stored_layouts:

@@ -24,6 +24,7 @@ from gateway.pipeline.plan.subscriptions import LANES
 
 OPEN_END: Final = 1 << 62  # the sequence number at the end of a duty that has not ended
 _DUTIES: Final = 16  # older ones are merged
+_SPARE_REPLACED: Final = 16  # replaced layouts that are kept, beyond one for each current layout
 _EVICTIONS: Final = (DropReason.BUFFER_FULL, DropReason.TOO_OLD, DropReason.DISK_FULL)
 _DAMAGE: Final = (DropReason.UNSTORED, DropReason.DAMAGED)
 _stored_layout_key: Final = lru_cache(maxsize=4096)(layout_key)
@@ -51,6 +52,9 @@ class Progress:
     def __init__(self, ports: Ports) -> None:
         self.marks: list[Mark] = []
         self.readings: dict[str, Readings] = {}  # by the layout's key
+        self.replaced: dict[
+            str, Readings
+        ] = {}  # the drivers' layouts that reloads have removed, oldest first
         self.notes: frozenset[str] = frozenset()  # the layouts of features' events and servers' own events
         self.facts: frozenset[str] = frozenset()  # these, and the triggered records
         self._ports: Final = ports
@@ -89,8 +93,7 @@ class Progress:
             return
         self._image = image
         self._keys = {layout: layout_key(layout) for layout in compiled.journal_layouts}
-        clock = self._ports.clock
-        self.readings = {key: self.readings.get(key) or Readings(clock) for key in self._keys.values()}
+        self._replace_readings()
         for name, link in compiled.links.items():
             # Tags without a device cannot be lost, so they count as calculated.
             for layout in () if compiled.site.links[name].driver == "memory" else link.layouts:
@@ -100,6 +103,17 @@ class Progress:
         self._totals = frozenset(map(self.key_of, _layouts_with_totals(compiled.virtual)))
         self.notes = frozenset(map(self.key_of, compiled.notes))
         self.facts = self.notes | frozenset(map(self.key_of, compiled.supplied))
+
+    def _replace_readings(self) -> None:
+        """Keep the periods of replaced layouts too, because their records may still wait for a receiver."""
+        previous, clock = self.readings, self._ports.clock
+        self.readings = {key: previous.get(key) or Readings(clock) for key in self._keys.values()}
+        for key in self.replaced.keys() & self.readings.keys():
+            self.readings[key].coverage = self.replaced.pop(key).coverage
+        for key, readings in previous.items():
+            if key not in self.readings and readings.snapshot is not None:
+                self.replaced[key] = readings
+        self.replaced = dict(list(self.replaced.items())[-len(self.readings) - _SPARE_REPLACED :])
 
     def restore(self, previous: Report) -> None:
         """Continue from the last report of an earlier run."""
@@ -183,6 +197,8 @@ class Progress:
             for key, readings in self.readings.items()
         }
         if self._timed:
+            for key, readings in self.replaced.items():
+                reads[key] = readings.coverage._replace(decided=self._timed[-1].revision)
             append_thinned(self._checkpoints, _Checkpoint(self._timed[-1].revision, end, reads))
         unwritten = [journal.committed(lane) for lane in LANES if journal.committed(lane) < journal.end(lane)]
         oldest = min(unwritten, default=end)

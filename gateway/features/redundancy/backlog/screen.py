@@ -99,7 +99,7 @@ class RecordScreen:
         if period is None or not outbox.key:
             return Verdict.WAIT
         verdict = verdict_of(self.partner, outbox.key, (key,), period)
-        readings = progress.readings.get(key)
+        readings = progress.readings.get(key) or progress.replaced.get(key)
         if verdict is not Verdict.RELEASE or (readings is not None and readings.snapshot is not None):
             return verdict
         # Calculated values, alarms and triggered records may depend on any device.
