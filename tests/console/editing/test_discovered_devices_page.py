@@ -30,6 +30,7 @@ def test_every_role_sees_discovered_devices(tmp_path, plant):
                 assert "discovered by room" in devices
                 assert ("1 device discovered" in devices) == ("Add device" in devices), role
                 assert "Discovered by" in device
+                assert "Edit device" not in device
                 assert "not in your draft" not in device
         finally:
             console.kill()
