@@ -183,7 +183,7 @@ def test_pages_show_log_and_audit_records(otto: ApiClient, console: Console) -> 
         first = body.partition("<tbody>")[2].partition("</tr>")[0]
         return [re.sub("<.*?>", "", cell) for cell in re.findall(r"<t[dh].*?>(.*?)</t[dh]>", first)]
 
-    assert cells("system/audit?find=otto+oven/sp")[1:5] == ["otto", "verified", "oven/sp", "41"]
+    assert cells("system/audit?find=otto+oven/sp")[1:] == ["otto", "verified", "oven/sp = 41"]
     time, level, line = cells("system/logs?find=gateway+runs")
     assert time.endswith(OFFSET)
     assert (level, "gateway runs" in line) == ("info", True)
