@@ -30,7 +30,9 @@ def loaded_modules(directory: Path, more: str) -> set[str]:
 
 @pytest.mark.integration
 def test_window_modules_are_loaded_only_if_used(tmp_path: Path) -> None:
-    windows = [f"gateway.{package}.windows" for package in ("config", "pipeline", "pipeline.plan")]
+    windows = [
+        f"gateway.{package}.windows" for package in ("config.resolve", "pipeline", "pipeline.plan.calculated")
+    ]
     assert_not_loaded(windows, loaded_modules(tmp_path, ""))
     assert loaded_modules(tmp_path, "}, c: {expr: max(a), every: 1h").issuperset(windows)
 
