@@ -50,7 +50,7 @@ class DeviceCache:
         tags = node.items.get(TAGS)
         digests: dict[object, bytes] = {}  # of the devices with this table, by their other keys
         other_keys = b""
-        if isinstance(tags, TagTable):
+        if text is not None and isinstance(tags, TagTable):
             digests, other_keys = tags.columns.derived, entry(name, without(node, TAGS))
         if text is None or not (isinstance(tags, LazyMapping) or digests.get(other_keys) == text.written):
             serialised = entry(name, node)

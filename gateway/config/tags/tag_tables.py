@@ -93,13 +93,12 @@ class TagTable(Mapping):
     Every name is valid, and every tag is a mapping without `repeat` and without `${`.
     """
 
-    __slots__ = ("_lines", "_text", "addresses", "columns", "descriptions", "names", "shapes")
+    __slots__ = ("_lines", "addresses", "columns", "descriptions", "names", "shapes")
 
     def __init__(self, place: FilePosition, columns: Columns) -> None:
         """The text of `columns` starts at the beginning of the line of `place`."""
         self.place = place
         self.columns: Final = columns
-        self._text: Final = columns.text
         self._lines: dict[str, int] | None = None
         self.names: Final = columns.names
         self.shapes: Final = columns.shapes
@@ -112,17 +111,17 @@ class TagTable(Mapping):
 
     def has_same_text(self, other: object) -> bool:
         """Return whether `other` is a table that is written identically."""
-        return isinstance(other, TagTable) and other._text == self._text  # noqa: SLF001 - the same class
+        return isinstance(other, TagTable) and other.columns.text == self.columns.text
 
     def lines(self) -> range:
         """Return the numbers of the table's lines."""
-        return range(self.place.line, self.place.line + self._text.count("\n") + 1)
+        return range(self.place.line, self.place.line + self.columns.text.count("\n") + 1)
 
     def position_of(self, name: object) -> FilePosition | None:
         """Return the position of a tag's name without parsing the table, or None if there is no such tag."""
         if self._lines is None:
             start = re.compile(rf" {{{self.place.column - 1}}}([^\s#:]+):")
-            matches = enumerate(map(start.match, self._text.split("\n")), self.place.line)
+            matches = enumerate(map(start.match, self.columns.text.split("\n")), self.place.line)
             self._lines = {match[1]: line for line, match in matches if match}
         line = self._lines.get(name) if isinstance(name, str) else None
         return None if line is None else FilePosition(self.place.file, line, self.place.column)
@@ -130,7 +129,7 @@ class TagTable(Mapping):
     def __getattr__(self, name: str) -> Any:
         if name not in {"items", "places"}:
             raise AttributeError(name)
-        node, _ = read_text(self._text, self.place.file, first_line=self.place.line)
+        node, _ = read_text(self.columns.text, self.place.file, first_line=self.place.line)
         assert isinstance(node, Mapping)
         self.items, self.places = node.items, node.places
         return getattr(self, name)

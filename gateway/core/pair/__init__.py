@@ -1,4 +1,4 @@
-"""What the kernel knows about a redundant pair.
+"""The kernel's types and contracts for a redundant pair.
 
 Start with `duty`.
 """

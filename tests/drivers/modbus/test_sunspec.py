@@ -75,7 +75,7 @@ def test_inverters_strings_meters_and_batteries_agree_with_pysunspec2():
     assert {*names.split(), "battery-state-of-charge", "mppt-module-12-dc-power"} <= points.keys()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("number", sorted(number for number in definitions() if number < 1000))
 def test_every_standard_model_agrees_with_pysunspec2(number):
     compare(chain(model(number)))
