@@ -1,4 +1,4 @@
-# The gateway's container image, for amd64 and arm64. docs/container.md describes how to run it.
+# The gateway's container image, for amd64 and arm64. docs/start/container.md describes how to run it.
 #   docker build -f Containerfile -t edge-gateway .
 #   podman build --format docker -t edge-gateway .     (the OCI format has no HEALTHCHECK)
 # BASE is Debian 12 or 13, or a derivative. EXTRAS are those of pyproject.toml, or `all`, or `none`.

@@ -81,6 +81,6 @@ def test_checker_detects_unknown_commands_and_options() -> None:
 
 
 def test_the_ansible_task_runs_a_command_that_exists() -> None:
-    page = (ROOT / "docs/fleet-enrolment.md").read_text()
+    page = (ROOT / "docs/gateways/fleet-enrolment.md").read_text()
     (task,) = yaml.safe_load(re.findall(r"^```yaml\n(- name:.*?)^```$", page, re.DOTALL | re.MULTILINE)[0])
     assert not command_error(shlex.join(task["ansible.builtin.command"]["argv"]))

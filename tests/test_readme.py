@@ -20,7 +20,7 @@ ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text()
 PAGES = [
     *(ROOT / name for name in ("README.md", "CHANGELOG.md", "CONTRIBUTING.md")),
-    *sorted((ROOT / "docs").glob("*.md")),
+    *sorted(page for page in (ROOT / "docs").rglob("*.md") if page.parent.name != "development"),
     *sorted((ROOT / "drivers").glob("*/README.md")),
 ]
 
@@ -72,7 +72,11 @@ def test_link_targets_exist(page: Path) -> None:
 
 
 def test_referenced_commands_exist() -> None:
-    texts = [README, (ROOT / "docs/operation.md").read_text(), (ROOT / "docs/configuration.md").read_text()]
+    texts = [
+        README,
+        (ROOT / "docs/operate/operation.md").read_text(),
+        (ROOT / "docs/reference/configuration.md").read_text(),
+    ]
     named = {
         word for text in texts for word in re.findall(r"\bgateway (check|plan|run|watch|demo|schema)\b", text)
     }

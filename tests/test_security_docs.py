@@ -1,11 +1,11 @@
-"""docs/security.md states for each requirement how it is met, or that it is not met."""
+"""docs/operate/security.md states for each requirement how it is met, or that it is not met."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-TEXT = (Path(__file__).parents[1] / "docs" / "security.md").read_text()
+TEXT = (Path(__file__).parents[1] / "docs/operate/security.md").read_text()
 CHAPTERS = {1: 14, 2: 13, 3: 14, 4: 3, 5: 4, 6: 2, 7: 8}  # IEC 62443-4-2: chapter → last requirement number
 VERDICTS = {"met", "with", "partly", "no"}
 

@@ -37,8 +37,8 @@ validation: # gateway validate, JSON and XML
   "a QuestionnaireResponse is checked against its Questionnaire from a package, the Bundle or its container, or reported as not checked": {status: done, proof: [tests/drivers/fhir/validation/test_fhir_questionnaires.py]}
   calculated answers and options, sub-questionnaires, constraints and launch contexts of a Questionnaire: {status: exempt, why: "they are reported as not checked"}
   profiles of nested resources and primitive types, extensions that add rules, global profiles, differentials against their base: {status: done, proof: [tests/drivers/fhir/validation/test_fhir_profile_rules.py]}
-  vital signs profiles inferred from LOINC codes, obligation profiles, Bundle.signature: {status: todo, why: "see the limits in docs/fhir-validation.md"}
-  nesting in narratives, choice questions without options, Reference.type for any target, functions on elements without a value: {status: todo, why: "see the limits in docs/fhir-validation.md"}
+  vital signs profiles inferred from LOINC codes, obligation profiles, Bundle.signature: {status: todo, why: "see the limits in docs/hospitals/fhir-validation.md"}
+  nesting in narratives, choice questions without options, Reference.type for any target, functions on elements without a value: {status: todo, why: "see the limits in docs/hospitals/fhir-validation.md"}
   three-letter and numeric country codes, most UCUM tables: {status: exempt, why: "reported as not checked: the gateway does not include these codes"}
 
 maps: # translation_maps/documents

@@ -32,7 +32,7 @@ _TIME_QUALITIES: Final = {
 
 
 class GatewayMessage(msgspec.Struct, frozen=True):
-    """The default fields of a publish rule, and the optional `historical`. See docs/publishing.md."""
+    """The default fields of a publish rule, and the optional `historical`. See docs/send/publishing.md."""
 
     v: Any
     t: int | str | dict[str, int | str]
@@ -122,7 +122,7 @@ def _parse_quality(text: str) -> Quality:
 
 
 class Status(msgspec.Struct, frozen=True):
-    """The fields of an `online` status that tell whether values are current. See docs/operation.md."""
+    """The fields of an `online` status that tell whether values are current. See operation.md."""
 
     epoch: int
     config: str

@@ -30,8 +30,8 @@ class HistoryRowsQuery(msgspec.Struct, frozen=True, kw_only=True):
     ] = ""
     offset: Annotated[str, about("Shifts the start of the periods by this much in local time: `6h`.")] = ""
     zone: Annotated[str, about("Time zone of the periods. Default: the gateway's.")] = ""
-    more: Annotated[str, about("Additional aggregate functions for each period. See docs/history.md.")] = (
-        msgspec.field(default="", name="with")
-    )
+    more: Annotated[
+        str, about("Additional aggregate functions for each period. See docs/operate/history.md.")
+    ] = msgspec.field(default="", name="with")
     limit: Annotated[int, about("Maximum number of rows per response.")] = 1000
     after: Annotated[str, about("Pagination cursor: the `after` value of the previous page.")] = ""

@@ -20,7 +20,8 @@ def manual_index() -> Path | None:
         Path("/usr", _MANUAL),  # the Debian package
     )
     return next(
-        (path / "README.md" for path in candidates if (path / "docs/commissioning.md").is_file()), None
+        (path / "README.md" for path in candidates if (path / "docs/connect/commissioning.md").is_file()),
+        None,
     )
 
 

@@ -4,7 +4,7 @@
 #   gateway plan DIR      shows the load on each link and on the disk
 #   gateway reload        applies changes; links that did not change keep running
 #   gateway watch         shows a live table
-#   gateway --help        shows where the manual is; its docs/configuration.md lists all keys
+#   gateway --help        shows where the manual is; its docs/reference/configuration.md lists all keys
 version: 1
 
 gateway:

@@ -1,5 +1,5 @@
 """Upgrades a gateway whose secret is loaded by `LoadCredentialEncrypted=`, as described in
-docs/appliance.md.
+docs/start/appliance.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A machine whose root is read-only, with the writable directories that docs/appliance.md lists."""
+"""A machine whose root is read-only, with the writable directories that docs/start/appliance.md lists."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ CONSOLE: Final = "/var/lib/edge-gateway-console"
 
 
 def writable_directories() -> list[str]:
-    section = (HERE.parents[1] / "docs/appliance.md").read_text().partition("\n## Read-only system")[2]
+    section = (HERE.parents[1] / "docs/start/appliance.md").read_text().partition("\n## Read-only system")[2]
     return re.findall(r"(?m)^\| `(/\S+)` \|", section)
 
 

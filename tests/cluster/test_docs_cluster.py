@@ -1,4 +1,4 @@
-"""Every example in docs/cluster.md is run."""
+"""Every example in docs/gateways/cluster.md is run."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.cluster.credentials import Certificates, certificates, make_client, running_member
 
 __all__ = ["certificates"]
-TEXT = (Path(__file__).parents[2] / "docs" / "cluster.md").read_text()
+TEXT = (Path(__file__).parents[2] / "docs/gateways/cluster.md").read_text()
 SITE = """
 version: 1
 gateway: {name: gw}

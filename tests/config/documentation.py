@@ -102,7 +102,7 @@ SHARED = (
     messages.MessageKeys, messages.MessageTag,
 )  # fmt: skip
 DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
-    ROOT / "docs" / "configuration.md": (
+    ROOT / "docs/reference/configuration.md": (
         GatewaySection, HttpSection, HttpCaller, JournalSection, HistorySection, ClusterSection, CacheSection,
         AnalyzeSection, FleetSection, FleetProxy, FleetShare, FleetServer, FleetWebhook,
         DocumentsSection, SourceModel, DestinationModel, DocumentRoute,
@@ -112,21 +112,21 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
         Publish, PublishReport, SlowReport, Buffer, AlarmBuffer, Replay, Commands, CommandPolicy,
         Exposure, Exposed, EventServerLink, DeviceBridge, ServerBridge,
     ),
-    ROOT / "docs" / "cloud-brokers.md": (HttpProxy,),
-    ROOT / "docs" / "messages.md": (messages.MessageKeys, messages.QualityField, messages.MessageTag),
-    ROOT / "docs" / "slow-lines.md": (Budget,),
-    ROOT / "docs" / "alarms.md": (
+    ROOT / "docs/send/cloud-brokers.md": (HttpProxy,),
+    ROOT / "docs/connect/messages.md": (messages.MessageKeys, messages.QualityField, messages.MessageTag),
+    ROOT / "docs/send/slow-lines.md": (Budget,),
+    ROOT / "docs/operate/alarms.md": (
         TagAlarm, AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm,
         AlarmsSection, AlarmPublish, AlarmCommands, NotifySection, MailServer, Recipient, MessageTopic,
     ),
-    ROOT / "docs" / "records.md": (Record,),
-    ROOT / "docs" / "redundancy.md": (RedundancySection,),
-    ROOT / "docs" / "shadow.md": (Sync,),
-    ROOT / "docs" / "storage.md": (StorageSection, EtcdSection, NatsSection, S3Section),
-    ROOT / "docs" / "sites.md": (
+    ROOT / "docs/send/records.md": (Record,),
+    ROOT / "docs/gateways/redundancy.md": (RedundancySection,),
+    ROOT / "docs/send/shadow.md": (Sync,),
+    ROOT / "docs/gateways/storage.md": (StorageSection, EtcdSection, NatsSection, S3Section),
+    ROOT / "docs/gateways/sites.md": (
         SitesSection, OtherSite, SiteLine, SiteRule, SendByLabel, SendByClass, ClassPattern,
     ),
-    ROOT / "docs" / "console.md": (ConsoleSection, ConsoleOpenId, ConsoleProxy),
+    ROOT / "docs/start/console.md": (ConsoleSection, ConsoleOpenId, ConsoleProxy),
     ROOT / "drivers" / "modbus" / "README.md": (
         ModbusLink, ModbusDevice, Watch, Beat, Coding, ModbusTag, ModbusWrite,
         ModbusServerLink, ModbusExposure, ModbusExposed,
@@ -146,7 +146,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "drivers" / "s7" / "README.md": (S7Link, S7Tag),
     ROOT / "drivers" / "rtos" / "README.md": (RtosLink, RtosDevice, FirmwareKeys, RtosTag),
     ROOT / "drivers" / "sparkplug" / "README.md": (SparkplugLink, SparkplugDevice, SparkplugTag),
-    ROOT / "docs" / "patients.md": (PatientsSection,),
+    ROOT / "docs/hospitals/patients.md": (PatientsSection,),
     ROOT / "drivers" / "fhir" / "README.md": (FhirSource, FhirDestination),
     ROOT / "drivers" / "folder" / "README.md": (FolderSource, FolderDestination),
     ROOT / "drivers" / "dicom" / "README.md": (DicomSource, DicomDestination, FetchKeys, WorklistKeys),

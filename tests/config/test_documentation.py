@@ -1,4 +1,4 @@
-"""Every example in docs/configuration.md is checked, and the manual's key tables match the models."""
+"""Every example in configuration.md is checked, and the manual's key tables match the models."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from gateway.config.load import check
 from tests.config.documentation import DOCUMENTS, ROOT, TABLE, with_tables
 from tests.config.kinds import kinds
 
-DOCUMENT = ROOT / "docs" / "configuration.md"
+DOCUMENT = ROOT / "docs/reference/configuration.md"
 BLOCK = re.compile(r"^```(\w+)([^\n]*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 DEFAULT_SECTIONS = {  # sections that an example may omit
     "version": "version: 1\ngateway: {name: gw1, site: north}\n",

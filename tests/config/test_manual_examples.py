@@ -25,29 +25,29 @@ BLOCK = re.compile(r"^ *```ya?ml\b(.*?\n.*?)^ *```$", re.DOTALL | re.MULTILINE)
 PLAIN = "\n"  # a block without an info string after `yaml`
 ELSEWHERE = [  # (page, start of the blocks, test that checks all such blocks)
     ("README.md", PLAIN, "tests/test_readme.py"),
-    ("docs/alarms.md", PLAIN, "tests/features/alarms/test_alarm_docs.py"),
-    ("docs/bridges.md", PLAIN, "tests/pipeline/plan/test_docs_bridges.py"),
-    ("docs/cloud-brokers.md", " files: ", "tests/uplink/mqtt/test_presets.py"),
-    ("docs/cluster.md", PLAIN, "tests/cluster/test_docs_cluster.py"),
-    ("docs/configuration.md", "", "tests/config/test_documentation.py"),
-    ("docs/console.md", "\nscrape_configs:", "tests/console/operating/test_operation_api.py"),
-    ("docs/detectors.md", " plant\ndevices:", "tests/pipeline/plan/test_docs_detectors.py"),
+    ("docs/operate/alarms.md", PLAIN, "tests/features/alarms/test_alarm_docs.py"),
+    ("docs/send/bridges.md", PLAIN, "tests/pipeline/plan/test_docs_bridges.py"),
+    ("docs/send/cloud-brokers.md", " files: ", "tests/uplink/mqtt/test_presets.py"),
+    ("docs/gateways/cluster.md", PLAIN, "tests/cluster/test_docs_cluster.py"),
+    ("docs/reference/configuration.md", "", "tests/config/test_documentation.py"),
+    ("docs/start/console.md", "\nscrape_configs:", "tests/console/operating/test_operation_api.py"),
+    ("docs/connect/detectors.md", " plant\ndevices:", "tests/pipeline/plan/test_docs_detectors.py"),
     ("docs/development/architecture.md", PLAIN, "tests/examples/test_feature_watchlist.py"),
     ("docs/development/drivers.md", PLAIN, "tests/kit/test_first_driver.py"),
     ("docs/development/simulation.md", PLAIN, "tests/simulation/gateway/test_stories.py"),
-    ("docs/documents.md", (" map\n", " body\n"), "tests/pipeline/maps/test_docs_translation.py"),
-    ("docs/edit-recipes.md", PLAIN, "tests/features/documents/test_edit_recipes.py"),
-    ("docs/editing.md", ("\nedit:", "\ncases:"), "tests/features/documents/test_docs_editing.py"),
-    ("docs/fleet-enrolment.md", "\n- name:", "tests/test_manual_commands.py"),
-    ("docs/maps.md", (PLAIN, " map\n"), "tests/pipeline/maps/test_device_maps.py"),
-    ("docs/maps.md", " cases\n", "tests/pipeline/maps/test_docs_translation.py"),
-    ("docs/shadow.md", "\nsync:", "tests/features/shadows/test_shadow_docs.py"),
-    ("docs/slow-lines.md", PLAIN, "tests/pipeline/delivery/test_docs_slow_lines.py"),
-    ("docs/sparkplug.md", PLAIN, "tests/uplink/sparkplug/test_docs_sparkplug.py"),
-    ("docs/tags.md", (PLAIN, " plant\n"), "tests/pipeline/translate/expressions/test_docs_tags.py"),
-    ("docs/tags.md", " hall\n", "tests/pipeline/maps/test_docs_translation.py"),
+    ("docs/hospitals/documents.md", (" map\n", " body\n"), "tests/pipeline/maps/test_docs_translation.py"),
+    ("docs/hospitals/edit-recipes.md", PLAIN, "tests/features/documents/test_edit_recipes.py"),
+    ("docs/hospitals/editing.md", ("\nedit:", "\ncases:"), "tests/features/documents/test_docs_editing.py"),
+    ("docs/gateways/fleet-enrolment.md", "\n- name:", "tests/test_manual_commands.py"),
+    ("docs/connect/maps.md", (PLAIN, " map\n"), "tests/pipeline/maps/test_device_maps.py"),
+    ("docs/connect/maps.md", " cases\n", "tests/pipeline/maps/test_docs_translation.py"),
+    ("docs/send/shadow.md", "\nsync:", "tests/features/shadows/test_shadow_docs.py"),
+    ("docs/send/slow-lines.md", PLAIN, "tests/pipeline/delivery/test_docs_slow_lines.py"),
+    ("docs/send/sparkplug.md", PLAIN, "tests/uplink/sparkplug/test_docs_sparkplug.py"),
+    ("docs/connect/tags.md", (PLAIN, " plant\n"), "tests/pipeline/translate/expressions/test_docs_tags.py"),
+    ("docs/connect/tags.md", " hall\n", "tests/pipeline/maps/test_docs_translation.py"),
     (
-        "docs/windows.md",
+        "docs/connect/windows.md",
         (" plant\n", " late\n", " daily\n", " oee\n"),
         "tests/pipeline/windows/test_docs_windows.py",
     ),
@@ -67,9 +67,9 @@ PUMP = (
 )
 MACHINE = "links: {machine: {driver: can, channel: can0, database: [machine.dbc]}}"
 AROUND = {  # by page: lines that its examples omit
-    "docs/collecting.md": [UPLINKS, PUMP.replace("pump-1", "north-pump")],
-    "docs/commands.md": [UPLINKS, PUMP],
-    "docs/databases.md": [
+    "docs/gateways/collecting.md": [UPLINKS, PUMP.replace("pump-1", "north-pump")],
+    "docs/send/commands.md": [UPLINKS, PUMP],
+    "docs/send/databases.md": [
         'uplinks: {db: {kind: postgres, url: "postgresql://gateway@10.0.0.5/plant"}}',
         "links: {plc: {driver: modbus, host: 10.0.0.12}}",
         (
@@ -77,14 +77,14 @@ AROUND = {  # by page: lines that its examples omit
             '{force: {at: "hr:0", type: uint16}, serial: {at: "hr:1", type: uint16}}}}'
         ),
     ],
-    "docs/forecasts.md": [UPLINKS],
-    "docs/patients.md": [PUMP, "links: {bus: {driver: modbus, host: 10.0.0.12}}"],
-    "docs/publishing.md": [UPLINKS, PUMP],
-    "docs/redundancy.md": [
+    "docs/operate/forecasts.md": [UPLINKS],
+    "docs/hospitals/patients.md": [PUMP, "links: {bus: {driver: modbus, host: 10.0.0.12}}"],
+    "docs/send/publishing.md": [UPLINKS, PUMP],
+    "docs/gateways/redundancy.md": [
         'cluster: {name: north, member: 1, members: {1: "gw1:7400", 2: "gw2:7400", 3: "gw3:7400"}}'
     ],
-    "docs/sites.md": [CLUSTER, 'storage: {listen: "127.0.0.1:7410"}'],
-    "docs/storage.md": [CLUSTER],
+    "docs/gateways/sites.md": [CLUSTER, 'storage: {listen: "127.0.0.1:7410"}'],
+    "docs/gateways/storage.md": [CLUSTER],
     "drivers/can/README.md": [MACHINE],
     "drivers/can/canopen/README.md": [
         MACHINE,
@@ -104,11 +104,11 @@ PLCS = "".join(
 ENGINE = "devices:\n  engine:\n    link: truck\n    source: 0\n    tags:\n"
 LAMP = "devices:\n  lamp:\n    link: sensors\n    topic: zigbee2mqtt/lamp\n    tags:\n"
 WITHIN = {  # by page and first key: the fragment's parent keys and indentation
-    ("docs/commands.md", "topic"): ("commands:\n  - uplink: cloud\n", 4),
-    ("docs/publishing.md", "topic"): ("publish:\n  - uplink: cloud\n", 4),
-    ("docs/publishing.md", "match"): ("publish:\n  - uplink: cloud\n", 4),
-    ("docs/sites.md", "rules"): ("sites:\n", 2),
-    ("docs/sites.md", "others"): ("sites:\n", 2),
+    ("docs/send/commands.md", "topic"): ("commands:\n  - uplink: cloud\n", 4),
+    ("docs/send/publishing.md", "topic"): ("publish:\n  - uplink: cloud\n", 4),
+    ("docs/send/publishing.md", "match"): ("publish:\n  - uplink: cloud\n", 4),
+    ("docs/gateways/sites.md", "rules"): ("sites:\n", 2),
+    ("docs/gateways/sites.md", "others"): ("sites:\n", 2),
     ("drivers/can/README.md", "tags"): ("devices:\n  pump:\n    link: machine\n", 4),
     ("drivers/can/README.md", "messages"): ("devices:\n  pump:\n    link: machine\n", 4),
     ("drivers/can/j1939/README.md", "target"): (ENGINE, 6),
@@ -117,7 +117,7 @@ WITHIN = {  # by page and first key: the fragment's parent keys and indentation
     ("drivers/dicom/README.md", "research"): ("documents:\n  destinations:\n", 4),
     ("drivers/mqtt/README.md", "brightness"): (LAMP, 6),
 }
-SITES = [  # lines that the rule examples in docs/sites.md omit
+SITES = [  # lines that the rule examples in docs/gateways/sites.md omit
     "  ca: sites.pem",
     "  cert: north.pem",
     "  key_file: north.key",
@@ -155,7 +155,7 @@ def complete_configuration(page: str, text: str) -> str:
         text = above + textwrap.indent(textwrap.dedent(text), " " * depth)
     if text.startswith("sites:"):
         text = add_missing_keys(text, SITES)
-    if page == "docs/tags.md":
+    if page == "docs/connect/tags.md":
         text += PLCS
     return add_missing_keys(text, ["version: 1", "gateway: {name: gw1, site: north}", *AROUND.get(page, [])])
 

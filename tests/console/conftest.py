@@ -101,7 +101,7 @@ def open_page(chromium: Any, console: Console) -> Iterator[Callable[..., Any]]:
 def below(console: Console, tmp_path: Path) -> Iterator[str]:
     """The console's URL behind an nginx that is configured as the manual describes."""
     program = require("nginx")
-    manual = (ROOT / "docs/console.md").read_text()
+    manual = (ROOT / "docs/start/console.md").read_text()
     match = re.search(r"```nginx\n(.*?)```", manual, re.DOTALL)
     assert match is not None
     location = match[1].replace("http://127.0.0.1:8081", console.url)

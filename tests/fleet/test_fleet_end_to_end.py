@@ -1,4 +1,4 @@
-"""End-to-end test of docs/fleet.md with real processes: a repository, a fleet server, two gateways and the
+"""End-to-end test of fleet.md with real processes: a repository, a fleet server, two gateways and the
 console.
 """
 

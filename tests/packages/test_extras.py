@@ -105,7 +105,9 @@ def test_library_table_matches_pyproject():
 def test_extra_all_includes_every_extra_and_the_manual_lists_them():
     (everything,) = PROJECT["optional-dependencies"]["all"]
     assert Requirement(everything).extras == set(EXTRAS)
-    assert re.findall(r"(?m)^\| extra `([\w-]+)`", (ROOT / "docs/appliance.md").read_text()) == list(EXTRAS)
+    assert re.findall(r"(?m)^\| extra `([\w-]+)`", (ROOT / "docs/start/appliance.md").read_text()) == list(
+        EXTRAS
+    )
 
 
 @pytest.mark.parametrize("python", ["3.11", "3.13"])

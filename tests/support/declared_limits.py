@@ -7,7 +7,7 @@ A limit is a constant, or the default of a class attribute, directly below a com
     # Key: `segments` of the source
     SEGMENTS_MAX: Final = 100_000
 
-The word in parentheses groups the rows of docs/limits.md. `Key` is omitted if no key changes the limit. A
+The word in parentheses groups the rows of limits.md. `Key` is omitted if no key changes the limit. A
 field continues on following comment lines. The value is read from the imported module, and its unit from the
 name (`BYTES`, `S`, `MS`, `NS`); an optional `# Value:` field overrides the text, with `{}` for the value.
 Comments cost nothing at run time. `@reaches("package.module.NAME")` marks a test that exceeds the limit.
@@ -154,7 +154,7 @@ def covered_limits() -> frozenset[str]:
 
 
 def table() -> str:
-    """Return the Markdown table of docs/limits.md."""
+    """Return the Markdown table of docs/reference/limits.md."""
     lines = ["| area | limit | value | key | beyond it |", "|---|---|---|---|---|"]
     for limit in sorted(declarations(), key=lambda limit: limit.group.casefold()):
         cells = (limit.group, limit.what.removesuffix("."), limit.value(), limit.key, limit.beyond)

@@ -1,4 +1,4 @@
-"""Generates the tables of docs/metrics.md and docs/limits.md. Run it as a program to write them."""
+"""Generates the tables of metrics.md and limits.md. Run it as a program to write them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from gateway.pipeline.views.source import ClusterView, HistoryStatus, JournalSta
 from tests.api.fake_source import TIME, plant_status
 from tests.support import declared_limits
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "metrics.md"
+DOCUMENT = Path(__file__).parents[2] / "docs/reference/metrics.md"
 LIMITS_PAGE = DOCUMENT.with_name("limits.md")
 TABLE = re.compile(r"<!-- (metrics|limits) -->\n(?:\|.*\n)*")
 
@@ -90,7 +90,7 @@ def with_tables(text: str) -> str:
 
 
 def with_declared_limits(text: str) -> str:
-    """Return the text of docs/limits.md with the table that the code declares."""
+    """Return the text of docs/reference/limits.md with the table that the code declares."""
     return TABLE.sub(lambda _: f"<!-- limits -->\n{declared_limits.table()}", text)
 
 

@@ -142,7 +142,7 @@ def test_every_limit_is_in_the_metrics(plant: Plant, make_gateway: Callable[...,
 
 
 def documented_limits() -> set[str]:
-    """Return the metric names of all limits in docs/metrics.md, which another test compares with the code."""
+    """Return the metric names of all limits in metrics.md, which another test compares with the code."""
     rows = re.findall(r"(?m)^\| `(\w+)`, `…_limit_(\w+)`.*?\| (?:`…_(\w+)`)? ?\|$", DOCUMENT.read_text())
     assert len(rows) > 40
     names = set()

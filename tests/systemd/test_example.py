@@ -35,5 +35,5 @@ def test_manual_pages_referenced_by_the_package_exist() -> None:
     pages = {page for text in texts for page in re.findall(r"/usr/share/doc/edge-gateway/([\w/.-]+)", text)}
     assert "/usr/share" not in TEXT  # installations without the package have this file too
     pages |= set(re.findall(r"docs/\S+\.md", TEXT))
-    assert {"docs/configuration.md", "docs/appliance.md"} <= pages
+    assert {"docs/reference/configuration.md", "docs/start/appliance.md"} <= pages
     assert [page for page in pages if not (ROOT / page).exists()] == []

@@ -1,4 +1,4 @@
-"""Finds the stored services of an order by its placer and filler numbers. See docs/fhir-identity.md."""
+"""Finds the stored services of an order by its placer and filler numbers. See fhir-identity.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds the stored visit that a message means. See docs/fhir-identity.md."""
+"""Finds the stored visit that a message means. See docs/hospitals/fhir-identity.md."""
 
 from __future__ import annotations
 

@@ -105,7 +105,7 @@ def _read_only(host: HostSystem) -> list[Finding]:
     return [
         Finding(
             f"{path} is on a read-only file system",
-            "mount a writable file system: docs/appliance.md, `Read-only system`",
+            "mount a writable file system: docs/start/appliance.md, `Read-only system`",
         )
         for path in directories
         if host.at(path).exists() and os.statvfs(host.at(path)).f_flag & os.ST_RDONLY
@@ -210,7 +210,9 @@ def _findings(properties: dict[str, str]) -> list[Finding]:
         findings.append(Finding(f"the service keeps exiting: {result}, exit {code}", errors))
     elif active in _UP and "; " in properties.get("StatusText", ""):
         findings.append(
-            Finding(properties["StatusText"].split("; ", 1)[1], "docs/operation.md, `When things break`")
+            Finding(
+                properties["StatusText"].split("; ", 1)[1], "docs/operate/operation.md, `When things break`"
+            )
         )
     elif active in _UP and "does not answer" in properties.get("StatusText", ""):
         findings.append(Finding(properties["StatusText"], "check the disk: dmesg, free space, smartctl"))

@@ -1,7 +1,7 @@
 # Features of the installer, and the tests that prove them.
 # done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
 # The documentation claims only features that are `done`.
-protocol: updates on a gateway, see docs/fleet-updates.md
+protocol: updates on a gateway, see docs/gateways/fleet-updates.md
 stack: {status: done, how: "custom steps that share one state record, see docs/development/fleet.md"}
 
 before the switch:

@@ -71,7 +71,7 @@ class GapRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="g
 
 
 class SpanRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="span"):
-    """Aggregates of one point over [from, to). docs/history.md defines each aggregate."""
+    """Aggregates of one point over [from, to). docs/operate/history.md defines each aggregate."""
 
     name: str
     from_: str = msgspec.field(name="from")

@@ -12,7 +12,7 @@ uplink:
   the cursor advances after a broker round trip: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/publishing/test_sparkplug_node.py]}
   data sent between the failure of the primary host and its STATE offline is resent: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_resend.py]}
   a host whose will is older than its STATE online loses nothing when it fails: {status: done, proof: [tests/system/publishing/test_sparkplug_host.py]}
-  nothing is lost at a broker that drops QoS 0 for a slow host: {status: exempt, why: "Sparkplug has no acknowledgement that would reveal the loss, see docs/sparkplug.md"}
+  nothing is lost at a broker that drops QoS 0 for a slow host: {status: exempt, why: "Sparkplug has no acknowledgement that would reveal the loss, see docs/send/sparkplug.md"}
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
   by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/publishing/test_sparkplug_access.py]}
   by default, rules that forbid only DDATA or change during a connection are detected: {status: todo, why: "only births are checked; `echo: true` detects both"}

@@ -1,4 +1,4 @@
-"""The console under a path prefix of a reverse proxy, configured as in docs/console.md."""
+"""The console under a path prefix of a reverse proxy, configured as in docs/start/console.md."""
 
 from __future__ import annotations
 

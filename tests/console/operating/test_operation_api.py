@@ -96,7 +96,7 @@ def test_metrics_are_available_for_prometheus_and_as_json(console: Console) -> N
     anna = ApiClient(console, "anna")
     token = anna("POST", "tokens", {"name": "prometheus"}).json["token"]
     [example] = re.findall(
-        r"```yaml\n(scrape_configs:.*?)```", (ROOT / "docs/console.md").read_text(), re.DOTALL
+        r"```yaml\n(scrape_configs:.*?)```", (ROOT / "docs/start/console.md").read_text(), re.DOTALL
     )
     [job] = yaml.safe_load(example)["scrape_configs"]
     assert job["authorization"].get("type", "Bearer") == "Bearer"  # the default of Prometheus

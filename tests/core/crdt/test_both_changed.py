@@ -11,7 +11,7 @@ import pytest
 from gateway.core.crdt.conflict_resolution import BothChanged, read, write
 from gateway.core.crdt.replica import Replica, State
 
-MANUAL = (Path(__file__).parents[3] / "docs" / "shadow.md").read_text()
+MANUAL = (Path(__file__).parents[3] / "docs/send/shadow.md").read_text()
 TABLE = MANUAL.split("## Both sides changed it")[1].split("## ")[0]
 PATH = "desired/sp"
 

@@ -11,7 +11,12 @@ from gateway.config.load import check
 from gateway.pipeline.plan.kinds import kinds
 
 ROOT = Path(__file__).parents[3]
-PAGES = ("drivers/folder/README.md", "drivers/hl7/README.md", "drivers/dicom/README.md", "docs/documents.md")
+PAGES = (
+    "drivers/folder/README.md",
+    "drivers/hl7/README.md",
+    "drivers/dicom/README.md",
+    "docs/hospitals/documents.md",
+)
 
 
 def test_sample_is_valid() -> None:

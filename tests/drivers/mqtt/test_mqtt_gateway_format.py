@@ -96,7 +96,7 @@ def collector(tmp_path):
 
 
 def test_default_payloads_of_the_manual(tmp_path):
-    page = (ROOT / "docs/publishing.md").read_text()
+    page = (ROOT / "docs/send/publishing.md").read_text()
     read = []
     for topic, payload in re.findall(rf'^({TOPIC}\S*) ({{"v".*)$', page, re.MULTILINE):
         collector = Collector(tmp_path)

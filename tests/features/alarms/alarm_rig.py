@@ -1,4 +1,4 @@
-"""A test rig for the alarm service, and the examples in docs/alarms.md."""
+"""A test rig for the alarm service, and the examples in docs/operate/alarms.md."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.flow.hub_rig import Rig, S
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "alarms.md"
+DOCUMENT = Path(__file__).parents[3] / "docs/operate/alarms.md"
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 BASE_CONFIG = """version: 1
 gateway: {name: gw1, site: north}

@@ -1,4 +1,4 @@
-"""The examples in docs/alarms.md are valid, and messages and lists match the documented output."""
+"""The examples in docs/operate/alarms.md are valid, and messages and lists match the documented output."""
 
 from __future__ import annotations
 

@@ -77,7 +77,7 @@ def test_a_demo_dashboard_shows_only_tags_of_its_demo(tmp_path, folder, config):
 
 
 def test_the_example_of_the_manual_can_be_imported(rig):
-    [text] = re.findall(r"```json\n(.*?)```", (ROOT / "docs/dashboards.md").read_text(), re.DOTALL)
+    [text] = re.findall(r"```json\n(.*?)```", (ROOT / "docs/operate/dashboards.md").read_text(), re.DOTALL)
     assert rig.request("POST /dashboards", json.loads(text))[0] == 201
 
 

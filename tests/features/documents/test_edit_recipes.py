@@ -1,4 +1,4 @@
-"""Each recipe in docs/edit-recipes.md has the effect that the page shows."""
+"""Each recipe in docs/hospitals/edit-recipes.md has the effect that the page shows."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from gateway.config.load import check
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.config.kinds import kinds
 
-PAGE = (Path(__file__).parents[3] / "docs" / "edit-recipes.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/hospitals/edit-recipes.md").read_text()
 RECIPES = {
     section.partition("\n")[0]: re.findall(r"^```\w+\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)
     for section in PAGE.split("\n## ")[1:]

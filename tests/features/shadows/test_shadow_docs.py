@@ -1,4 +1,4 @@
-"""The examples in docs/shadow.md are valid and match the real output."""
+"""The examples in docs/send/shadow.md are valid and match the real output."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.features.shadows.messages import decode, encode_update
 from gateway.terminal.text import table
 from tests.pipeline.plan.site_errors import errors_in
 
-PAGE = (Path(__file__).parents[3] / "docs" / "shadow.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/send/shadow.md").read_text()
 BASE_CONFIG = """
 version: 1
 gateway: {name: gw}

@@ -1,4 +1,4 @@
-"""Run the examples in docs/fleet-repository.md and each recipe in docs/fleet-keys.md exactly as written."""
+"""Run the examples in fleet-repository.md and each recipe in fleet-keys.md exactly as written."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
 DOCS = Path(__file__).parents[3] / "docs"
-PAGE = (DOCS / "fleet-repository.md").read_text()
+PAGE = (DOCS / "gateways/fleet-repository.md").read_text()
 RECIPES = {
     title: lines
     for title, text in re.findall(
-        r"^## (.*?)\n(.*?)(?=^## |\Z)", (DOCS / "fleet-keys.md").read_text(), re.MULTILINE | re.DOTALL
+        r"^## (.*?)\n(.*?)(?=^## |\Z)", (DOCS / "gateways/fleet-keys.md").read_text(), re.MULTILINE | re.DOTALL
     )
     if (lines := re.findall(r"^gateway fleet (.*)$", text, re.MULTILINE))
 }

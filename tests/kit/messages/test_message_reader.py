@@ -341,8 +341,8 @@ def test_explain_and_cases_read_as_the_reader_does():
 
 
 def manual_rows(heading):
-    """Return the cells of the table in docs/messages.md whose first column has this heading."""
-    table = (Path(__file__).parents[3] / "docs" / "messages.md").read_text().split(f"\n| {heading} |")[1]
+    """Return the cells of the table in docs/connect/messages.md whose first column has this heading."""
+    table = (Path(__file__).parents[3] / "docs/connect/messages.md").read_text().split(f"\n| {heading} |")[1]
     lines = table.split("\n\n")[0].splitlines()[2:]
     assert lines
     return [[cell.strip(" `") for cell in line.strip("|").split("|")] for line in lines]

@@ -63,7 +63,7 @@ async def test_the_first_failure_stops_the_rest():
 
 @in_virtual_time
 async def test_the_example_in_the_manual():
-    manual = (Path(__file__).parents[3] / "docs/commands.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/send/commands.md").read_text()
     command, response = map(json.loads, re.findall(r'(?s)(\{"id": "batch-7".*?)\n\n', manual))
     service = Service()
     service.failing = {"breaker"}

@@ -366,7 +366,7 @@ bridge: [{{from: d/a, to: {{point: "s/{address}", {keys}}}}}]
 
 
 def test_the_manual_lists_every_drop_reason():
-    manual = (ROOT / "docs/accounting.md").read_text()
+    manual = (ROOT / "docs/operate/accounting.md").read_text()
     for reason in DropReason:
         assert (
             f"| `{reason.value}` | {reason.description} | {'no' if reason.is_configured else 'yes'} |"

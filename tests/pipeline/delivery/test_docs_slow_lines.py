@@ -1,4 +1,4 @@
-"""The examples in docs/slow-lines.md are valid, and its table matches the command's output."""
+"""The examples in docs/send/slow-lines.md are valid, and its table matches the command's output."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from gateway.cli.uplinks import format_uplinks
 from gateway.pipeline.views.network_links import LineView
 from tests.pipeline.plan.site_errors import errors_in
 
-PAGE = (Path(__file__).parents[3] / "docs" / "slow-lines.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/send/slow-lines.md").read_text()
 HEADER = "version: 1\ngateway: {name: gw}\n"
 DEVICES = """
 devices:

@@ -188,7 +188,7 @@ def test_wheel_includes_the_maps() -> None:
 
 
 def test_documented_site_and_map_work(tmp_path: Path) -> None:
-    text = (ROOT / "docs" / "maps.md").read_text()
+    text = (ROOT / "docs/connect/maps.md").read_text()
     (site,) = re.findall(r"^```yaml\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     (custom_map,) = re.findall(r"^```yaml map\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     (tmp_path / "gateway.yaml").write_text(site)
@@ -201,7 +201,7 @@ def test_documented_site_and_map_work(tmp_path: Path) -> None:
 
 
 def test_documented_mqtt_site_works_and_the_table_lists_every_map(tmp_path: Path) -> None:
-    text = (ROOT / "docs" / "maps.md").read_text()
+    text = (ROOT / "docs/connect/maps.md").read_text()
     (site,) = re.findall(r"^```yaml mqtt\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     (tmp_path / "gateway.yaml").write_text(site)
     checked = CliRunner().invoke(cli, ["check", str(tmp_path)])

@@ -1,4 +1,4 @@
-"""The examples in docs/explain.md, docs/documents.md and docs/maps.md match the actual output."""
+"""The examples in explain.md, documents.md and maps.md match the actual output."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import Plant
 
 ROOT = Path(__file__).parents[3]
-EXPLAIN = (ROOT / "docs" / "explain.md").read_text()
+EXPLAIN = (ROOT / "docs/operate/explain.md").read_text()
 CONSOLE_EXAMPLES = re.findall(r"^```console\n\$ gateway (.*?)\n(.*?)^```$", EXPLAIN, re.DOTALL | re.MULTILINE)
 PUMPS = """\
 version: 1
@@ -84,7 +84,7 @@ def test_three_console_examples_are_found() -> None:
 
 
 def test_documented_site_cases_pass_for_the_demo(tmp_path: Path) -> None:
-    (cases,) = blocks("maps.md", "yaml cases")
+    (cases,) = blocks("connect/maps.md", "yaml cases")
     shutil.copytree(ROOT / "configs" / "demo", tmp_path / "demo")
     (tmp_path / "demo" / "cases" / "plant.yaml").write_text(cases)
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path / "demo")])
@@ -92,8 +92,8 @@ def test_documented_site_cases_pass_for_the_demo(tmp_path: Path) -> None:
 
 
 def test_several_devices_are_in_one_message(tmp_path: Path) -> None:
-    (snippet,) = blocks("tags.md", "yaml hall")
-    (expected,) = re.findall(r"^hall \{.*\}$", (ROOT / "docs" / "tags.md").read_text(), re.MULTILINE)
+    (snippet,) = blocks("connect/tags.md", "yaml hall")
+    (expected,) = re.findall(r"^hall \{.*\}$", (ROOT / "docs/connect/tags.md").read_text(), re.MULTILINE)
     plant = Plant(tmp_path, site=PUMPS + snippet.removeprefix("devices:\n"))
     plant.read("pump-1", 1480)
     plant.read("pump-2", None, quality=BAD | COMM_LOST)
@@ -106,14 +106,14 @@ def test_several_devices_are_in_one_message(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", ["map", "body"])
 def test_documented_document_map_passes_its_case(kind: str, tmp_path: Path) -> None:
-    (map_text,) = blocks("documents.md", f"yaml {kind}")
+    (map_text,) = blocks("hospitals/documents.md", f"yaml {kind}")
     (tmp_path / "own.yaml").write_text(map_text)
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path / "own.yaml")])
     assert (done.exit_code, done.output) == (0, "own: 1 case, none failed\n"), done.output
 
 
 def test_documented_device_values_become_fhir_resources(tmp_path: Path) -> None:
-    (snippet,) = [block for block in blocks("patients.md", "yaml") if "value-to-fhir" in block]
+    (snippet,) = [block for block in blocks("hospitals/patients.md", "yaml") if "value-to-fhir" in block]
     plant = Plant(tmp_path, site=PUMPS.replace("uplinks: {cloud", "#") + snippet)
     plant.read("pump-1", 1480)
     site = plant.compiled.site

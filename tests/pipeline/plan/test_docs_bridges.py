@@ -1,4 +1,4 @@
-"""The quality tables and messages in docs/bridges.md match the code.
+"""The quality tables and messages in docs/send/bridges.md match the code.
 
 Run this module as a program to regenerate the tables.
 """
@@ -27,7 +27,7 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.pipeline.plan.site_rig import compile_error
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "bridges.md"
+DOCUMENT = Path(__file__).parents[3] / "docs/send/bridges.md"
 TABLE_QUALITIES = (
     q.GOOD,
     q.UNCERTAIN | q.STALE,

@@ -1,4 +1,4 @@
-"""docs/detectors.md: its example compiles, and it names every detector."""
+"""docs/connect/detectors.md: its example compiles, and it names every detector."""
 
 import re
 from pathlib import Path
@@ -8,7 +8,7 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.translate.expressions.expression import DETECTORS
 
-TEXT = (Path(__file__).parents[3] / "docs" / "detectors.md").read_text()
+TEXT = (Path(__file__).parents[3] / "docs/connect/detectors.md").read_text()
 SITE = """\
 version: 1
 gateway: {name: gw1}

@@ -173,7 +173,7 @@ def test_a_long_loop_is_shortened_and_reported_once(loops):
 
 
 def test_examples_of_the_manual(tmp_path):
-    page = (ROOT / "docs/collecting.md").read_text()
+    page = (ROOT / "docs/gateways/collecting.md").read_text()
     _, collector, looping = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
     (tmp_path / "gateway.yaml").write_text(collector)
     assert not errors_in(tmp_path)

@@ -1,4 +1,4 @@
-"""Every example in docs/publishing.md and docs/commands.md matches the gateway's behaviour."""
+"""Every example in docs/send/publishing.md and docs/send/commands.md matches the gateway's behaviour."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from gateway.pipeline.translate.plans.plan import compile_rule
 from gateway.pipeline.translate.rule import RuleSpec, default_fields, default_time
 
 DOCS = Path(__file__).parents[3] / "docs"
-TEXT = (DOCS / "publishing.md").read_text() + (DOCS / "commands.md").read_text()
+TEXT = (DOCS / "send/publishing.md").read_text() + (DOCS / "send/commands.md").read_text()
 BLOCK = re.compile(
     r"^```yaml\n(?P<rule>.*?)^```$"
     r"|^<!-- (?P<name>[\w ]+?)(: (?P<batch>[\w ]+))? -->\n```text\n(?P<lines>.*?)^```$",

@@ -1,4 +1,4 @@
-"""The examples in docs/windows.md compile and behave as described, and the page names every function."""
+"""The examples in windows.md compile and behave as described, and the page names every function."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import Plant
 
-TEXT = (Path(__file__).parents[3] / "docs" / "windows.md").read_text()
+TEXT = (Path(__file__).parents[3] / "docs/connect/windows.md").read_text()
 HEAD = """\
 version: 1
 gateway: {name: gw1, time_zone: UTC}

@@ -15,7 +15,7 @@ from gateway.core.batch import Cause
 from tests.pipeline.windows.span_rig import METERS, SpanSite
 
 SPAN, OUTER, END = 10, 30, 240  # seconds
-MANUAL = (Path(__file__).parents[3] / "docs" / "windows.md").read_text()
+MANUAL = (Path(__file__).parents[3] / "docs/connect/windows.md").read_text()
 OPERATORS = {"+": operator.add, "-": operator.sub, "*": operator.mul, "/": operator.truediv}
 AGGREGATES = {"mean": mean, "max": max, "min": min, "count": len, "sum": sum}
 

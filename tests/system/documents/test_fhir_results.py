@@ -1,4 +1,4 @@
-"""The example in docs/documents.md: laboratory results go through a real gateway to a FHIR server."""
+"""The example in documents.md: laboratory results go through a real gateway to a FHIR server."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ REPORT = (
 
 
 def example() -> Any:
-    text = (ROOT / "docs" / "documents.md").read_text()
+    text = (ROOT / "docs/hospitals/documents.md").read_text()
     (block,) = re.findall(r"^```yaml fhir\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     node, errors = read(block.encode(), "documents.md")
     assert node is not None

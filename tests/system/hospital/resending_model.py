@@ -46,7 +46,7 @@ class World:
         return {(kind, self.person(key) if kind == "person" else key) for kind, key in message.states}
 
     def expected(self, selected, received):
-        """Return the selected messages that a receiver must get: see docs/document-resending.md."""
+        """Return the selected messages that a receiver must get: see docs/hospitals/document-resending.md."""
         sent = set(selected)
         for _ in selected:
             sent -= {

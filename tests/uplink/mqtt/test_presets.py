@@ -202,7 +202,7 @@ def test_preset_inferred_from_the_host_only_causes_warnings(tmp_path):
 
 EXAMPLES = re.findall(
     r"^```yaml files: ([^\n]*)\n(.*?)^```$",
-    (Path(__file__).parents[3] / "docs" / "cloud-brokers.md").read_text(),
+    (Path(__file__).parents[3] / "docs/send/cloud-brokers.md").read_text(),
     re.DOTALL | re.MULTILINE,
 )
 

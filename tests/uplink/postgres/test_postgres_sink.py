@@ -508,7 +508,7 @@ def test_a_hypertable_is_requested_where_the_extension_exists(server, make_drive
 
 
 def test_the_manual_lists_the_columns_and_its_sql_runs(database, make_driver):
-    page = (ROOT / "docs/databases.md").read_text().partition("\n## PostgreSQL")[2].partition("\n## ")[0]
+    page = (ROOT / "docs/send/databases.md").read_text().partition("\n## PostgreSQL")[2].partition("\n## ")[0]
     make_driver().open().write(batch_of(PRESS, 1.0, 2))
     columns = database.query(
         "SELECT column_name::text FROM information_schema.columns WHERE table_schema = 'gateway'"

@@ -1,4 +1,4 @@
-"""The examples in docs/sparkplug.md are valid, and its names and times match the code."""
+"""The examples in docs/send/sparkplug.md are valid, and its names and times match the code."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from gateway.uplink.sparkplug.uplink import CHECK_INTERVAL_NS, HOST_WAIT_CHECKS
 from tests.uplink.sparkplug.node_peer import node_peer
 
 ROOT = Path(__file__).parents[3]
-TEXT = (ROOT / "docs" / "sparkplug.md").read_text()
+TEXT = (ROOT / "docs/send/sparkplug.md").read_text()
 BASE_CONFIG = """\
 version: 1
 gateway: {name: gw1}

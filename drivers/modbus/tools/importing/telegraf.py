@@ -237,7 +237,7 @@ def _link(fields: Fields, builder: DraftBuilder) -> dict[str, Any]:
         link["serial"] = serial_setting(*(fields.value(key) for key in keys))
         rs485 = fields.get_node("rs485")
         if rs485 is not None:
-            builder.remark(rs485.place, "rs485 is not imported: see rs485 in docs/configuration.md")
+            builder.remark(rs485.place, "rs485 is not imported: see rs485 in docs/reference/configuration.md")
     fields.ignore("baud_rate", "data_bits", "parity", "stop_bits")
     if timeout := _duration(fields, "timeout", builder):
         link["timeout"] = timeout

@@ -1,6 +1,6 @@
 """Keeps the values of one layout in order when some have the device's time and others the gateway's.
 
-docs/tags.md states the rules. The last values are the reference, so timestamps that are recent and in order
+tags.md states the rules. The last values are the reference, so timestamps that are recent and in order
 need no state and no work for each value.
 """
 

@@ -47,7 +47,7 @@ def _field(number: int, value: str | bytes | int) -> bytes:
 
 
 async def add_users(etcd: EtcdMembers) -> None:
-    """Add the users root and `gateway`, the latter with the rights listed in docs/storage.md."""
+    """Add the users root and `gateway`, the latter with the rights listed in docs/gateways/storage.md."""
     client = EtcdClient(etcd.settings())
     keys = Request(2, b"edge-gateway/plant/", b"edge-gateway/plant0").data  # 2 is read and write permission
     try:

@@ -286,7 +286,7 @@ def test_invalid_query_error_names_the_field(request_: schema.QueryRequest, fiel
 
 
 def test_example_query_in_the_manual_works(site: Site) -> None:
-    text = (ROOT / "docs/storage.md").read_text()
+    text = (ROOT / "docs/gateways/storage.md").read_text()
     example = re.search(r"-d '([^']*)' \S+ edgegateway.v1.StorageService/Query", text)
     assert example
     for number, (result, line) in enumerate([("failed", 3), ("passed", 3), ("failed", 4), ("failed", 3)]):

@@ -1,7 +1,7 @@
 """The six multi-site invariants, checked on the history of a simulated or real run.
 
 A `History` holds only what is externally observable: client writes and their results, the key changes in each
-store, and each site's final contents. Each exemption quotes docs/sites.md.
+store, and each site's final contents. Each exemption quotes docs/gateways/sites.md.
 """
 
 from __future__ import annotations

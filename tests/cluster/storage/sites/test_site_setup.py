@@ -22,7 +22,7 @@ from tests.kit.simulate.simulator import gateway
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, until
 
-MANUAL = Path(__file__).parents[4] / "docs" / "sites.md"
+MANUAL = Path(__file__).parents[4] / "docs/gateways/sites.md"
 BASE = """\
 version: 1
 gateway: {name: gw1, site: north}

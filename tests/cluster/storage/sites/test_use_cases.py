@@ -1,4 +1,4 @@
-"""The multi-site use cases in docs/sites.md, with real sites and a failing link."""
+"""The multi-site use cases in docs/gateways/sites.md, with real sites and a failing link."""
 
 from __future__ import annotations
 

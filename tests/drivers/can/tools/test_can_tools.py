@@ -115,7 +115,7 @@ def test_a_bus_that_cannot_be_opened_leaves_no_file(tmp_path):
 
 
 def test_the_site_in_the_manual_has_no_errors(tmp_path):
-    manual = (Path(__file__).parents[4] / "docs" / "can-tools.md").read_text()
+    manual = (Path(__file__).parents[4] / "docs/connect/can-tools.md").read_text()
     [site] = re.findall(r"^```yaml\n(version:.*?)^```$", manual, re.DOTALL | re.MULTILINE)
     (tmp_path / "gateway.yaml").write_text(site)
     done = gateway("check", tmp_path)

@@ -1,4 +1,4 @@
-"""The commands in docs/modbus-tools.md are valid, and its table of faults matches the simulator."""
+"""The commands in docs/connect/modbus-tools.md are valid, and its table of faults matches the simulator."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from drivers.modbus.tools.simulator.faults import MEANINGS, parse
 from gateway.cli.main import cli
 
-DOCUMENT = (Path(__file__).parents[4] / "docs/modbus-tools.md").read_text()
+DOCUMENT = (Path(__file__).parents[4] / "docs/connect/modbus-tools.md").read_text()
 COMMANDS = re.findall(r"^    gateway (.+)$", DOCUMENT, re.MULTILINE)
 
 

@@ -92,7 +92,7 @@ def test_tables_are_watched_backed_up_and_shown_in_the_plan(tmp_path):
 
 
 def test_the_examples_of_the_manual_are_valid(tmp_path):
-    manual = (ROOT / "docs" / "editing.md").read_text()
+    manual = (ROOT / "docs/hospitals/editing.md").read_text()
     (tmp_path / "wards.csv").write_text("old,new\nA,B\n")
     (tmp_path / "tests.csv").write_text("name,local,loinc\nPulse,P,8867-4\n")
     site, *edits = re.findall(r"(?ms)^```yaml\n((?:version|edit):.*?)^```", manual)

@@ -1,4 +1,4 @@
-"""docs/tags.md: its example compiles, and it names every function."""
+"""docs/connect/tags.md: its example compiles, and it names every function."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.translate.expressions.expression import DETECTORS, FUNCTIONS, NAMES
 from gateway.pipeline.translate.units import QUANTITIES
 
-TEXT = (Path(__file__).parents[4] / "docs" / "tags.md").read_text()
+TEXT = (Path(__file__).parents[4] / "docs/connect/tags.md").read_text()
 SITE = """\
 version: 1
 gateway: {name: gw1}

@@ -1,4 +1,4 @@
-"""An alarm follows its condition, waits for its acknowledgement, and is published (docs/alarms.md)."""
+"""An alarm follows its condition, waits for its acknowledgement, and is published (alarms.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A bridge keeps its target up to date, and operates it only for a change of its source (docs/bridges.md)."""
+"""A bridge keeps its target up to date, and operates it only for a change of its source (bridges.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Laws for disabled and copied devices (docs/devices.md)."""
+"""Laws for disabled and copied devices (docs/connect/devices.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Windows and totals count everything once, and keep what they have counted (docs/windows.md).
+"""Windows and totals count everything once, and keep what they have counted (docs/connect/windows.md).
 
 The meter's energy rises by 1 a second, so each figure is a number of seconds.
 """

@@ -1,4 +1,4 @@
-"""A manual override holds until its end, and no longer ("Manual overrides" in docs/operation.md)."""
+"""A manual override holds until its end, and no longer ("Manual overrides" in docs/operate/operation.md)."""
 
 from __future__ import annotations
 

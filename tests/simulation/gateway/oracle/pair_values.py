@@ -9,7 +9,7 @@ from tests.simulation.gateway.oracle.pair_facts import ABSENCES, FAULTS, PARTITI
 from tests.simulation.gateway.oracle.timeline import Violation
 
 ACCEPTED_S = 2.5  # after which a polled value is on disk
-OVERLAP_S = 4  # and one scan: "What receivers get" in docs/redundancy.md
+OVERLAP_S = 4  # and one scan: "What receivers get" in docs/gateways/redundancy.md
 FAILOVER_S = 8
 ISOLATION_S = 9  # until a gateway has noticed that it has no majority
 REJOIN_S = 6  # for members to connect again and elect a leader

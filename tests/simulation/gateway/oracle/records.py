@@ -1,4 +1,4 @@
-"""Each cycle with a handshake, and each message, has a record with its own values (docs/records.md)."""
+"""Each cycle with a handshake, and each message, has a record with its own values (docs/send/records.md)."""
 
 from __future__ import annotations
 
