@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from firmware_bridge.images import Slot
-from gateway.core.firmware import GO_AHEAD_S, FirmwareState, FirmwareStep, FirmwareWait
+from gateway.core.contracts.firmware import GO_AHEAD_S, FirmwareState, FirmwareStep, FirmwareWait
 
 BOOT_TIMEOUT_S: Final = 180.0  # time for the bootloader to copy images and for the system to boot
 UNRESPONSIVE_S: Final = 30.0  # how long an image on probation may be unresponsive

@@ -21,8 +21,8 @@ from firmware_bridge.update import (
     read_slot_size,
 )
 from firmware_bridge.update_machine import Action, Job, Observation, UpdateMachine
+from gateway.core.contracts.firmware import FirmwareStep
 from gateway.core.errors import GatewayError, LinkError
-from gateway.core.firmware import FirmwareStep
 
 POLL_INTERVAL_S: Final = 1.0
 DEADLINE_MARGIN_MS: Final = 30_000  # before the board's deadline; at most a quarter of that deadline

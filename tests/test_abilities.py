@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.core.abilities import implements
+from gateway.core.contracts.abilities import implements
 from gateway.core.ports import SelectTarget, ValidatingTarget
 
 

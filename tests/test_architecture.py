@@ -45,11 +45,11 @@ NEVER_CALLED_BY_PURE = frozenset({"open", "print", "input", "breakpoint", "exec"
 MAY_CALL = {"gateway/pipeline/translate/expressions/expression.py": frozenset({"eval"})}
 MAY_IMPORT = {
     "drivers/opcua/wire/values.py": frozenset({"uuid"}),  # for the UUID class
-    "gateway/core/document_transport.py": frozenset({"pathlib"}),  # for an annotation
+    "gateway/core/contracts/document_transport.py": frozenset({"pathlib"}),  # for an annotation
     "gateway/core/driver.py": frozenset({"pathlib"}),  # as above
-    "gateway/core/connection_test.py": frozenset({"pathlib"}),  # as above
+    "gateway/core/contracts/connection_test.py": frozenset({"pathlib"}),  # as above
     "gateway/core/plugin.py": frozenset({"pathlib"}),  # as above
-    "gateway/core/browse.py": frozenset({"pathlib"}),  # as above
+    "gateway/core/contracts/browse.py": frozenset({"pathlib"}),  # as above
 }
 CLOCK_CALLS = frozenset({"now", "utcnow", "today"})  # of datetime
 

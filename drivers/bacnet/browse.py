@@ -10,7 +10,7 @@ from drivers.bacnet.models import BacnetDevice, BacnetLink, BacnetTag
 from drivers.bacnet.network import Network
 from drivers.bacnet.remote import make_network
 from drivers.bacnet.values import Sample
-from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import GatewayError
 from gateway.kit.browsing import select
 

@@ -12,7 +12,7 @@ from drivers.bacnet.remote import RemoteDevice, make_network
 from drivers.bacnet.routed_line import RoutedLines
 from drivers.bacnet.wire.services import PropertyError
 from gateway.aio.clock import SystemClock
-from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import WAIT_S, ConnectionTest, Tester
 from gateway.core.errors import LinkError
 from gateway.core.formatting import format_count
 

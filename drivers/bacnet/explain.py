@@ -9,11 +9,11 @@ from drivers.bacnet.values import to_sample, to_wire, with_status
 from drivers.bacnet.wire.services import WriteProperty
 from drivers.bacnet.wire.values import BitString, as_tuple, decode, encode
 from gateway.core import quality as q
+from gateway.core.contracts.explain_steps import Read, Step, StepValue
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from gateway.core.explain_steps import Read, Step, StepValue
-from gateway.core.limit import apply_limit
 from gateway.core.point import Value
+from gateway.core.values.limit import apply_limit
 
 if TYPE_CHECKING:
     from drivers.bacnet.driver import BacnetDriver

@@ -30,7 +30,7 @@ from drivers.can.wire.j1939.receiving import Message as LongMessage
 from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
 from drivers.can.wire.j1939.transport import Transport
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import ValueType
 from gateway.kit.browsing import select

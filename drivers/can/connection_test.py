@@ -13,7 +13,7 @@ from drivers.can.models import CanLink
 from drivers.can.wire.frame import Frame
 from gateway.config.keys.lines import canonical_port
 from gateway.config.site import Site
-from gateway.core.connection_test import Claim, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester
 from gateway.core.formatting import format_count
 
 LISTEN_S: Final = 2.0

@@ -22,9 +22,9 @@ from drivers.can.wire.frame import EXTENDED, MESSAGE_MASK, Frame
 from drivers.can.wire.j1939.identifier import GLOBAL, TRANSPORT_CONTROL, TRANSPORT_DATA, join, pgn_bytes
 from gateway.config.site import DeviceSpec
 from gateway.core.command import Command, CommandResult
-from gateway.core.limit import Limit, apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality
+from gateway.core.values.limit import Limit, apply_limit
 from gateway.kit.link_keys import limits_of
 
 OPENED_NS: Final = 2_000_000_000  # enough time to claim an address and to query a node's PDOs

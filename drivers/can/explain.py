@@ -1,6 +1,6 @@
 """Explains how the CAN driver decodes a frame into a value, and encodes a value into frames.
 
-See `core/explain_steps.py`.
+See `core/contracts/explain_steps.py`.
 
 `data` is the whole message or, for a CANopen object, the object's value.
 """
@@ -26,8 +26,8 @@ from drivers.can.signals.plan import MessagePlan
 from drivers.can.signals.protocol import SignalsLink
 from drivers.can.wire.frame import format_identifier
 from drivers.can.wire.j1939.identifier import GLOBAL
+from gateway.core.contracts.explain_steps import Read, Step, StepValue
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step, StepValue
 from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ
 

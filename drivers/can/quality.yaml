@@ -35,21 +35,21 @@ signals:
   counters and checksums, SAE J1850 and AUTOSAR E2E 1 and 2: {status: done, how: "tested with frames from another implementation", proof: [tests/drivers/can/signals/test_signals_protection.py]}
   messages without a declared cycle time are detected as missing if periodic, and stay good if sent on change: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
   a message that stops before its cycle time is learned: {status: todo, why: "it looks like a message that is sent on change, so it stays good with its old timestamp; set `cycle` to avoid this"}
-  commands do not resend expired, stale or uncertain values of other signals in the frame: {status: done, proof: [tests/drivers/can/test_can_set_points.py]}
-  named states, long names, 64-bit integers, warnings from gateway check: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
-  single-frame responses to another OBD-II or UDS tester: {status: done, proof: ["tests/drivers/can/test_can_meanings.py::test_responses_to_another_tester"]}
+  commands do not resend expired, stale or uncertain values of other signals in the frame: {status: done, proof: [tests/drivers/can/signals/test_can_set_points.py]}
+  named states, long names, 64-bit integers, warnings from gateway check: {status: done, proof: [tests/drivers/can/signals/test_can_meanings.py]}
+  single-frame responses to another OBD-II or UDS tester: {status: done, proof: ["tests/drivers/can/signals/test_can_meanings.py::test_responses_to_another_tester"]}
   polling by OBD-II and UDS, and ISO-TP: {status: todo, why: "the gateway sends no diagnostic requests, and drops multi-frame responses"}
-  imported maps yield the same values as the database, and each guess is reported: {status: done, how: "compared with cantools on public databases", proof: [tests/drivers/can/test_import_values.py]}
+  imported maps yield the same values as the database, and each guess is reported: {status: done, how: "compared with cantools on public databases", proof: [tests/drivers/can/database/test_import_values.py]}
   finding tags in the console: {status: done, how: "with python-can on a serial adapter; not tested on SocketCAN", proof: [tests/drivers/can/test_can_browse.py]}
   a replaced database changes the configuration's version: {status: todo, why: "the version does not cover databases; the fleet and shadows rely on its definition"}
   a repeated import in which a signal changes both its position and its factor, but not its unit: {status: done, proof: [tests/config/imports/test_import_maps.py]}
   device maps from databases, device map test cases, explanations of values: {status: done, proof: [tests/drivers/can/tools/test_can_import.py, tests/drivers/can/test_can_cases.py]}
 
 canopen:
-  reading and writing objects by expedited and segmented SDO: {status: done, proof: [tests/drivers/can/canopen/test_canopen_sdo.py, tests/drivers/can/test_canopen_peers.py]}
+  reading and writing objects by expedited and segmented SDO: {status: done, proof: [tests/drivers/can/canopen/test_canopen_sdo.py, tests/drivers/can/canopen/test_canopen_peers.py]}
   objects by PDO, with the mapping from the node or from its data sheet: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/canopen/test_canopen_eds.py]}
   a PDO write keeps the current values of the other objects: {status: done, proof: ["tests/drivers/can/canopen/test_canopen_nodes.py::test_pdo_write_keeps_current_values_of_other_objects"]}
-  heartbeat with consumer time, states, NMT commands: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_canopen_peers.py]}
+  heartbeat with consumer time, states, NMT commands: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/canopen/test_canopen_peers.py]}
   emergency messages as events and as alarms: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_can_faults.py]}
   vendor data sheets (EDS, DCF), and device maps generated from them: {status: done, proof: [tests/drivers/can/canopen/test_canopen_eds.py, tests/drivers/can/canopen/test_canopen_import.py]}
   on-demand reads regardless of the scan period, including from an offline node: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/console/operating/test_reading_now.py]}
@@ -63,20 +63,20 @@ canopen:
 j1939:
   devices identified by source address, or by NAME at any address: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_nodes.py]}
   signals from databases, and common parameters without a database: {status: done, how: "each row of the table matches the public sources that it cites", proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/wire/test_j1939_recording.py]}
-  long messages (BAM, RTS/CTS) in both directions: {status: done, how: "tested with can-j1939 in a separate process, and with a recording from a tractor", proof: [tests/drivers/can/j1939/test_j1939_transport.py, tests/drivers/can/test_j1939_peers.py, tests/drivers/can/wire/test_j1939_recording.py]}
-  messages above 1785 bytes (ETP) in both directions: {status: done, how: "tested up to 60,000 bytes with AgIsoStack++; a recording of that exchange is replayed as a test", proof: [tests/drivers/can/test_j1939_extended.py, tests/drivers/can/j1939/test_j1939_transport.py]}
+  long messages (BAM, RTS/CTS) in both directions: {status: done, how: "tested with can-j1939 in a separate process, and with a recording from a tractor", proof: [tests/drivers/can/j1939/test_j1939_transport.py, tests/drivers/can/j1939/test_j1939_peers.py, tests/drivers/can/wire/test_j1939_recording.py]}
+  messages above 1785 bytes (ETP) in both directions: {status: done, how: "tested up to 60,000 bytes with AgIsoStack++; a recording of that exchange is replayed as a test", proof: [tests/drivers/can/j1939/test_j1939_extended.py, tests/drivers/can/j1939/test_j1939_transport.py]}
   lost, duplicate and out-of-order packets, aborts, stalled senders, clear-to-send repeated or for zero packets: {status: done, proof: [tests/drivers/can/j1939/test_j1939_transport.py]}
   arbitrary frames: {status: done, how: "100,000 random frames per test run, a million in script/torture", proof: [tests/drivers/can/j1939/test_j1939_random.py]}
-  the gateway's address, with arbitration and commanded address, including on a bus that echoes: {status: done, proof: [tests/drivers/can/j1939/test_j1939_nodes.py, tests/drivers/can/test_j1939_peers.py]}
-  faults (DM1, DM2) as values, events and alarms: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_trouble_codes.py, tests/drivers/can/test_j1939_peers.py]}
+  the gateway's address, with arbitration and commanded address, including on a bus that echoes: {status: done, proof: [tests/drivers/can/j1939/test_j1939_nodes.py, tests/drivers/can/j1939/test_j1939_peers.py]}
+  faults (DM1, DM2) as values, events and alarms: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_trouble_codes.py, tests/drivers/can/j1939/test_j1939_peers.py]}
   SPN versions 1 to 3: {status: done, how: "the byte orders follow two generator controller manuals; no recording of such a device is available", proof: ["tests/drivers/can/j1939/test_j1939_trouble_codes.py::test_legacy_spn_conversion_methods"]}
   clearing faults (DM3, DM11), identification, other messages on request: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py]}
-  commands as messages, sent once or repeated until they expire: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/test_j1939_peers.py]}
+  commands as messages, sent once or repeated until they expire: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_peers.py]}
   frames validated by Wireshark: {status: done, proof: [tests/drivers/can/j1939/test_j1939_wireshark.py]}
   periodic requests, and values whose requests get no response: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
-  one PGN to several destinations: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
-  TSC1 with priority, counter and checksum: {status: done, how: "follows the formulas in public implementations; not tested with an engine", proof: [tests/drivers/can/test_can_set_points.py]}
-  receiving NMEA 2000 fast packets: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
+  one PGN to several destinations: {status: done, proof: [tests/drivers/can/signals/test_can_meanings.py]}
+  TSC1 with priority, counter and checksum: {status: done, how: "follows the formulas in public implementations; not tested with an engine", proof: [tests/drivers/can/signals/test_can_set_points.py]}
+  receiving NMEA 2000 fast packets: {status: done, proof: [tests/drivers/can/signals/test_can_meanings.py]}
   full NMEA 2000: {status: todo, why: "sending fast packets, group functions, repeating fields and a table of its PGNs are not implemented; short proprietary fast packets need fast_packet: true"}
   the kernel's J1939 stack as the peer, with short and long messages in both directions: {status: done, proof: [tests/drivers/can/test_linux_guest.py]}
   J1939-22 on CAN FD: {status: todo, why: "it packs several messages into one frame; the project knows of no device that uses it"}

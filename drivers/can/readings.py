@@ -16,10 +16,10 @@ from drivers.can.scan_times import Rows, ScanTimes
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import Clock
-from gateway.core.limit import Limit, apply_limit
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.ports import Sink
 from gateway.core.quality import Quality
+from gateway.core.values.limit import Limit, apply_limit
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.watches import Watches
 

@@ -15,8 +15,8 @@ from drivers.can.bus.interface import Confirmations, UnconfirmedFrameError
 from drivers.can.wire.frame import Frame
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
+from gateway.core.contracts.gated_driver import NOT_ACTIVE, OWNS_BUS
 from gateway.core.errors import LinkError
-from gateway.core.gated_driver import NOT_ACTIVE, OWNS_BUS
 
 # Limit (CAN): Frames queued for transmission.
 # Beyond: Commands are rejected, and protocol responses are dropped.

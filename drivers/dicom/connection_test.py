@@ -10,7 +10,7 @@ from drivers.dicom.wire.terms import VERIFICATION
 from gateway.aio.connection_steps import client_tls, step_connect, step_listen
 from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.config.site import Site
-from gateway.core.connection_test import WAIT_S, Claim, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import WAIT_S, Claim, ConnectionTest, Tester, no_claims
 from gateway.core.errors import LinkError
 
 

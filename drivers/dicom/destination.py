@@ -31,7 +31,11 @@ from drivers.dicom.versions import OpenVersions, Version, read_identity
 from drivers.dicom.wire.terms import is_accepted
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
-from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument, WaitsForEarlierVersion
+from gateway.core.contracts.document_transport import (
+    ConfirmationFollows,
+    OutgoingDocument,
+    WaitsForEarlierVersion,
+)
 from gateway.core.errors import LinkError
 from gateway.core.poison import PoisonInputError
 

@@ -7,7 +7,7 @@ from drivers.dicom.destination import DicomDestination
 from drivers.dicom.fetching import FetchDestination
 from drivers.dicom.worklist.destination import WorklistDestination
 from gateway.config.document_models import DestinationModel
-from gateway.core.document_transport import DocumentDestination
+from gateway.core.contracts.document_transport import DocumentDestination
 
 
 def make_destination(model: DestinationModel) -> DocumentDestination:

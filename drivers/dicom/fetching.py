@@ -13,7 +13,7 @@ from drivers.dicom.config import FetchKeys
 from drivers.dicom.process import RECEIVERS, DicomProcess, Placement, connection_settings
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
 from drivers.dicom.worklist.orders import EntryReader
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import DocumentKind
 from gateway.core.documents.orders import OrderControl, OrderKind
 from gateway.core.errors import LinkError

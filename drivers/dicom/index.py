@@ -9,7 +9,7 @@ from typing import Final
 
 from drivers.dicom.wire.names import is_name_match
 from drivers.dicom.wire.terms import PROCEDURE_STEP
-from gateway.core.document_transport import ArchivedDocument
+from gateway.core.contracts.document_transport import ArchivedDocument
 from gateway.disk.database import open_database, transaction
 
 VERSION: Final = 2  # earlier versions have the same tables, but wrong entries: see `reindexing.py`

@@ -16,7 +16,7 @@ from drivers.dicom.index import ObjectIndex, remove_index
 from drivers.dicom.reindexing import complete, redecode
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tasks.waiting import wait_at_most
-from gateway.core.document_transport import ArchivedDocument, DocumentArchive
+from gateway.core.contracts.document_transport import ArchivedDocument, DocumentArchive
 from gateway.core.errors import StorageError
 from gateway.core.health.components import Component, ComponentKind, ComponentState
 from gateway.core.poison import PoisonInputError, isolated

@@ -40,7 +40,7 @@ from gateway.aio.tls import TlsFileError, server_context
 from gateway.aio.transport.pump import explain
 from gateway.config.document_models import SourceModel
 from gateway.config.keys.networks import Network
-from gateway.core.document_transport import DocumentArchive, DocumentIntake
+from gateway.core.contracts.document_transport import DocumentArchive, DocumentIntake
 from gateway.core.documents.document_envelope import NO_ENVELOPE
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.health.client_log import ClientLog

@@ -13,7 +13,7 @@ from drivers.dicom.index import INDEXED
 from drivers.dicom.wire.attributes import ATTRIBUTES
 from drivers.dicom.wire.dataset import UnreadableError, read_stream
 from drivers.dicom.wire.terms import PROCEDURE_STEP
-from gateway.core.document_transport import ArchivedDocument, DocumentArchive
+from gateway.core.contracts.document_transport import ArchivedDocument, DocumentArchive
 from gateway.core.errors import StorageError
 from gateway.core.poison import PoisonInputError
 

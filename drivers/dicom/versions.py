@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from drivers.dicom.wire.dataset import read_stream
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 
 MISSED_ROUNDS_MAX: Final = 3  # then assume that an operator removed the earlier version from the queue
 _STORED_INSTANCE, _INSTANCE, _SERIES = 0x0002_0003, 0x0008_0018, 0x0020_000E

@@ -11,7 +11,7 @@ from drivers.dicomweb.credentials import destination_credentials, source_credent
 from gateway.aio.connection_steps import step_connect, step_listen
 from gateway.config.keys.web_client import PEER_KEYS
 from gateway.config.site import Site
-from gateway.core.connection_test import Claim, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester, no_claims
 
 
 async def _test_source(test: ConnectionTest) -> None:

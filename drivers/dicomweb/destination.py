@@ -26,7 +26,7 @@ from gateway.aio.http.async_client import StreamedBody
 from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
-from gateway.core.document_transport import (
+from gateway.core.contracts.document_transport import (
     ArchivedContent,
     ConfirmationFollows,
     OutgoingDocument,

@@ -11,7 +11,7 @@ from typing import Final
 from drivers.dicom.child.channel import Message
 from drivers.dicom.process import DicomProcess, Placement
 from drivers.dicomweb.scratch import Scratch
-from gateway.core.document_transport import ArchivedContent
+from gateway.core.contracts.document_transport import ArchivedContent
 
 IDLE_S: Final = 60.0  # idle time before the DICOM process is released
 CONCURRENT_MAX: Final = 2

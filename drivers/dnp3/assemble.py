@@ -51,9 +51,9 @@ from gateway.config.values import duration_text
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
-from gateway.core.limit import Limit
 from gateway.core.point import Layout, ValueType
 from gateway.core.ports import Sink
+from gateway.core.values.limit import Limit
 from gateway.kit.device_health import DeviceHealth, SharedLinkState
 from gateway.kit.link_keys import limits_of
 from gateway.kit.ranges import ranges_of

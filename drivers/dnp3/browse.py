@@ -23,8 +23,8 @@ from drivers.dnp3.transport import open_tls
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.events import Received
 from drivers.dnp3.wire.objects import event_class
-from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget
 from gateway.core.clock import Clock
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, BrowseTarget
 from gateway.core.errors import ConfigError, LinkError
 from gateway.kit.browsing import PointDescription, PointKey, ReportedPoints, raise_first
 

@@ -21,7 +21,7 @@ from gateway.aio.connection_steps import (
     step_open_port,
 )
 from gateway.config.site import Site
-from gateway.core.connection_test import WAIT_S, Claim, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import WAIT_S, Claim, ConnectionTest, Tester
 
 
 async def _test_master(test: ConnectionTest) -> None:

@@ -1,5 +1,5 @@
 """Traces how a tag's objects become a value, and how a written value becomes requests. See
-`core/explain_steps.py`.
+`core/contracts/explain_steps.py`.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import Objects, ObjectsError
 from drivers.dnp3.wire.terms import Function
 from gateway.core.batch import Cause
+from gateway.core.contracts.explain_steps import Read, Step
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step
-from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import describe
+from gateway.core.values.limit import apply_limit
 from gateway.kit.link_keys import limits_of
 
 _REQUESTS = {

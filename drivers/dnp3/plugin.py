@@ -8,7 +8,7 @@ from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin
 
 if TYPE_CHECKING:
-    from gateway.core.connection_test import Tester
+    from gateway.core.contracts.connection_test import Tester
 
 
 class Dnp3Plugin(DriverPlugin):

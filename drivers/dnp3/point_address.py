@@ -15,8 +15,8 @@ from drivers.dnp3.quality import Flags
 from gateway.config.parsing.scalars import did_you_mean, format_choices, format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
-from gateway.core.point_kind import PointKind
 from gateway.core.values.conversion import WireForm
+from gateway.core.values.point_kind import PointKind
 
 INDEX_MAX: Final = 0xFFFF  # limit of qualifiers 01 and 28; no known device goes beyond it
 _KINDS: Final = {Flags.DOUBLE: PointKind.DOUBLE, Flags.COUNTER: PointKind.COUNTER}

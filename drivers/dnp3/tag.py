@@ -16,7 +16,7 @@ from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-from gateway.core.point_kind import PointTraits
+from gateway.core.values.point_kind import PointTraits
 from gateway.core.values.raw_conversion import ValueForm, integers_of
 
 

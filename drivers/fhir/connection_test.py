@@ -12,7 +12,7 @@ from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.http.client_session import INVALID_RESPONSE
 from gateway.aio.tls import client_context
 from gateway.config.site import Site
-from gateway.core.connection_test import WAIT_S, Claim, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import WAIT_S, Claim, ConnectionTest, Tester, no_claims
 from gateway.core.errors import LinkError
 
 _VERSION: Final = re.compile(r"\d{1,2}(\.\d{1,2}){1,2}")

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from gateway.core.connection_test import Tester
+    from gateway.core.contracts.connection_test import Tester
 
 _NAMESPACE: Final = b"http://hl7.org/fhir"  # XML namespace of resources
 

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json, write_json
 from drivers.fhir.studies import GROWING_ELEMENTS, TYPE, is_study_with_series, merge_studies, study_uid
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.poison import PoisonInputError, isolated
 

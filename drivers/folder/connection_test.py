@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from drivers.folder.config import FolderSource
-from gateway.core.connection_test import ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import ConnectionTest, Tester, no_claims
 from gateway.core.errors import LinkError
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from drivers.folder.config import FolderDestination as FolderDestinationModel
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError
 from gateway.disk.durable import replacing
 

@@ -16,7 +16,7 @@ from drivers.folder.config import FolderSource as FolderSourceModel
 from gateway.aio.environment import current_environment
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import SourceModel
-from gateway.core.document_transport import DocumentIntake
+from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
 from gateway.core.matching.pattern import Where
 

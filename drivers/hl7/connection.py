@@ -27,7 +27,7 @@ from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.pump import Pump
 from gateway.core.clock import Clock
-from gateway.core.document_transport import (
+from gateway.core.contracts.document_transport import (
     AcknowledgementMatch,
     ConfirmationFollows,
     HoldQueue,

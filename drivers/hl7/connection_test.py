@@ -9,7 +9,7 @@ from drivers.hl7.config import Hl7Destination, Hl7Source
 from gateway.aio.connection_steps import client_tls, step_connect, step_listen
 from gateway.config.keys.web_client import PEER_KEYS
 from gateway.config.site import Site
-from gateway.core.connection_test import Claim, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester
 
 
 async def _test_source(test: ConnectionTest) -> None:

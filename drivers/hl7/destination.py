@@ -13,7 +13,7 @@ from gateway.aio.environment import current_environment
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
-from gateway.core.document_transport import AcknowledgementMatch, OutgoingDocument
+from gateway.core.contracts.document_transport import AcknowledgementMatch, OutgoingDocument
 
 if TYPE_CHECKING:  # a site with only MLLP does not load the HTTP stack
     from drivers.hl7.over_http.destination import HttpReceiverConnection

@@ -9,7 +9,7 @@ from typing import Any, Final
 from drivers.hl7.wire.acks import Ack, AckMode
 from drivers.hl7.wire.header import read_header
 from gateway.aio.transport.pump import Pump
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 
 _ON_SUCCESS: Final = frozenset({"AL", "SU"})  # values of MSH-15 and MSH-16 (table 0155)
 

@@ -15,7 +15,7 @@ from drivers.hl7.storing import FrameStore, Receiver, label_of
 from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.mllp import LARGE_BYTES, MllpSession
 from gateway.aio.server.listener import Connection
-from gateway.core.document_transport import DocumentIntake
+from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
 from gateway.core.health.admission import Phase
 from gateway.core.poison import isolated

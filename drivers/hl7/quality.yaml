@@ -83,7 +83,7 @@ transport:
   edits change only the named fields of vendor messages, and an edited control id is acknowledged: {status: done, proof: [tests/drivers/hl7/test_hl7_editing.py, tests/drivers/hl7/test_hl7_editing_vendors.py, tests/system/documents/test_hl7_edit_acknowledged.py]}
   an edit relates segments by the message structure, or fails: {status: done, proof: [tests/drivers/hl7/test_hl7_editing_groups.py]}
   maps relate segments in messages with the specimen first, or OBR before ORC: {status: done, proof: [tests/drivers/hl7/test_hl7_groups.py]}
-  an edit selects before it writes, adds and joins segments, splits by order and extracts files: {status: done, proof: [tests/pipeline/edit/test_edit_reference.py, tests/drivers/hl7/test_hl7_editing_segments.py, tests/features/documents/test_edit_parts.py]}
+  an edit selects before it writes, adds and joins segments, splits by order and extracts files: {status: done, proof: [tests/pipeline/edit/test_edit_reference.py, tests/drivers/hl7/test_hl7_editing_segments.py, tests/features/documents/editing/test_edit_parts.py]}
   an edit joins a PDF, RTF, PNG or JPEG file that is divided among several OBX segments: {status: done, proof: [tests/drivers/hl7/test_hl7_editing_segments.py]}
   an edit joins a divided file of another format: {status: todo, why: "the message is dead-lettered; if the pieces differ in OBX-3, they count as separate files"}
   an edit reorders segments, or changes the delimiters: {status: todo, why: "only a map can do that"}

@@ -30,7 +30,7 @@ from gateway.aio.tls import TlsFileError, server_context
 from gateway.aio.transport.pump import Owner
 from gateway.config.document_models import SourceModel
 from gateway.core.clock import Clock
-from gateway.core.document_transport import DocumentIntake
+from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.errors import LinkError
 from gateway.core.health.peer_log import PeerLog
 from gateway.kit.link_keys import tls_files

@@ -17,7 +17,7 @@ from drivers.hl7.wire.header import MessageHeader
 from gateway.aio.server.read_ahead import ReadAheadBudget
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tasks.pacing import Pacer
-from gateway.core.document_transport import AcknowledgementIntake, DocumentIntake
+from gateway.core.contracts.document_transport import AcknowledgementIntake, DocumentIntake
 from gateway.core.errors import StorageError
 
 _log = logging.getLogger("gateway.documents")

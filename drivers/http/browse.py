@@ -9,7 +9,7 @@ from drivers.http.fetching import Fetcher
 from drivers.http.models import HttpDevice, HttpLink, HttpTag
 from drivers.http.webhook import Webhook
 from gateway.aio.transport.pump import explain
-from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, BrowseTarget
 from gateway.core.errors import LinkError
 from gateway.kit.browsing import raise_first, select
 from gateway.kit.messages.listing import leaf_nodes

@@ -11,7 +11,7 @@ from drivers.http.models import HttpLink
 from gateway.aio.connection_steps import step_connect, step_listen
 from gateway.aio.transport.pump import explain
 from gateway.config.keys.web_client import PEER_KEYS
-from gateway.core.connection_test import ConnectionTest, Steps, Tester, no_claims
+from gateway.core.contracts.connection_test import ConnectionTest, Steps, Tester, no_claims
 from gateway.core.errors import LinkError
 from gateway.core.formatting import format_count
 from gateway.kit.browsing import raise_first

@@ -7,8 +7,8 @@ from typing import cast
 from drivers.http.assemble import LinkParts
 from drivers.http.models import HttpTag
 from drivers.http.read_only import ReadOnlyDriver
+from gateway.core.contracts.explain_steps import Read, Step
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step
 from gateway.core.point import Value
 from gateway.kit.messages import dry_run
 

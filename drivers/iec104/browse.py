@@ -24,8 +24,8 @@ from drivers.iec104.wire.settings import Acknowledgement
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.aio.transport.pump import Pump
 from gateway.aio.transport.tcp import TcpOpener
-from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget
 from gateway.core.clock import Clock
+from gateway.core.contracts.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget
 from gateway.core.errors import LinkError
 from gateway.kit.browsing import PointDescription, PointKey, ReportedPoints, raise_first
 from gateway.kit.link_keys import open_tls

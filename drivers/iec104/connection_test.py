@@ -20,7 +20,7 @@ from gateway.aio.connection_steps import (
 )
 from gateway.aio.transport.tcp import TcpOpener
 from gateway.config.site import Site
-from gateway.core.connection_test import WAIT_S, Claim, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import WAIT_S, Claim, ConnectionTest, Tester
 from gateway.core.errors import LinkError
 
 

@@ -1,6 +1,6 @@
 """Trace how this driver converts a tag: from elements to a value, and from a value to ASDUs.
 
-See `core/explain_steps.py`.
+See `core/contracts/explain_steps.py`.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.describe import describe_asdu
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TYPE_NAMES, Cause
+from gateway.core.contracts.explain_steps import Read, Step
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step
-from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import describe
+from gateway.core.values.limit import apply_limit
 from gateway.kit.link_keys import limits_of
 
 

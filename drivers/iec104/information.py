@@ -35,9 +35,9 @@ from drivers.iec104.wire.terms import TypeId as T
 from gateway.core import quality as q
 from gateway.core.encoding.float32 import SINGLE_MAX, SINGLE_OVER, shortest_singles
 from gateway.core.point import Value, ValueType
-from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
 from gateway.core.values.conversion import WireForm
+from gateway.core.values.point_kind import PointKind
 
 # in the native flags, the descriptor is below this bit and family-specific data starts at it
 FAMILY_BITS_SHIFT: Final = 8

@@ -17,7 +17,7 @@ from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-from gateway.core.point_kind import PointKind, PointTraits
+from gateway.core.values.point_kind import PointKind, PointTraits
 
 ADDRESS_MAX: Final = 0xFF_FFFF  # an information object address has three octets
 PULSES: Final = {

@@ -21,8 +21,8 @@ from drivers.logix.wire.types import BY_CODE, DWORD, SHORT_STRING, type_name
 from gateway.aio.transport.pump import explain
 from gateway.config.parsing.scalars import did_you_mean
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.clock import Clock
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import GatewayError, LinkError
 from gateway.kit.browsing import select
 

@@ -12,10 +12,10 @@ from drivers.logix.wire.messages import LARGE_BYTES
 from drivers.logix.wire.types import BY_NAME, DWORD, STRING_FIELD, split_type, type_name
 from drivers.logix.wire.values import InvalidValueError
 from gateway.core import quality as q
+from gateway.core.contracts.explain_steps import Read, Step, StepValue
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step, StepValue
-from gateway.core.limit import apply_limit
 from gateway.core.point import Value
+from gateway.core.values.limit import apply_limit
 
 IS_SAMPLED = True
 """The last response may belong to a scan that is still in progress."""

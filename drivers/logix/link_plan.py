@@ -16,8 +16,8 @@ from gateway.config.tags.device_tags import per_template
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.health.line_load import LineDemand
-from gateway.core.limit import Limit
 from gateway.core.point import Layout
+from gateway.core.values.limit import Limit
 from gateway.kit.layouts import scan_layouts
 from gateway.kit.link_keys import limits_of
 

@@ -20,12 +20,12 @@ from gateway.config.models import Device, Link
 from gateway.config.parsing.scalars import format_value
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, Host, HostPort, fault
-from gateway.core.dates import CountedDate
 from gateway.core.errors import Problem
 from gateway.core.native_type import NativeType
 from gateway.core.outputs import ANY, part_of
 from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
+from gateway.core.values.dates import CountedDate
 from gateway.core.values.raw_conversion import ValueForm, integers_of
 
 PORT: Final = 44818

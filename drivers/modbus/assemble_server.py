@@ -33,9 +33,9 @@ from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point, ValueType
-from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
+from gateway.core.values.point_kind import PointKind
 from gateway.kit.link_keys import open_tls, tls_files
 from gateway.kit.served_columns import columns_by_name, stale_after
 

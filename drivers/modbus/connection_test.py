@@ -19,7 +19,7 @@ from gateway.aio.connection_steps import client_tls, describe_opened, step_liste
 from gateway.aio.transport.serial import SerialOpener
 from gateway.config.site import DeviceSpec
 from gateway.config.values import duration_text
-from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import WAIT_S, ConnectionTest, Tester
 from gateway.core.errors import Problem
 
 _NO_SUCH_UNIT: Final = frozenset(

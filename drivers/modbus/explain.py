@@ -1,6 +1,6 @@
 """Step-by-step traces of how registers become a tag's value and a value becomes requests.
 
-See `core/explain_steps.py`. Each step uses the production decoder on a field with only the rules up to that
+See `core/contracts/explain_steps.py`. Each step uses the production decoder on a field with only the rules up to that
 step.
 """
 
@@ -26,8 +26,8 @@ from drivers.modbus.scale import AnyScale, ScalePower
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.describe import describe_request
 from drivers.modbus.wire.pdu import FunctionCode, Table, pack_bits, unpack_bits
+from gateway.core.contracts.explain_steps import Read, Step, StepValue
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step, StepValue
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import GOOD, Quality
 from gateway.core.values.scale import Scale, ScaleTable

@@ -8,8 +8,8 @@ from gateway.config.plugins.packages import lazy_part
 from gateway.core.plugin import DriverPlugin, ServedPlant
 
 if TYPE_CHECKING:
-    from gateway.core.connection_test import Tester
-    from gateway.core.map_discovery import MapDiscovery
+    from gateway.core.contracts.connection_test import Tester
+    from gateway.core.contracts.map_discovery import MapDiscovery
     from gateway.kit.simulate.plant import Plant
 
 

@@ -25,8 +25,8 @@ from gateway.config.values import Duration, FileRef, Host, HostPort, fault
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-from gateway.core.point_kind import PointKind
 from gateway.core.values.conversion import WireForm
+from gateway.core.values.point_kind import PointKind
 
 CONNECTIONS_MAX: Final = 1024
 _KEYS: Final = {

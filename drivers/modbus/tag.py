@@ -20,11 +20,11 @@ from gateway.config.form_hints import FormHints
 from gateway.config.resolve.local_dates import TimeZoneKey, time_zone_problem
 from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration
-from gateway.core.dates import LocalDate
 from gateway.core.errors import Problem
 from gateway.core.native_type import Element, NativeType
 from gateway.core.point import ValueType
-from gateway.core.point_kind import PointTraits
+from gateway.core.values.dates import LocalDate
+from gateway.core.values.point_kind import PointTraits
 
 _OUT_OF_RANGE_RULES: Final = {rule.value: rule for rule in OutOfRangeRule}
 

@@ -20,7 +20,14 @@ from drivers.mqtt.models import MqttLink
 from drivers.mqtt.observed_topics import ObservedField, ObservedTopics, guess_content, payload_text
 from drivers.mqtt.topics import DEVICE_TOPIC
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget, Candidate, Node
+from gateway.core.contracts.browse import (
+    BrowsePage,
+    BrowseParameter,
+    BrowseQuery,
+    BrowseTarget,
+    Candidate,
+    Node,
+)
 from gateway.core.errors import LinkError
 from gateway.kit.browsing import raise_first, select
 from gateway.kit.messages.listing import leaves

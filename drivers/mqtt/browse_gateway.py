@@ -7,7 +7,7 @@ from typing import Any, Final
 from drivers.mqtt.gateway_payload import decode_message, parse_message
 from drivers.mqtt.link_plan import DevicePlan
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseQuery, Candidate, Node
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, Candidate, Node
 from gateway.core.quality import Quality
 from gateway.kit.browsing import select
 from gateway.kit.messages.listing import LEAVES_MAX

@@ -7,8 +7,8 @@ from drivers.mqtt.driver import MqttDriver
 from drivers.mqtt.gateway_format import GatewayReader
 from drivers.mqtt.gateway_payload import GATEWAY, decode_message, parse_message
 from drivers.mqtt.link_plan import DevicePlan
+from gateway.core.contracts.explain_steps import Read, Step
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step
 from gateway.core.point import Value
 from gateway.kit.messages import dry_run
 from gateway.kit.messages.reader import Age

@@ -35,11 +35,11 @@ from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
-from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
 from gateway.core.values.conversion import Conversion
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.translate.match import Match
 
 _MODES: Final[dict[SecurityName, SecurityMode]] = {

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from drivers.opcua.client.link import OpcUaDevice, OpcUaLink, OpcUaTag
 from gateway.aio.connection_steps import step_listen
 from gateway.config.site import DeviceSpec
-from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import WAIT_S, ConnectionTest, Tester, no_claims
 from gateway.core.errors import LinkError
 from gateway.core.formatting import format_count
 

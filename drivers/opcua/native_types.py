@@ -11,9 +11,9 @@ from typing import Final
 from drivers.opcua.matrices import nest
 from drivers.opcua.wire.binary import EPOCH_TICKS
 from drivers.opcua.wire.values import BuiltInType, Variant
-from gateway.core.dates import format_date
 from gateway.core.native_type import Element, NativeType
 from gateway.core.point import Value
+from gateway.core.values.dates import format_date
 from gateway.core.values.native_values import typed_array
 
 RANK_STEP: Final = 32

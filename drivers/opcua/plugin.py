@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from gateway.config.site import LinkSpec
-    from gateway.core.connection_test import Tester
-    from gateway.core.trust import TrustStore
+    from gateway.core.contracts.connection_test import Tester
+    from gateway.core.contracts.trust import TrustStore
 
 
 class OpcUaPlugin(DriverPlugin):

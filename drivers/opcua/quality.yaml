@@ -14,7 +14,7 @@ wire:
   human-readable requests and responses for `gateway frames`, including encrypted ones: {status: done, proof: [tests/drivers/opcua/security/test_opcua_sessions.py]}
 
 security:
-  Basic256Sha256, Aes128-Sha256-RsaOaep, Aes256-Sha256-RsaPss, signed or encrypted: {status: done, how: "asyncua and node-opcua connect with each of them", proof: &interop [tests/drivers/opcua/test_opcua_interop.py]}
+  Basic256Sha256, Aes128-Sha256-RsaOaep, Aes256-Sha256-RsaPss, signed or encrypted: {status: done, how: "asyncua and node-opcua connect with each of them", proof: &interop [tests/drivers/opcua/server/test_opcua_interop.py]}
   Eclipse Milo and open62541 clients, with each policy: {status: done, proof: [tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
   token renewal, overlapping tokens, sequence number wrap-around, chunk and message limits: {status: done, proof: [tests/drivers/opcua/security/test_opcua_channel.py]}
   certificate checks for validity period, usage, URI, chain and revocation: {status: done, proof: [tests/drivers/opcua/security/test_opcua_certificates.py, tests/drivers/opcua/security/test_opcua_sessions.py]}
@@ -27,17 +27,17 @@ security:
   elliptic curves: {status: todo, why: "not implemented yet"}
 
 address space:
-  standard nodes from the official node set, with references in both directions: {status: done, how: "each reference can be browsed from both ends", proof: &browse [tests/drivers/opcua/test_opcua_browse.py]}
+  standard nodes from the official node set, with references in both directions: {status: done, how: "each reference can be browsed from both ends", proof: &browse [tests/drivers/opcua/server/test_opcua_browse.py]}
   site, devices and tags with NodeIds derived from their names: {status: done, proof: *browse}
   device maps as ObjectTypes: {status: done, proof: *browse}
-  EURange, EngineeringUnits, EnumStrings, EnumValues, ValueAsText, switch states, descriptions: {status: done, proof: &read [tests/drivers/opcua/test_opcua_read.py]}
+  EURange, EngineeringUnits, EnumStrings, EnumValues, ValueAsText, switch states, descriptions: {status: done, proof: &read [tests/drivers/opcua/server/test_opcua_read.py]}
   units missing from UNECE Recommendation 20: {status: done, how: "served as text, without a code", proof: *browse}
   type dictionaries from before version 1.04: {status: exempt, why: "the server uses only standard types, which every client already knows"}
   PublishSubscribe, ServerConfiguration, RoleSet and other optional server objects: {status: todo, why: "omitted from the address space, because the server does not implement their functions"}
   operation limits are advertised and enforced: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_limits.py]}
   diagnostics of the server, its sessions and subscriptions: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_diagnostics.py]}
   sampling interval diagnostics and session security diagnostics: {status: exempt, why: "both are optional; login diagnostics would expose information about other users to every client"}
-  memory per additional tag: {status: done, how: "less than 100 octets", proof: [tests/drivers/opcua/test_opcua_memory.py]}
+  memory per additional tag: {status: done, how: "less than 100 octets", proof: [tests/drivers/opcua/server/test_opcua_memory.py]}
 
 view services:
   Browse and BrowseNext with all masks, directions and continuation points: {status: done, proof: *browse}
@@ -47,13 +47,13 @@ view services:
 
 attribute services:
   Read of every attribute, with index ranges and the requested timestamps: {status: done, proof: *read}
-  MaxAge after a write: {status: done, proof: [tests/drivers/opcua/test_opcua_read_after_write.py]}
+  MaxAge after a write: {status: done, proof: [tests/drivers/opcua/server/test_opcua_read_after_write.py]}
   data types in the console's address table: {status: todo, why: "the table has the NodeId, unit and access; clients read the type from the server"}
   closing open connections when trust is withdrawn: {status: todo, why: "only new connections are rejected"}
   variables that are only commands: {status: todo, why: "`command_only` is rejected; a declared method writes a tag without exposing it"}
   MaxAge of other reads: {status: exempt, why: "the last value is returned with its timestamp; most clients always send 0, and would otherwise dictate the polling rate of the devices"}
   conversion between quality and status codes in both directions: {status: done, proof: [tests/drivers/opcua/test_opcua_quality.py]}
-  Write as a command, with its result as status code: {status: done, proof: &write [tests/drivers/opcua/test_opcua_write.py]}
+  Write as a command, with its result as status code: {status: done, proof: &write [tests/drivers/opcua/server/test_opcua_write.py]}
   SourceTimestamp of a write: {status: exempt, why: "ignored instead of rejected, because asyncua and other clients always send one; the value that is read back has the device's timestamp"}
   HistoryRead of raw values, forwards and backwards, with bounds and continuation points: {status: done, proof: &history [tests/drivers/opcua/history/test_opcua_history.py]}
   HistoryRead at specified times: {status: done, how: "each value applies until the next one", proof: *history}
@@ -65,28 +65,28 @@ attribute services:
   annotations, transitions, deviations and bounds as aggregates: {status: todo, why: "not implemented yet"}
 
 subscriptions:
-  sampling intervals, queues, overflow, deadbands, triggers, modes, triggering links: {status: done, proof: &sampling [tests/drivers/opcua/test_opcua_sampling.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
+  sampling intervals, queues, overflow, deadbands, triggers, modes, triggering links: {status: done, proof: &sampling [tests/drivers/opcua/subscriptions/test_opcua_sampling.py, tests/drivers/opcua/subscriptions/test_opcua_subscribe_interop.py]}
   publishing, keep-alives, priorities, lifetimes, limits: {status: done, proof: &publishing [tests/drivers/opcua/subscriptions/test_opcua_publishing.py]}
-  Republish and TransferSubscriptions: {status: done, how: "a client gets every value exactly once despite lost messages and disconnections", proof: [tests/drivers/opcua/test_opcua_lossy_clients.py, tests/drivers/opcua/test_opcua_subscribe.py]}
-  CPU time per notification: {status: done, how: "at most a tenth of what asyncua's server needs", proof: [tests/drivers/opcua/test_opcua_cost.py]}
-  AggregateFilter: {status: done, how: "the same aggregates as in history", proof: [tests/drivers/opcua/test_opcua_aggregates.py]}
-  a thousand simultaneous connection attempts: {status: done, how: "an active client still gets responses in the meantime", proof: [tests/drivers/opcua/test_opcua_crowds.py]}
+  Republish and TransferSubscriptions: {status: done, how: "a client gets every value exactly once despite lost messages and disconnections", proof: [tests/drivers/opcua/server/test_opcua_lossy_clients.py, tests/drivers/opcua/subscriptions/test_opcua_subscribe.py]}
+  CPU time per notification: {status: done, how: "at most a tenth of what asyncua's server needs", proof: [tests/drivers/opcua/server/test_opcua_cost.py]}
+  AggregateFilter: {status: done, how: "the same aggregates as in history", proof: [tests/drivers/opcua/server/test_opcua_aggregates.py]}
+  a thousand simultaneous connection attempts: {status: done, how: "an active client still gets responses in the meantime", proof: [tests/drivers/opcua/server/test_opcua_crowds.py]}
   thousands of clients that disappear: {status: done, how: "memory use is unchanged after 10,000 such clients", proof: [tests/drivers/opcua/wire/test_opcua_cuts.py]}
 
 other services:
-  device, command and configuration events, with select and where clauses: {status: done, how: "all basic operators are supported; only engineers receive audit events; if events are lost, one event reports the loss", proof: [tests/drivers/opcua/events/test_opcua_events.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
+  device, command and configuration events, with select and where clauses: {status: done, how: "all basic operators are supported; only engineers receive audit events; if events are lost, one event reports the loss", proof: [tests/drivers/opcua/events/test_opcua_events.py, tests/drivers/opcua/subscriptions/test_opcua_subscribe_interop.py]}
   alarms and conditions: {status: done, how: "Acknowledge, Confirm, AddComment, shelving, out of service, ConditionRefresh; the alarm lists of node-opcua and asyncua work with them", proof: [tests/drivers/opcua/alarms/test_opcua_alarms.py, tests/drivers/opcua/alarms/test_opcua_alarms_interop.py, tests/system/protocols/test_opcua_server.py]}
   ConditionBranches, dialogs, Enable and Disable: {status: exempt, why: "an alarm has only one state that awaits operator action, and the configuration alone determines whether the alarm exists"}
   audit events for operator actions on alarms: {status: todo, why: "the alarm's own event names the user who acted; the audit file has the full record"}
-  Call, with arguments validated before execution: {status: done, proof: &call [tests/drivers/opcua/test_opcua_call.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
+  Call, with arguments validated before execution: {status: done, proof: &call [tests/drivers/opcua/server/test_opcua_call.py, tests/drivers/opcua/subscriptions/test_opcua_subscribe_interop.py]}
   user-declared methods, and the built-in methods of every device: {status: done, proof: *call}
-  GetMonitoredItems and ResendData of the Server object: {status: done, proof: [tests/drivers/opcua/test_opcua_subscribe.py]}
+  GetMonitoredItems and ResendData of the Server object: {status: done, proof: [tests/drivers/opcua/subscriptions/test_opcua_subscribe.py]}
 
 tools:
-  gateway probe opcua: {status: done, how: "endpoints, browse, read, write, subscribe, call; also against asyncua's server", proof: [tests/drivers/opcua/test_opcua_probe.py]}
+  gateway probe opcua: {status: done, how: "endpoints, browse, read, write, subscribe, call; also against asyncua's server", proof: [tests/drivers/opcua/tools/test_opcua_probe.py]}
   finding tags in the console: {status: done, how: "against asyncua; continuation points against the gateway's own server", proof: [tests/drivers/opcua/client/test_opcua_client_browse.py]}
   gateway import opcua: {status: done, how: "browses a server and generates devices and tags with type, unit, range and texts, and a device map for machines of the same type", proof: [tests/drivers/opcua/tools/test_opcua_import.py]}
-  probe and import with passwords encrypted by Basic256 or Basic128Rsa15: {status: done, proof: [tests/drivers/opcua/test_opcua_probe_login.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
+  probe and import with passwords encrypted by Basic256 or Basic128Rsa15: {status: done, proof: [tests/drivers/opcua/tools/test_opcua_probe_login.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
   probe and import over a channel with Basic256 or Basic128Rsa15: {status: todo, why: "only links support these policies; the tools need a newer policy, or --security none"}
   gateway simulate opcua: {status: done, how: "a gateway with the same configuration reads the simulated server", proof: [tests/system/protocols/test_simulated_opcua.py]}
   gateway opcua certificates, trust, renew: {status: done, proof: [tests/drivers/opcua/security/test_opcua_certificates.py]}

@@ -14,8 +14,8 @@ from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.values import Host, HostPort, Text
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-from gateway.core.point_kind import PointKind
 from gateway.core.values.conversion import WireForm
+from gateway.core.values.point_kind import PointKind
 
 PORT: Final = 4840
 CONNECTIONS_MAX: Final = 1024

@@ -22,7 +22,7 @@ from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host
 from gateway.core.errors import Problem
 from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
-from gateway.core.point_kind import PointTraits
+from gateway.core.values.point_kind import PointTraits
 
 PORT: Final = 1337  # default port of Zephyr's UDP transport
 LINE: Final = "115200-8N1"

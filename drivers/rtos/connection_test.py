@@ -9,7 +9,7 @@ from drivers.rtos.config import RtosLink
 from drivers.rtos.opening import make_board, make_opener
 from firmware_bridge.board import BoardRejectedError
 from gateway.aio.connection_steps import describe_opened
-from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import WAIT_S, ConnectionTest, Tester
 from gateway.core.errors import LinkError
 from gateway.kit.one_shot import close_once, open_once
 

@@ -22,9 +22,9 @@ from firmware_bridge.board import Board
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
+from gateway.core.contracts.firmware import FirmwareState
 from gateway.core.driver import DiscoveredTagsCallback, FindValue, LinkReport, LinkState
 from gateway.core.errors import GatewayError, RemoteProtocolError
-from gateway.core.firmware import FirmwareState
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.kit.device_health import DeviceHealth

@@ -27,9 +27,15 @@ from firmware_bridge.update_runner import POLL_INTERVAL_S, UpdateRunner, read_im
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms
 from gateway.core.clock import Clock
+from gateway.core.contracts.firmware import (
+    FLEET_ISSUER,
+    FirmwareOrder,
+    FirmwareState,
+    FirmwareStep,
+    FirmwareWait,
+)
 from gateway.core.driver import FindValue
 from gateway.core.errors import LinkError, StorageError
-from gateway.core.firmware import FLEET_ISSUER, FirmwareOrder, FirmwareState, FirmwareStep, FirmwareWait
 
 if TYPE_CHECKING:
     from drivers.rtos.link_plan import LinkPlan

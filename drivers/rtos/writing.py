@@ -18,8 +18,8 @@ from firmware_bridge.wire.errors import ACCESS_DENIED
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.contracts.firmware import FirmwareStep, FirmwareWait
 from gateway.core.errors import GatewayError, LinkError
-from gateway.core.firmware import FirmwareStep, FirmwareWait
 from gateway.core.pair.late_inhibition import inhibition_check
 from gateway.core.point import Value
 from gateway.core.values.written_values import is_same_value

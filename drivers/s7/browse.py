@@ -16,8 +16,15 @@ from drivers.s7.models import S7Link, S7Tag
 from drivers.s7.variable import Area, Variable
 from gateway.aio.transport.pump import explain
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.clock import NS_PER_S
+from gateway.core.contracts.browse import (
+    BrowsePage,
+    BrowseParameter,
+    BrowseQuery,
+    BrowseTarget,
+    Candidate,
+    Node,
+)
 from gateway.core.errors import LinkError
 from gateway.kit.browse_grid import without_overlaps
 

@@ -28,9 +28,9 @@ from drivers.s7.texts import UNIT_BYTES, string_lengths
 from drivers.s7.variable import Variable
 from gateway.aio.environment import current_environment
 from gateway.aio.transport.pump import explain
+from gateway.core.contracts.gated_driver import NOT_ACTIVE
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameDirection
-from gateway.core.gated_driver import NOT_ACTIVE
 from gateway.core.pair.late_inhibition import has_lost_role
 from gateway.kit.line_queue import LineQueue
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, cast
 from drivers.s7.items import write_items, write_request
 from drivers.s7.link_plan import PDU_BYTES_MIN, LinkPlan
 from gateway.core import quality as q
+from gateway.core.contracts.explain_steps import Read, Step, StepValue
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step, StepValue
-from gateway.core.limit import apply_limit
 from gateway.core.point import Value
+from gateway.core.values.limit import apply_limit
 
 if TYPE_CHECKING:  # it imports python-snap7
     from drivers.s7.driver import S7Driver

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from drivers.s7.variable import Area, Variable
 from gateway.core import quality as q
-from gateway.core.browse import Candidate, Column
+from gateway.core.contracts.browse import Candidate, Column
 from gateway.core.point import Value
 from gateway.kit.browse_grid import Evidence
 

@@ -24,12 +24,12 @@ from gateway.config.plugins.installing import missing_library
 from gateway.config.resolve.local_dates import TimeZoneKey, time_zone_problem
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, Host, HostPort, fault
-from gateway.core.dates import LocalDate
 from gateway.core.errors import Problem
 from gateway.core.native_type import NativeType
 from gateway.core.outputs import part_of
 from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
+from gateway.core.values.dates import LocalDate
 from gateway.core.values.raw_conversion import ValueForm, integers_of
 
 PORT: Final = 102  # ISO on TCP, RFC 1006

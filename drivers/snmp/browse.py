@@ -12,7 +12,14 @@ from drivers.snmp.values import NoValueError, convert, suggest_type
 from drivers.snmp.walking import Walk
 from drivers.snmp.wire.syntax import COUNTER32, COUNTER64, Failure
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget, Candidate, Node
+from gateway.core.contracts.browse import (
+    BrowsePage,
+    BrowseParameter,
+    BrowseQuery,
+    BrowseTarget,
+    Candidate,
+    Node,
+)
 from gateway.core.errors import LinkError
 from gateway.kit.browsing import POINTS_MAX, raise_first, select
 

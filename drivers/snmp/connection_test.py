@@ -9,7 +9,7 @@ from drivers.snmp.link_plan import LinkPlan
 from drivers.snmp.values import NoValueError, convert
 from drivers.snmp.wire.syntax import ABSENT
 from gateway.aio.clock import SystemClock
-from gateway.core.connection_test import ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import ConnectionTest, Tester, no_claims
 from gateway.core.formatting import format_count
 from gateway.kit.browsing import raise_first
 

@@ -15,10 +15,10 @@ from drivers.snmp.rates import Rate, Sample
 from drivers.snmp.values import NoValueError, convert
 from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core import quality as q
+from gateway.core.contracts.explain_steps import Read, Step
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step
-from gateway.core.limit import apply_limit
 from gateway.core.point import Value
+from gateway.core.values.limit import apply_limit
 
 if TYPE_CHECKING:
     from drivers.snmp.driver import SnmpDriver

@@ -13,10 +13,10 @@ from zoneinfo import ZoneInfo
 from drivers.snmp.models import COUNTER_RANGES, SnmpTag
 from drivers.snmp.wire.syntax import Cause, Failure, Raw
 from gateway.core import quality as q
-from gateway.core.dates import LocalDate, format_date, parse_date_ns
 from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.encoding.text_codec import codec_of, decode_text
 from gateway.core.point import Value
+from gateway.core.values.dates import LocalDate, format_date, parse_date_ns
 
 _CAUSES: Final = {Cause.ABSENT: q.NO_SUCH_ADDRESS, Cause.ERROR: q.DEVICE_FAILURE, Cause.TIMEOUT: q.COMM_LOST}
 _INTEGERS: Final = {"int": range(-(2**63), 2**64)} | {

@@ -17,7 +17,14 @@ from drivers.sparkplug.source import Source
 from drivers.sparkplug.tags import DOUBTFUL, Resolved
 from drivers.sparkplug.values import datatype_name, read_tag, suggest_tag
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget, Candidate, Node
+from gateway.core.contracts.browse import (
+    BrowsePage,
+    BrowseParameter,
+    BrowseQuery,
+    BrowseTarget,
+    Candidate,
+    Node,
+)
 from gateway.core.errors import LinkError
 from gateway.core.point import ValueType
 from gateway.kit.browsing import select

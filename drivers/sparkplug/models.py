@@ -13,9 +13,9 @@ from gateway.config.kinds import DriverModels
 from gateway.config.models import Device
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, Text, fault
-from gateway.core.dates import CountedDate
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.values.dates import CountedDate
 from gateway.kit.mqtt.link import BrokerLink
 from gateway.kit.sparkplug.wire.topics import NAMESPACE, Address, name_error
 

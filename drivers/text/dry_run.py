@@ -8,8 +8,8 @@ from typing import Final, NoReturn, cast
 from drivers.text.assemble import LinkParts
 from drivers.text.driver import TextDriver
 from gateway.config.mapfiles.maps import RawData, Reading
+from gateway.core.contracts.explain_steps import Read
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read
 from gateway.kit.messages import dry_run
 
 MODEL: Final = {"driver": "text", "host": "127.0.0.1:4001"}  # no connection is opened

@@ -20,7 +20,7 @@ from gateway.aio.transport.pump import Pump, Traffic, explain
 from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS
 from gateway.config.keys.proxy import HttpProxy
 from gateway.config.values import HostPort
-from gateway.core.connection_test import WAIT_S, ConnectionTest
+from gateway.core.contracts.connection_test import WAIT_S, ConnectionTest
 from gateway.core.errors import LinkError
 from gateway.core.session import Address
 

@@ -14,10 +14,10 @@ from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.pump import Owner, Pump, Traffic, explain, unsent_level
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
+from gateway.core.contracts.gated_driver import OWNS_BUS
 
 # re-exported for users of `Endpoint.state`
 from gateway.core.driver import LinkState as LinkState  # noqa: PLC0414
-from gateway.core.gated_driver import OWNS_BUS
 from gateway.core.health.components import ListenerLoad
 
 STABLE_NS: Final = 5_000_000_000  # a connection that lasted this long resets the backoff

@@ -10,8 +10,8 @@ from gateway.aio.tasks.eager import start_eagerly
 from gateway.core.clock import Clock
 from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Policy
 from gateway.core.point import Point
-from gateway.core.point_kind import PointKind
 from gateway.core.tasks import Launch
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.translate.commands.command import RejectedCommand
 from gateway.pipeline.translate.commands.command_group import ParsedMessage

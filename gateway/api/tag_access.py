@@ -18,9 +18,9 @@ from gateway.api.route import Route
 from gateway.api.tag_lookup import complete_name, select_tags, unknown_tag_message
 from gateway.core.command import SET, CommandResult, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.point_kind import PointKind
 from gateway.core.role import Role
 from gateway.core.values.conversion import step_operation
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.translate.command_value import (

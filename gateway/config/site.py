@@ -38,8 +38,8 @@ from gateway.core.errors import InvariantError, PathPart, Problem
 from gateway.core.identity import NO_UIDS, Identities, Uids
 from gateway.core.pair.pair_identity import PairIdentity
 from gateway.core.point import Point, with_device
-from gateway.core.point_kind import PointTraits
 from gateway.core.values.conversion import Conversion, WireForm
+from gateway.core.values.point_kind import PointTraits
 
 Path_ = tuple[PathPart, ...]
 CONTINUOUS = 0

@@ -17,12 +17,12 @@ from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, cede_
 from gateway.config.tag_overrides import ObsoleteKeys
 from gateway.config.tag_parts import Convert, HomeAssistantTag, OutOfRange, OutOfRangeField, Range, Write
 from gateway.config.values import Deadband, Text
-from gateway.core.dates import DateForm
 from gateway.core.errors import Problem
-from gateway.core.limit import OUT_OF_RANGE_QUALITIES, Limit
 from gateway.core.native_type import Element, NativeType
 from gateway.core.point import Priority, ValueType
-from gateway.core.point_kind import PointKind, PointTraits
+from gateway.core.values.dates import DateForm
+from gateway.core.values.limit import OUT_OF_RANGE_QUALITIES, Limit
+from gateway.core.values.point_kind import PointKind, PointTraits
 from gateway.core.values.raw_conversion import RawConversion, ValueForm
 
 __all__ = [

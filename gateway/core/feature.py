@@ -152,7 +152,7 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     # `(site: Site, state: Path, clock: Clock) -> Iterable[tuple[str, ComponentSettings]]`, by component id:
     # lets a configuration change determine which components it affects, and test their peers.
     probes: str = ""
-    # `(site: Site) -> Iterable[gateway.core.connection_test.Connection]`: the entries of its sections that
+    # `(site: Site) -> Iterable[connection_test.Connection]`: the entries of its sections that
     # the console can test.
     connections: str = ""
     # `(state: Path) -> Iterable[tuple[str, bool]]`: the changes that the feature itself installs pending

@@ -35,10 +35,10 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
-from gateway.core.document_transport import MakeDestination, MakeSource
+from gateway.core.contracts.document_transport import MakeDestination, MakeSource
+from gateway.core.contracts.explain_steps import Explainer
 from gateway.core.documents.document import DocumentKind
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
-from gateway.core.explain_steps import Explainer
 from gateway.core.point import Value
 from gateway.core.validation import CustomValidator, Validate
 
@@ -51,10 +51,10 @@ if TYPE_CHECKING:  # needed only for annotations
     from gateway.config.kinds import DocumentModels, DriverModels
     from gateway.config.mapfiles.maps import RawData, Reading
     from gateway.config.site import LinkSpec
-    from gateway.core.browse import MakeBrowser
-    from gateway.core.connection_test import Tester
-    from gateway.core.map_discovery import MapDiscovery
-    from gateway.core.trust import TrustStore
+    from gateway.core.contracts.browse import MakeBrowser
+    from gateway.core.contracts.connection_test import Tester
+    from gateway.core.contracts.map_discovery import MapDiscovery
+    from gateway.core.contracts.trust import TrustStore
 
 CONTRACT: Final = 1
 """Version of the interfaces in `gateway.core.driver` and in this module."""

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from gateway.core.browse import Candidate, Node
+from gateway.core.contracts.browse import Candidate, Node
 
 _Cell = tuple[int, int]  # row and column
 _SAME_COLUMN: Final = 0.05  # neighbouring values usually have the same type and order

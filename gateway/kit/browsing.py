@@ -1,4 +1,4 @@
-"""Parts for drivers that implement `gateway.core.browse`."""
+"""Parts for drivers that implement `gateway.core.contracts.browse`."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseQuery, Candidate, Node
 from gateway.core.clock import Clock
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, Candidate, Node
 from gateway.core.errors import ConfigError, Problem
 from gateway.core.point import Value
 from gateway.core.quality import Quality

@@ -33,7 +33,10 @@ from gateway.core.batch import Cause as BatchCause
 from gateway.core.batch import Kind as BatchKind
 from gateway.core.bounded import Bound as QueueLimit
 from gateway.core.bounded import Level as QueueLevel
-from gateway.core.browse import (
+from gateway.core.clock import Clock
+from gateway.core.command import Action, Command, CommandResult, Operation, Outcome
+from gateway.core.command import RefusalCause as RejectionCause
+from gateway.core.contracts.browse import (
     BrowsePage,
     BrowseParameter,
     BrowseQuery,
@@ -44,12 +47,8 @@ from gateway.core.browse import (
     MakeBrowser,
     Node,
 )
-from gateway.core.clock import Clock
-from gateway.core.command import Action, Command, CommandResult, Operation, Outcome
-from gateway.core.command import RefusalCause as RejectionCause
-from gateway.core.connection_test import Claim, ConnectionTest, Tester, no_claims
-from gateway.core.dates import DateForm
-from gateway.core.document_transport import (
+from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.document_transport import (
     AccessAudit,
     AcknowledgedAtSource,
     AcknowledgementIntake,
@@ -76,6 +75,22 @@ from gateway.core.document_transport import (
     UplinkIntakes,
     WaitsForEarlierVersion,
 )
+from gateway.core.contracts.explain_steps import Explainer, Read, Step, StepDetails
+from gateway.core.contracts.firmware import (
+    BoardFirmware,
+    FirmwareDriver,
+    FirmwareLink,
+    FirmwareOrder,
+    FirmwareState,
+    FirmwareStep,
+    FirmwareUpdates,
+    FirmwareWait,
+    HashedFirmwareLink,
+    OrderedFirmwareDriver,
+)
+from gateway.core.contracts.gated_driver import TakingOverDriver, UsesGate, WriteGuard
+from gateway.core.contracts.map_discovery import MapDiscovery
+from gateway.core.contracts.trust import CertificateUse, StoredCertificate, TrustStore
 from gateway.core.documents.document import Document, DocumentKind
 from gateway.core.driver import (
     AdaptingDriver,
@@ -135,28 +150,12 @@ from gateway.core.errors import (
     RemoteProtocolError,
     StorageError,
 )
-from gateway.core.explain_steps import Explainer, Read, Step, StepDetails
-from gateway.core.firmware import (
-    BoardFirmware,
-    FirmwareDriver,
-    FirmwareLink,
-    FirmwareOrder,
-    FirmwareState,
-    FirmwareStep,
-    FirmwareUpdates,
-    FirmwareWait,
-    HashedFirmwareLink,
-    OrderedFirmwareDriver,
-)
 from gateway.core.frames import FrameLog
-from gateway.core.gated_driver import TakingOverDriver, UsesGate, WriteGuard
 from gateway.core.health.accounting import DropReason
 from gateway.core.health.line_load import Line, LineDemand, SharedLineLink
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.history import HistoryQuery
 from gateway.core.history import Page as HistoryPage
-from gateway.core.limit import Limit, apply_limit
-from gateway.core.map_discovery import MapDiscovery
 from gateway.core.native_type import NativeType
 from gateway.core.outputs import part_of
 from gateway.core.pair.duty import Output
@@ -183,8 +182,9 @@ from gateway.core.quality import Quality
 from gateway.core.session import Session
 from gateway.core.snapshot import Snapshot
 from gateway.core.tasks import Launch
-from gateway.core.trust import CertificateUse, StoredCertificate, TrustStore
 from gateway.core.validation import CustomValidator, Finding, Validate, Verdict
+from gateway.core.values.dates import DateForm
+from gateway.core.values.limit import Limit, apply_limit
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.core.values.scale import Scale, ScaleTable
 from gateway.core.values.written_values import UsesWrittenValues, WrittenValues, is_same_value

@@ -13,9 +13,9 @@ from typing import Final, TypeVar
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind, all_columns
 from gateway.core.clock import NS_PER_S
-from gateway.core.limit import Limit, apply_limit
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
+from gateway.core.values.limit import Limit, apply_limit
 from gateway.kit.aliases import MethodAliases
 from gateway.kit.watches import Watches
 

@@ -28,7 +28,7 @@ from gateway.core.changes.removal import name_list
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.command import RefusalCause as RejectionCause
-from gateway.core.connection_test import Claim, Connection, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import Claim, Connection, ConnectionTest, Tester, no_claims
 from gateway.core.errors import ConfigError, GatewayError, LinkError, Problem, StorageError
 from gateway.core.feature import (
     CliCommand,

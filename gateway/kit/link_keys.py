@@ -14,8 +14,8 @@ from gateway.config.keys.reconnect import Reconnect
 from gateway.config.site import DeviceSpec, LinkSpec, TagSpec
 from gateway.config.tags.device_tags import per_template
 from gateway.core.errors import Problem
-from gateway.core.limit import Limit
 from gateway.core.point import Layout
+from gateway.core.values.limit import Limit
 
 
 class TlsKeys(CertificateKeys, Protocol):

@@ -20,9 +20,9 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
 from gateway.core.health.wire_counts import WireCounts
-from gateway.core.limit import Limit
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
+from gateway.core.values.limit import Limit
 from gateway.kit.connection import ClientConnection
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.line_queue import URGENCY, LineQueue, Urgency

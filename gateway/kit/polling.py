@@ -17,9 +17,9 @@ from gateway.core.clock import Clock
 from gateway.core.driver import LinkReport
 from gateway.core.errors import LinkError
 from gateway.core.health.wire_counts import WireCounts
-from gateway.core.limit import Limit
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
+from gateway.core.values.limit import Limit
 from gateway.kit.aliases import MethodAliases
 from gateway.kit.connection import raise_if_cancelled
 from gateway.kit.device_health import DeviceHealth

@@ -11,9 +11,9 @@ import msgspec
 
 from gateway.core import quality as q
 from gateway.core.batch import Times
-from gateway.core.limit import Limit, apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import Quality
+from gateway.core.values.limit import Limit, apply_limit
 
 _T = TypeVar("_T")
 Cell: TypeAlias = tuple[Value, Quality, int | None]  # with the source time

@@ -9,8 +9,8 @@ from typing import Final
 from gateway.core import quality as q
 from gateway.core.batch import PART_NS, Batch, Part
 from gateway.core.clock import Clock
-from gateway.core.limit import Limit
 from gateway.core.point import Layout
+from gateway.core.values.limit import Limit
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.reading import Cell, Joiner, Reading
 from gateway.kit.watches import Watches

@@ -21,7 +21,7 @@ from gateway.core.bounded import Level as QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival, Command, CommandResult, Outcome
 from gateway.core.command import RefusalCause as RejectionCause
-from gateway.core.connection_test import Claim, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester, no_claims
 from gateway.core.driver import LinkState
 from gateway.core.errors import ConfigError, GatewayError, LinkError, Problem, StorageError
 from gateway.core.health.accounting import DropReason

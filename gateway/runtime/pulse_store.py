@@ -10,11 +10,11 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.contracts.pulses import NO_LINK, PulseEnd, PulseSharing
 from gateway.core.errors import StorageError
 from gateway.core.formatting import first_few
 from gateway.core.health.components import Component, ComponentKind, ComponentState
 from gateway.core.pair.duty import Duty, Output, OutputGate
-from gateway.core.pulses import NO_LINK, PulseEnd, PulseSharing
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
 

@@ -23,10 +23,10 @@ from gateway.config.site import Site
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
+from gateway.core.contracts.pulses import SharedPulseStore
 from gateway.core.errors import GatewayError, InvariantError, StorageError
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.probation import Probation
-from gateway.core.pulses import SharedPulseStore
 from gateway.core.service import KeepsBacklog, Part
 from gateway.core.values.written_values import WrittenValues
 from gateway.disk.atomic_file import AtomicFile

@@ -9,8 +9,8 @@ from typing import Any, Final, Protocol, TypeVar
 
 from gateway.api.http_service import StatusPage
 from gateway.api.ports import Ports
-from gateway.core.abilities import implements
 from gateway.core.command import Command, CommandResult
+from gateway.core.contracts.abilities import implements
 from gateway.core.ports import LeaderElection
 from gateway.core.service import KeepsBacklog, Part, Service
 from gateway.pipeline.flow.service import Subscription

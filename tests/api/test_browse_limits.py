@@ -10,7 +10,7 @@ from gateway.aio.clock import SystemClock
 from gateway.api.management.browse.files import IMPORTED_MAX, imported_tags
 from gateway.api.management.browse.session import IDLE_S, PAGE_S, BrowseSession
 from gateway.api.request import ApiError
-from gateway.core.browse import BrowsePage, BrowseQuery
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery
 from gateway.core.errors import LinkError
 from gateway.core.quality import GOOD
 from gateway.kit.browsing import POINTS_MAX, PointDescription, ReportedPoints

@@ -17,7 +17,7 @@ from gateway.api.route import Fallback, Route
 from gateway.api.route_table import V1, FeatureRoutes, RouteTable
 from gateway.api.v1_router import V1Router
 from gateway.api.web.http_frames import frame_routes
-from gateway.core.abilities import implements
+from gateway.core.contracts.abilities import implements
 
 Routes = Iterable[Route | Fallback]
 _TASKS: set[asyncio.Task[None]] = set()

@@ -13,7 +13,7 @@ from gateway.aio.clock import SystemClock
 from gateway.api.management.browse.bodies import PageQuery, validated
 from gateway.config.load import load
 from gateway.config.site import Site
-from gateway.core.browse import BrowsePage, Browser, BrowseTarget, Candidate
+from gateway.core.contracts.browse import BrowsePage, Browser, BrowseTarget, Candidate
 from gateway.core.driver import KeepsFiles
 from gateway.core.errors import LinkError
 from gateway.pipeline.plan.compiled import compile_site

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from firmware_bridge.update_machine import Action, UpdateMachine
-from gateway.core.firmware import GO_AHEAD_S, FirmwareOrder, FirmwareStep
+from gateway.core.contracts.firmware import GO_AHEAD_S, FirmwareOrder, FirmwareStep
 from tests.firmware_bridge.model_board import ModelBoard
 
 OLD, NEW = "01", "02"

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.core.limit import OUT_OF_RANGE_QUALITIES, Limit
 from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.values.limit import OUT_OF_RANGE_QUALITIES, Limit
 from gateway.kit.event_batcher import EventBatcher
 
 POINTS = [Point(device="d", tag=f"t{column}", type=ValueType.FLOAT) for column in range(3)]

@@ -9,8 +9,8 @@ import pytest
 from gateway.core import quality as q
 from gateway.core.batch import Part
 from gateway.core.errors import LinkError
-from gateway.core.limit import Limit
 from gateway.core.point import Layout, Point, ValueType
+from gateway.core.values.limit import Limit
 from gateway.kit.connection import LocalLink
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.line_queue import LineQueue

@@ -22,7 +22,7 @@ from drivers.hl7.documents import Hl7Documents
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.cli.main import cli
 from gateway.config.load import load
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.features.alarms.notifications import delivery
 from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.kinds import kinds

@@ -15,7 +15,7 @@ from drivers.dicom.worklist.orders import EntryReader
 from drivers.dicom.worklist.store import Worklist
 from drivers.dicom.worklist.tables import Outcome
 from gateway.aio.tasks.detached_worker import DetachedWorker
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import DocumentKind
 from gateway.core.documents.orders import OrderKind
 from gateway.core.errors import LinkError

@@ -14,7 +14,7 @@ from drivers.dicom.worklist.records import Arrival, Entry, Step, StepIdentity, p
 from drivers.dicom.worklist.scheduling import DESCRIBING, OrderWithoutEffectError, Scheduler
 from drivers.dicom.worklist.store import Worklist
 from drivers.dicom.worklist.tables import Outcome, Tables
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.clinical_identity import OrderIdentity
 from gateway.core.documents.orders import (
     OrderControl,

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, TypeVar
 from drivers.dicom.index import ObjectIndex
 from drivers.dicom.index_updater import IndexUpdater
 from gateway.aio.http.server_session import RequestError
-from gateway.core.document_transport import AccessAudit, RandomAccessArchive
+from gateway.core.contracts.document_transport import AccessAudit, RandomAccessArchive
 
 T = TypeVar("T")
 

@@ -23,7 +23,7 @@ from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
 from drivers.dicomweb.wire.store_response import CANNOT_UNDERSTAND
 from gateway.aio.http.server_session import RequestError
-from gateway.core.document_transport import ArchivedContent
+from gateway.core.contracts.document_transport import ArchivedContent
 
 _AUDIT_BATCH: Final = 32  # objects whose audit records are written together
 _CONVERTIBLE: Final = frozenset({IMPLICIT, BIG_ENDIAN, DEFLATED})

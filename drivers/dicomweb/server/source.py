@@ -23,7 +23,7 @@ from gateway.aio.http.server_stream import ServerStream
 from gateway.aio.server.listener import Connection, EvictionPolicy, Limits, Listener, Medium
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import SourceModel
-from gateway.core.document_transport import AccessAudit, DocumentIntake, RandomAccessArchive
+from gateway.core.contracts.document_transport import AccessAudit, DocumentIntake, RandomAccessArchive
 from gateway.core.errors import LinkError
 from gateway.core.health.components import Component
 from gateway.kit.credential_files import CredentialFiles

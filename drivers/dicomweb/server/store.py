@@ -23,7 +23,7 @@ from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire import store_response as response
 from drivers.dicomweb.wire.multipart import Boundary, MultipartReader
 from gateway.aio.http.server_session import RequestError
-from gateway.core.document_transport import DocumentIntake
+from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.documents.document_editing import Content
 from gateway.core.errors import RemoteProtocolError, StorageError
 from gateway.core.poison import isolated

@@ -26,7 +26,7 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.pair.late_inhibition import inhibition_check
 from gateway.core.point import Value
-from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON
+from gateway.core.values.point_kind import DOUBLE_OFF, DOUBLE_ON
 from gateway.kit.writes.commands import CommandExecutor, DeviceCommands, command_bounds
 from gateway.kit.writes.read_back import ReadBack
 

@@ -26,7 +26,7 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
 from drivers.dnp3.wire.terms import Function, Indications
 from gateway.core.clock import Clock
-from gateway.core.gated_driver import WriteGuard
+from gateway.core.contracts.gated_driver import WriteGuard
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.parse_error_log import ParseErrorLog
 from gateway.kit.timetable import Timetable

@@ -13,9 +13,9 @@ from drivers.dnp3.timestamps import UNSYNCHRONISED_TIME, times_ns
 from drivers.dnp3.wire.objects import Objects
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause
-from gateway.core.limit import Limit
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.quality import Quality
+from gateway.core.values.limit import Limit
 from gateway.kit.event_batcher import EventBatcher, each, select_rows
 from gateway.kit.unmapped_points import UnmappedPoints
 

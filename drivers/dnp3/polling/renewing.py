@@ -17,7 +17,7 @@ from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
 from drivers.dnp3.wire.update_keys import Authority
 from gateway.aio.tasks.threads import Worker
 from gateway.core.clock import Clock
-from gateway.core.gated_driver import WriteGuard
+from gateway.core.contracts.gated_driver import WriteGuard
 
 _log = logging.getLogger("drivers.dnp3")
 

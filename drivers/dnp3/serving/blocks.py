@@ -12,7 +12,7 @@ from drivers.dnp3.quality import Flags
 from drivers.dnp3.serving.served_point import ServedPoint, cached_flags
 from drivers.dnp3.wire.terms import STATE
 from gateway.core.batch import Batch
-from gateway.core.point_kind import PointKind
+from gateway.core.values.point_kind import PointKind
 
 
 class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):

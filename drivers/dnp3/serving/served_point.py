@@ -13,9 +13,9 @@ from drivers.dnp3.quality import Flags, quality_to_flags
 from drivers.dnp3.wire.terms import DOUBLE_SHIFT, STATE, DoubleBit, Flag
 from gateway.core import quality as q
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
 from gateway.core.values.conversion import Conversion
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.flow.resettable_counters import COUNTER_RESTARTED
 
 _all_flags: Final = lru_cache(maxsize=4096)(

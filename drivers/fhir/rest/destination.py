@@ -25,7 +25,7 @@ from gateway.aio.environment import current_environment
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
-from gateway.core.document_transport import OrderKeys, OutgoingDocument
+from gateway.core.contracts.document_transport import OrderKeys, OutgoingDocument
 from gateway.core.errors import LinkError
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem

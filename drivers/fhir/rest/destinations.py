@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from drivers.fhir.config import FhirDestination as FhirDestinationModel
 from gateway.config.document_models import DestinationModel
-from gateway.core.document_transport import DocumentDestination
+from gateway.core.contracts.document_transport import DocumentDestination
 
 
 def make_destination(model: DestinationModel) -> DocumentDestination:

@@ -42,7 +42,7 @@ from drivers.fhir.updates.server_state import UpdateRejectedError
 from gateway.aio.environment import current_environment
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError, StorageError
 
 _CODED: Final = frozenset({"Observation", "DiagnosticReport", "ServiceRequest"})

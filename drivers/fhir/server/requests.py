@@ -27,7 +27,7 @@ from drivers.fhir.server.store import ResourceStore, StoredResource, comparable_
 from drivers.fhir.server.writes import ResourceWrites
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
-from gateway.core.document_transport import AccessAudit, DocumentIntake
+from gateway.core.contracts.document_transport import AccessAudit, DocumentIntake
 from gateway.core.errors import GatewayError, LinkError, StorageError, StorageFull
 from gateway.core.poison import PoisonInputError, isolated
 from gateway.core.validation import Finding

@@ -25,7 +25,7 @@ from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tls import TlsFileError, TlsFiles, server_context
 from gateway.config.document_models import SourceModel
 from gateway.core.clock import Clock
-from gateway.core.document_transport import DocumentIntake
+from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
 from gateway.core.probation import Probation
 

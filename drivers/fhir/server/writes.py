@@ -20,7 +20,7 @@ from drivers.fhir.server.queries import read_query
 from drivers.fhir.server.store import ResourceStore, StoredResource, comparable_content, instant, new_id
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
-from gateway.core.document_transport import DocumentIntake
+from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.documents.document_resending import ResendingIntake
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.poison import PoisonInputError, isolated

@@ -36,7 +36,7 @@ from gateway.aio.endpoint import STOPPING
 from gateway.aio.tasks.cancellation import CancelledAfterStoring
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.document_transport import (
+from gateway.core.contracts.document_transport import (
     AcknowledgementMatch,
     ConfirmationFollows,
     HoldQueue,

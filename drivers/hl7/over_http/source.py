@@ -24,7 +24,7 @@ from gateway.aio.http.server_session import BadRequestError, RequestError, Reque
 from gateway.aio.http.server_stream import ClientGoneError, ServerStream
 from gateway.aio.server.listener import Connection
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.document_transport import DocumentIntake
+from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.poison import isolated
 
 _log = logging.getLogger("gateway.documents")

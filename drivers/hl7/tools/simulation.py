@@ -20,7 +20,7 @@ from gateway.aio.environment import current_environment
 from gateway.aio.server.listener import Connection, Listener
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from gateway.terminal.text import echo

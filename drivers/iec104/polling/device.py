@@ -16,8 +16,8 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import QOI_STATION, Freeze
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.clock import UNSYNCHRONISED, Clock
+from gateway.core.contracts.gated_driver import WriteGuard
 from gateway.core.formatting import first_few
-from gateway.core.gated_driver import WriteGuard
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.timetable import Timetable
 from gateway.kit.unmapped_points import GATHER_NS

@@ -20,9 +20,9 @@ from drivers.iec104.wire.terms import Cause as Why
 from drivers.iec104.wire.timetag import CP24_SIZE
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause
-from gateway.core.limit import Limit
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
+from gateway.core.values.limit import Limit
 from gateway.kit.event_batcher import EventBatcher, each, select_rows
 from gateway.kit.unmapped_points import UnmappedPoints
 

@@ -15,10 +15,10 @@ from drivers.iec104.wire.elements import LAYOUTS, QOC_MASK, QOC_SHIFT, SELECT, S
 from drivers.iec104.wire.terms import Cause
 from gateway.core.command import SET, Action, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.point import Value
-from gateway.core.point_kind import PointKind, PointTraits
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.core.values.conversion import ConversionError, step_operation
+from gateway.core.values.point_kind import PointKind, PointTraits
 
 TOO_MANY_COMMANDS: Final = "too many commands"
 # limit on one client's commands in progress, and on its selections; further ones are rejected

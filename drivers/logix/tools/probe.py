@@ -20,7 +20,7 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.transport.pump import explain
 from gateway.config.draft import flow
 from gateway.config.parsing.scalars import clip
-from gateway.core.browse import BrowseQuery, Node
+from gateway.core.contracts.browse import BrowseQuery, Node
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.point import Value
 from gateway.kit.probe.links import confirm_request, format_value

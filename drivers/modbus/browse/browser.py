@@ -26,7 +26,7 @@ from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Lost
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
-from gateway.core.browse import (
+from gateway.core.contracts.browse import (
     BrowsePage,
     BrowseParameter,
     BrowseQuery,

@@ -10,7 +10,7 @@ from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.field import ORDERS
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.pdu import Table
-from gateway.core.browse import Candidate, Column
+from gateway.core.contracts.browse import Candidate, Column
 from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.point import Value
 from gateway.core.quality import Quality

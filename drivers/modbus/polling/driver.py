@@ -29,10 +29,10 @@ from gateway.aio.link_report import link_report
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
+from gateway.core.contracts.gated_driver import WriteGuard
 from gateway.core.driver import LinkReport
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameLog
-from gateway.core.gated_driver import WriteGuard
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout
 from gateway.core.ports import Sink

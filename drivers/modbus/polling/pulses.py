@@ -15,8 +15,8 @@ from gateway.aio.endpoint import Endpoint
 from gateway.aio.tasks.backoff import Backoff
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Command, Outcome, RefusalCause
+from gateway.core.contracts.pulses import NO_LINK, PulseEnd, PulseStore, SharedPulseStore
 from gateway.core.errors import StorageError
-from gateway.core.pulses import NO_LINK, PulseEnd, PulseStore, SharedPulseStore
 
 _log = logging.getLogger("drivers.modbus")
 

@@ -17,7 +17,6 @@ from drivers.modbus.serving.held_values import HeldValues
 from drivers.modbus.serving.pack import Pack, compile_pack
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.core.point import Layout, Point, Value
-from gateway.core.point_kind import PointKind
 from gateway.core.quality import (
     BAD,
     COMM_LOST,
@@ -31,6 +30,7 @@ from gateway.core.quality import (
 )
 from gateway.core.snapshot import Snapshot
 from gateway.core.values.conversion import Conversion, is_current
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 _PAGE_SHIFT: Final = 7  # pages of 128 items, so that a request checks only a few

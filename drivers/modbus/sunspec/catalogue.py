@@ -11,8 +11,8 @@ from drivers.modbus.sunspec.discovery import CONTROLS, discover
 from drivers.modbus.wire.pdu import Table
 from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.config.draft import Draft
-from gateway.core.browse import Browser
-from gateway.core.map_discovery import MapDiscovery
+from gateway.core.contracts.browse import Browser
+from gateway.core.contracts.map_discovery import MapDiscovery
 
 
 async def _read(browser: Browser, is_writable: bool) -> Draft:  # noqa: FBT001 - see `MapDiscovery.read`

@@ -36,7 +36,7 @@ from drivers.opcua.security.certificates import FOLDER
 from drivers.opcua.wire.standard_ids import OBJECTS
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import DataValue, NodeId
-from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import ValueType
 from gateway.kit.browsing import select

@@ -1,5 +1,5 @@
 """The client's steps for `gateway explain`: a tag's node and the server's value for it. See
-`core/explain_steps.py`.
+`core/contracts/explain_steps.py`.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from drivers.opcua.client.link import OpcUaTag
 from drivers.opcua.wire.binary import CODEC_ERRORS, read_data_value, write_data_value
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue
+from gateway.core.contracts.explain_steps import Read, Step, StepValue
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.explain_steps import Read, Step, StepValue
-from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import GOOD
+from gateway.core.values.limit import apply_limit
 from gateway.kit.link_keys import limits_of
 
 if TYPE_CHECKING:  # the driver module imports asyncua

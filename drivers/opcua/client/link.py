@@ -28,7 +28,7 @@ from gateway.core.errors import Problem
 from gateway.core.outputs import ANY, part_of
 from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
-from gateway.core.point_kind import PointTraits
+from gateway.core.values.point_kind import PointTraits
 
 STANDBY_MAX: Final = 7
 DEPRECATED_POLICIES: Final = ("Basic256", "Basic128Rsa15")  # strongest first

@@ -11,9 +11,9 @@ from drivers.opcua.quality import as_type, data_value
 from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue
+from gateway.core.changes.past_points import is_superseded
 from gateway.core.driver import PastValues
 from gateway.core.history import HistoryQuery, Page
-from gateway.core.past_points import is_superseded
 from gateway.core.quality import BAD
 from gateway.core.samples import Gap, Sample
 from gateway.kit.history_pages import query_page

@@ -18,10 +18,10 @@ from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core import quality as q
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
-from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.core.values.conversion import Conversion
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.flow.image import stale_after_ns
 
 HIDDEN: Final = 0

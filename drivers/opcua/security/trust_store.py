@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from drivers.opcua.security.certificates import FOLDER, read_certificates
 from gateway.aio.environment import current_environment
 from gateway.config.site import LinkSpec
-from gateway.core.trust import CertificateUse, StoredCertificate
+from gateway.core.contracts.trust import CertificateUse, StoredCertificate
 
 _SUBFOLDERS: Final = {
     CertificateUse.OWN: "own",

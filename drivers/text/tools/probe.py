@@ -16,7 +16,7 @@ from drivers.text.models import TextDevice, TextLink, to_bytes
 from gateway.aio.clock import SystemClock
 from gateway.aio.connection_steps import describe_opened
 from gateway.core.clock import Clock
-from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import WAIT_S, ConnectionTest, Tester
 from gateway.core.errors import LinkError
 from gateway.kit.messages.listing import leaves
 from gateway.kit.messages.payloads import PayloadError, decode_payload

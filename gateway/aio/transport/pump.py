@@ -22,8 +22,8 @@ from gateway.aio.transport.closing import wait_flushed
 from gateway.aio.transport.ip_bytes import ip_bytes
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
+from gateway.core.contracts.gated_driver import NOT_ACTIVE
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.gated_driver import NOT_ACTIVE
 from gateway.core.session import Session
 
 _CHUNK_BYTES: Final = 8192  # a larger read is passed to the session in chunks of this size

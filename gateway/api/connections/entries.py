@@ -10,7 +10,7 @@ import msgspec
 from gateway.api.connections.fallback import FALLBACK
 from gateway.config.plugins.features import features
 from gateway.config.site import LinkSpec, Site
-from gateway.core.connection_test import Connection, Tester
+from gateway.core.contracts.connection_test import Connection, Tester
 from gateway.core.errors import PathPart
 from gateway.pipeline.plan.plugins import load_driver_part
 from gateway.pipeline.plan.uplink_plugins import load_connection_tester

@@ -10,7 +10,7 @@ from gateway.change.probes import check_target
 from gateway.config.document_models import DestinationModel
 from gateway.config.models import Link
 from gateway.config.values import HostPort
-from gateway.core.connection_test import Claim, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester
 
 
 async def _run(test: ConnectionTest) -> None:

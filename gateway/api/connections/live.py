@@ -13,7 +13,7 @@ from gateway.api.connections.proposal import Proposal, RunningConnection
 from gateway.api.connections.secret_guard import settings_digest
 from gateway.config.models import Link
 from gateway.config.site import DeviceSpec, Site
-from gateway.core.connection_test import Claim, Connection, Steps
+from gateway.core.contracts.connection_test import Claim, Connection, Steps
 from gateway.core.health.components import ComponentState
 
 _ANY_ADDRESS: Final = frozenset({"0.0.0.0", "::"})  # noqa: S104 - compared, not bound

@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.config.load import load
 from gateway.config.site import Site
-from gateway.core.connection_test import Claim
+from gateway.core.contracts.connection_test import Claim
 from gateway.core.errors import PathPart
 from gateway.core.health.components import ComponentState
 from gateway.pipeline.plan.trial.staged_secrets import staged_kinds

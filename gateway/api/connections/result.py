@@ -8,7 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from gateway.api.connections.proposal import Proposal
-from gateway.core.connection_test import Step
+from gateway.core.contracts.connection_test import Step
 from gateway.core.errors import PathPart
 
 # Limit (Console): Time for all steps of a connection test.

@@ -23,7 +23,7 @@ from gateway.api.connections.result import Order, Reply, summarise
 from gateway.api.connections.secret_guard import retype_message, secret_texts, withheld_secrets
 from gateway.config.load import ConfigErrors
 from gateway.config.site import Site
-from gateway.core.connection_test import Connection, ConnectionTest, Step, Steps
+from gateway.core.contracts.connection_test import Connection, ConnectionTest, Step, Steps
 from gateway.core.errors import GatewayError, RemoteProtocolError
 
 # Limit (Console): Devices that the connection test of a link tries.

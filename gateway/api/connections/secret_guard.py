@@ -18,7 +18,7 @@ from gateway.config.parsing.bounded_read import read_regular
 from gateway.config.secret_marks import ParsedLoginUrl, Secret, SecretEntries, SecretInUrl
 from gateway.config.secrets.secret_fields import Shape, fields_of
 from gateway.config.values import FileRef
-from gateway.core.connection_test import Connection
+from gateway.core.contracts.connection_test import Connection
 
 
 class _Secret(NamedTuple):

@@ -12,7 +12,7 @@ from typing import Final, Literal
 import msgspec
 
 from gateway.config.site import Site
-from gateway.core.trust import CertificateUse, StoredCertificate, TrustStore
+from gateway.core.contracts.trust import CertificateUse, StoredCertificate, TrustStore
 from gateway.pipeline.plan.certificates import WARN_BEFORE, configured_certificates
 from gateway.pipeline.plan.plugins import driver_plugin
 

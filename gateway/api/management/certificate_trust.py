@@ -15,8 +15,8 @@ from gateway.api.management.certificate_list import CertificateList, list_certif
 from gateway.api.ports import Ports
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.core.contracts.trust import CertificateUse, StoredCertificate, TrustStore
 from gateway.core.role import Role
-from gateway.core.trust import CertificateUse, StoredCertificate, TrustStore
 
 T = TypeVar("T")
 

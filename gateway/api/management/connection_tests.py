@@ -14,7 +14,7 @@ from gateway.api.management.editor.proposals import Proposals
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.config.editing.operations import Operation
-from gateway.core.connection_test import Step
+from gateway.core.contracts.connection_test import Step
 from gateway.core.role import Role
 
 _log = logging.getLogger("gateway.management")

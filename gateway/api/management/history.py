@@ -14,11 +14,11 @@ from gateway.api.management.tags.catalogue import decimals_of
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.config.keys.time_parsing import parse_time_ns
+from gateway.core.changes.past_points import PastPoint, is_superseded, series_of
 from gateway.core.encoding.float32 import shortest_floats
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, Page
 from gateway.core.history import HistoryQuery as Question
-from gateway.core.past_points import PastPoint, is_superseded, series_of
 from gateway.core.role import Role
 from gateway.pipeline.journal.queries.historian import LIMIT_MAX
 from gateway.pipeline.views.history import HistoryQueryError, HistorySource, build_query

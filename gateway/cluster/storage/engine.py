@@ -12,7 +12,7 @@ from gateway.cluster.client import Compacted, Gather, NoAnswer, RangeResult
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.commands import Operation, Outcome
 from gateway.cluster.wire.watch import Update
-from gateway.core.abilities import implements
+from gateway.core.contracts.abilities import implements
 from gateway.core.errors import GatewayError
 
 __all__ = [

@@ -60,7 +60,7 @@ applications:
   revocation during a call or a stream denies access within 2 s on all gateways: {status: done, proof: [tests/cluster/storage/applications/test_authorized_calls.py, tests/cluster/storage/applications/test_all_members.py]}
   valid and forged tokens from PyJWT and jose: {status: done, proof: [tests/cluster/storage/applications/test_tokens.py]}
   OAuth 2.0 client credentials, with a third-party client: {status: done, proof: [tests/cluster/storage/applications/test_token_endpoint.py]}
-  adding, changing, revoking and removing on the command line and in the console, all audited: {status: done, proof: [tests/cluster/storage/applications/test_app_command.py, tests/console/test_applications_page.py]}
+  adding, changing, revoking and removing on the command line and in the console, all audited: {status: done, proof: [tests/cluster/storage/applications/test_app_command.py, tests/console/pages/test_applications_page.py]}
   MessagePack over HTTP: {status: done, proof: [tests/cluster/storage/applications/test_message_pack.py]}
   uploads in MessagePack over HTTP: {status: done, proof: [tests/cluster/storage/objects/test_uploads_over_http.py]}
   application logins and rejections in the audit log: {status: done, proof: [tests/cluster/storage/applications/test_access_notes.py, tests/cluster/storage/applications/test_app_command.py]}

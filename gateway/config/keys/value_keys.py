@@ -10,13 +10,13 @@ from pydantic import AfterValidator, PlainValidator, WithJsonSchema
 
 from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault
-from gateway.core.dates import DateForm
 from gateway.core.encoding.float32 import SINGLE_MAX, SINGLE_OVER, as_singles, shortest_singles
 from gateway.core.encoding.text_codec import is_encoding, is_wide
 from gateway.core.errors import Problem
-from gateway.core.limit import Limit
 from gateway.core.native_type import Element, NativeType
 from gateway.core.point import ValueType
+from gateway.core.values.dates import DateForm
+from gateway.core.values.limit import Limit
 from gateway.core.values.raw_conversion import RawConversion, ValueForm
 from gateway.core.values.scale import Scale, ScaleTable, is_finite
 

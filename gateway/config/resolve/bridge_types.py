@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.core.point import Value, ValueType
-from gateway.core.point_kind import PointKind, PointTraits
 from gateway.core.values.conversion import Conversion, WireForm
+from gateway.core.values.point_kind import PointKind, PointTraits
 
 _CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
     ValueType.BOOL: bool,

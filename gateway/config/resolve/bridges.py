@@ -33,7 +33,7 @@ from gateway.config.tag import Tag
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import PathPart, Problem
 from gateway.core.point import NUMBER_TYPES, Point, Value, ValueType, with_device
-from gateway.core.point_kind import PointKind, PointTraits
+from gateway.core.values.point_kind import PointKind, PointTraits
 
 
 def _validate_bad(value: object) -> object:

@@ -20,7 +20,7 @@ from gateway.config.tag import Tag
 from gateway.config.tags.repeat import shift_node
 from gateway.core.errors import Problem
 from gateway.core.point import INTERNAL_PREFIX, ValueType
-from gateway.core.point_kind import PointKind, PointTraits
+from gateway.core.values.point_kind import PointKind, PointTraits
 
 SHIFTED: tuple[str, ...] = ("at", "quality", "command_at")
 """Keys whose addresses increase by `stride` for each successive point that a pattern matches."""

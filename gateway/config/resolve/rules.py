@@ -21,8 +21,8 @@ from gateway.config.resolve.selection import Selection, attributes_of, declared_
 from gateway.config.resolve.topics import Topics, TopicUse, render_topic
 from gateway.config.site import CommandRule, DeviceSpec, PublishRule, UplinkSpec
 from gateway.config.values import NAME_SIZE_MAX
-from gateway.core.command_topics import DIRECT_METHODS, REQUEST, is_direct_method
 from gateway.core.errors import PathPart
+from gateway.core.matching.command_topics import DIRECT_METHODS, REQUEST, is_direct_method
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is two bytes
 # a topic of up to this many characters always fits when encoded as UTF-8

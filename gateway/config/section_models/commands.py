@@ -11,8 +11,8 @@ from gateway.config.form_hints import FormHints
 from gateway.config.keys.publish import Binary, Patterns
 from gateway.config.model import Model, Name, TopicText, defaults
 from gateway.config.values import Duration, Text
-from gateway.core.command_topics import REQUEST, is_direct_method, is_one_topic, one_topic_problems
 from gateway.core.errors import Problem
+from gateway.core.matching.command_topics import REQUEST, is_direct_method, is_one_topic, one_topic_problems
 
 
 class CommandPolicy(Model):

@@ -15,7 +15,8 @@ from gateway.core.command import SET, Action, Operation, RefusalCause
 from gateway.core.encoding.float32 import SINGLE_OVER, as_singles, shortest_singles
 from gateway.core.errors import PathPart, Problem
 from gateway.core.point import NUMBER_TYPES, Value, ValueType
-from gateway.core.point_kind import (
+from gateway.core.quality import Quality
+from gateway.core.values.point_kind import (
     DOUBLE_FAULTY,
     DOUBLE_INTERMEDIATE,
     DOUBLE_OFF,
@@ -24,7 +25,6 @@ from gateway.core.point_kind import (
     PointKind,
     PointTraits,
 )
-from gateway.core.quality import Quality
 
 _NO_STATE: Final = q.BAD | q.INVALID
 _DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from typing import Any, Final
 
-from gateway.core.dates import parse_date_ns
 from gateway.core.native_type import Element
 from gateway.core.point import Value
+from gateway.core.values.dates import parse_date_ns
 
 _RANGES: Final = {Element.INT: range(-(1 << 63), 1 << 63), Element.UINT64: range(1 << 64)}
 _CLASSES: Final = {Element.BOOL: bool, Element.FLOAT: float, Element.STRING: str, Element.BYTES: bytes}

@@ -10,13 +10,13 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from gateway.core import quality as q
-from gateway.core.dates import DateForm, format_date, parse_date_ns
 from gateway.core.encoding.float32 import SINGLE_OVER, as_singles
 from gateway.core.encoding.text_codec import decode_text, encode_text
-from gateway.core.limit import Limit, apply_limit
 from gateway.core.native_type import Element, NativeType
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import Quality
+from gateway.core.values.dates import DateForm, format_date, parse_date_ns
+from gateway.core.values.limit import Limit, apply_limit
 from gateway.core.values.scale import Scale, ScaleTable, is_finite
 
 INTEGER_MIN: Final = -(2**63)  # range of integers that the journal and payloads represent exactly

@@ -17,9 +17,9 @@ from gateway.api.route import Route
 from gateway.config.keys.zones import load_zone
 from gateway.core.aggregates.time_functions import FunctionCall
 from gateway.core.aggregates.time_spans import CALENDAR_UNITS, HOUR_S, Every
+from gateway.core.changes.past_points import is_superseded
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Calendar, HistoryQuery
-from gateway.core.past_points import is_superseded
 from gateway.core.point import Point
 from gateway.core.quality import BAD, describe, is_good
 from gateway.core.role import Role

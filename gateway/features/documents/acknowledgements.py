@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from gateway.core.document_transport import AcknowledgedAtSource
+from gateway.core.contracts.document_transport import AcknowledgedAtSource
 
 
 def apply_acknowledgement(destinations: Mapping[str, object], data: bytes, *, sender: str) -> list[str]:

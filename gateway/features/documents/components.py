@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Protocol, runtime_checkable
 
 from gateway.core.clock import NS_PER_S
-from gateway.core.document_transport import DocumentSource
+from gateway.core.contracts.document_transport import DocumentSource
 from gateway.core.health.components import (
     Component,
     ComponentKind,

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from gateway.api.connections.entries import driver_tester
 from gateway.config.document_models import PATIENTS, UPLINK, DocumentsSpec
 from gateway.config.site import Site
-from gateway.core.connection_test import Connection
+from gateway.core.contracts.connection_test import Connection
 
 
 def connections(site: Site) -> Iterator[Connection]:

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import PATIENTS, UPLINK, DestinationModel, EndpointSpec, SourceModel
-from gateway.core.document_transport import (
+from gateway.core.contracts.document_transport import (
     ArchivedContent,
     ArchivedDocument,
     CommittingDestination,

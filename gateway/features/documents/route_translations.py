@@ -13,7 +13,7 @@ from gateway.aio.tasks.cancellation import CancelledAfterStoring
 from gateway.aio.tasks.threads import Worker
 from gateway.config.document_edits import EditStep
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.document_transport import (
+from gateway.core.contracts.document_transport import (
     ConfirmationFollows,
     OutgoingDocument,
 )

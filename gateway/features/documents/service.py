@@ -13,7 +13,7 @@ from gateway.api.ports import Configuration, Ports, UplinkMessages
 from gateway.config.document_models import PATIENTS, UPLINK, DocumentsSpec, EndpointSpec, SourceModel
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.document_transport import (
+from gateway.core.contracts.document_transport import (
     CountingTransport,
     DocumentDestination,
     DocumentIntake,

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rich.table import Table
     from rich.text import Text
 
-    from gateway.core.explain_steps import StepValue
+    from gateway.core.contracts.explain_steps import StepValue
     from gateway.core.point import Point, Value
     from gateway.core.quality import Quality
     from gateway.features.explain.payloads import ExplainRequest, Explanation, Message

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.core.explain_steps import Read, Step
+from gateway.core.contracts.explain_steps import Read, Step
 from gateway.core.point import Value
 from gateway.core.quality import INVALID
 from gateway.core.values.raw_conversion import RawConversion

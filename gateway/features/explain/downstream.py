@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from gateway.config.resolve.calculated import CalculatedTag, ResettableCounterTag
-from gateway.core.explain_steps import Step
+from gateway.core.contracts.explain_steps import Step
 from gateway.core.point import Point, Value
-from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
 from gateway.core.values.conversion import step_operation
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.bridges.route import Route
 from gateway.pipeline.plan.bridges import route_of
 from gateway.pipeline.plan.compiled import Compiled

@@ -15,8 +15,8 @@ from gateway.config.site import PublishRule, TagSpec
 from gateway.config.tags.virtual import SuppliedTag, VirtualTag
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
+from gateway.core.contracts.explain_steps import Explainer, Step
 from gateway.core.driver import LinkDriver
-from gateway.core.explain_steps import Explainer, Step
 from gateway.core.formatting import exact
 from gateway.core.point import Layout, Value
 from gateway.core.quality import GOOD, Quality, describe, is_bad

@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from gateway.core.explain_steps import Step, StepValue
+from gateway.core.contracts.explain_steps import Step, StepValue
 
 PATH: Final = "/v1/explain"
 KEYS: Final = ("tag", "raw", "value", "write")

@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 
 from gateway.api.ports import Configuration, Devices, Ports
+from gateway.core.contracts.explain_steps import StepDetails
 from gateway.core.driver import LinkDriver
-from gateway.core.explain_steps import StepDetails
 from gateway.core.point import Layout
 from gateway.core.snapshot import Reading
 from gateway.features.explain.payloads import ExplainRequest, Explanation

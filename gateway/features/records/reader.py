@@ -10,9 +10,9 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.ports import Devices
 from gateway.config.values import duration_text
 from gateway.core import quality as q
-from gateway.core.abilities import implements
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.contracts.abilities import implements
 from gateway.core.driver import NamedReader, OnDemandDriver
 from gateway.core.point import Layout
 from gateway.core.snapshot import Snapshot, reading_of

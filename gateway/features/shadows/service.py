@@ -19,9 +19,9 @@ from gateway.config.site import Site
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival
+from gateway.core.contracts.explain_steps import Step
 from gateway.core.crdt.replica import ReplicaUpdate, State
 from gateway.core.errors import StorageError
-from gateway.core.explain_steps import Step
 from gateway.core.health.components import Component, ComponentKind, component_id
 from gateway.core.health.metrics import Family, Sample
 from gateway.core.ports import LeaderElection

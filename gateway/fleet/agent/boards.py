@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from gateway.core.firmware import BoardFirmware, FirmwareState
+from gateway.core.contracts.firmware import BoardFirmware, FirmwareState
 from gateway.fleet.agent.gateway_client import GET_ERRORS, get
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import NAME_PATTERN

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.core.firmware import FirmwareWait
+from gateway.core.contracts.firmware import FirmwareWait
 from gateway.core.timing.backoff import backoff_delay
 from gateway.fleet.agent.memory import RolloutNotes
 from gateway.fleet.agent.obstacles import obstacle, time_obstacle

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from gateway.core.firmware import FirmwareState
+from gateway.core.contracts.firmware import FirmwareState
 from gateway.fleet.host.record import slot_of
 from gateway.fleet.report import BoardImage, Installed
 from gateway.fleet.updates.install_request import InstallerStatus

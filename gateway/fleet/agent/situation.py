@@ -7,7 +7,7 @@ from datetime import tzinfo
 
 import msgspec
 
-from gateway.core.firmware import FirmwareState
+from gateway.core.contracts.firmware import FirmwareState
 from gateway.fleet.agent.desired import desired_state
 from gateway.fleet.agent.memory import RolloutNotes
 from gateway.fleet.report import Update, Wait

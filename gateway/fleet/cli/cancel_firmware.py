@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from gateway.core.firmware import FirmwareState
+from gateway.core.contracts.firmware import FirmwareState
 from gateway.fleet.update_api import CANCEL_PATH
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, state_option
 from gateway.terminal.text import write_out

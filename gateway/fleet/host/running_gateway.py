@@ -20,7 +20,7 @@ from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.aio.transport.exchange import Exchange
 from gateway.api.request import ErrorBody
 from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
-from gateway.core.firmware import FirmwareOrder, FirmwareState
+from gateway.core.contracts.firmware import FirmwareOrder, FirmwareState
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError
 from gateway.fleet.host.earlier_release import EarlierStatus, earlier_snapshot

@@ -147,7 +147,7 @@ def _restart_settings_digest(site: Site) -> str:
 def _boards(compiled: Compiled, request: CheckRequest) -> tuple[Board, ...]:
     """Return the boards that use the firmware folder. Raises `ConfigErrors` if no image fits one of them."""
     from gateway.config.load import ConfigErrors
-    from gateway.core.firmware import FirmwareLink, HashedFirmwareLink
+    from gateway.core.contracts.firmware import FirmwareLink, HashedFirmwareLink
 
     boards = []
     for link in compiled.links.values() if request.images else ():

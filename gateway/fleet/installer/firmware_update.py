@@ -7,7 +7,13 @@ from typing import Final
 
 from gateway.change.evaluation import HEALTH_TIMEOUT_S_MAX
 from gateway.change.snapshot import GatewaySnapshot
-from gateway.core.firmware import GO_AHEAD_S, FirmwareOrder, FirmwareState, FirmwareStep, FirmwareWait
+from gateway.core.contracts.firmware import (
+    GO_AHEAD_S,
+    FirmwareOrder,
+    FirmwareState,
+    FirmwareStep,
+    FirmwareWait,
+)
 from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.host.record import Side, Switch, Version
 from gateway.fleet.host.running_gateway import GatewayRequestError, RouteNotFoundError

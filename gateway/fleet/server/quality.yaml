@@ -35,7 +35,7 @@ enrolment tokens:
   each use is counted once: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_concurrent_gateways_get_exactly_the_tokens_uses, tests/fleet/server/test_enrolment.py::test_a_lost_response_does_not_waste_the_token, tests/fleet/server/test_enrolment.py::test_a_failed_write_does_not_waste_the_token, tests/fleet/server/storage/test_cluster_records.py]}
   the server and the root are pinned: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_the_secret_is_not_sent_to_another_server, tests/fleet/server/test_enrolment.py::test_the_token_pins_the_root_also_across_a_rotation]}
   a token never changes an existing member: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_token_never_changes_a_member]}
-  in the console and its API: {status: done, proof: [tests/console/test_fleet_token_pages.py]}
+  in the console and its API: {status: done, proof: [tests/console/pages/test_fleet_token_pages.py]}
   revoked when their creator is removed: {status: done, proof: [tests/fleet/server/test_removed_creator.py]}
   the task from the manual, run by Ansible: {status: todo, why: "the command and its output are tested, but Ansible itself is not run"}
 

@@ -16,8 +16,7 @@ from gateway.api.query import audit_name, parameters, printable_parameter
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.core.clock import NS_PER_S
 from gateway.core.command import Outcome, RefusalCause
-from gateway.core.errors import StorageError
-from gateway.core.firmware import (
+from gateway.core.contracts.firmware import (
     FLEET_ISSUER,
     BoardFirmware,
     FirmwareDriver,
@@ -29,6 +28,7 @@ from gateway.core.firmware import (
     FirmwareWait,
     OrderedFirmwareDriver,
 )
+from gateway.core.errors import StorageError
 from gateway.core.formatting import rfc3339
 from gateway.core.quality import LEVEL_MASK
 from gateway.disk.audit.series import Series

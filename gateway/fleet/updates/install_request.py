@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from gateway.core.firmware import FirmwareState
+from gateway.core.contracts.firmware import FirmwareState
 from gateway.fleet.manifest import Count
 from gateway.fleet.report import BoardImage, Installed, Permit, SavedCopy, Update
 

@@ -14,7 +14,7 @@ from gateway.api.ports import Configuration, Ports
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.config.site import Site
-from gateway.core.firmware import BoardFirmware, FirmwareState
+from gateway.core.contracts.firmware import BoardFirmware, FirmwareState
 from gateway.core.formatting import rfc3339
 from gateway.core.role import Role
 from gateway.fleet.update_api import (

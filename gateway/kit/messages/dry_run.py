@@ -7,7 +7,7 @@ from typing import Any, cast
 from gateway.config.mapfiles.maps import Reading
 from gateway.config.site import DeviceSpec
 from gateway.core import quality as q
-from gateway.core.explain_steps import Read, Step
+from gateway.core.contracts.explain_steps import Read, Step
 from gateway.kit.messages.fields import compile_tag
 from gateway.kit.messages.items import ItemReader
 from gateway.kit.messages.models import MessageKeys, MessageTag

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeAlias
 
 from gateway.core import quality as q
 from gateway.core.encoding.text_codec import decode_text
-from gateway.core.limit import Limit, apply_limit
+from gateway.core.values.limit import Limit, apply_limit
 from gateway.core.values.scale import Scale, ScaleTable
 from gateway.kit.messages import values as v
 from gateway.kit.messages.models import MessageTag

@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from gateway.core import quality as q
-from gateway.core.browse import Candidate, Node
+from gateway.core.contracts.browse import Candidate, Node
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.kit.messages import values as v

@@ -14,7 +14,7 @@ from typing import Final
 from gateway.aio.connection_steps import RawConnection, describe_opened, raw_connection
 from gateway.aio.tls import TlsFiles
 from gateway.config.site import Site
-from gateway.core.connection_test import WAIT_S, Claim, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import WAIT_S, Claim, ConnectionTest, Tester
 from gateway.core.errors import LinkError
 from gateway.kit.mqtt.advice import explain
 from gateway.kit.mqtt.connection import link_credentials, link_session

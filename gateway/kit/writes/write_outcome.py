@@ -8,8 +8,8 @@ from typing import Final, TypeAlias
 
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.contracts.gated_driver import NOT_ACTIVE
 from gateway.core.errors import LinkError
-from gateway.core.gated_driver import NOT_ACTIVE
 from gateway.core.pair.late_inhibition import has_lost_role, inhibition_check
 from gateway.kit.line_queue import QUEUE_DEADLINE, QueueDeadline, WithdrawnError
 

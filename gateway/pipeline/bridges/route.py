@@ -10,9 +10,9 @@ import msgspec
 
 from gateway.core.changes.write_meaning import WriteMeaning
 from gateway.core.point import INTERNAL_PREFIX, NUMBER_TYPES, Layout, Point, Value, ValueType
-from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, PointKind
 from gateway.core.quality import LEVEL_MASK, Quality, of_value
 from gateway.core.values.conversion import Conversion
+from gateway.core.values.point_kind import DOUBLE_OFF, DOUBLE_ON, PointKind
 from gateway.pipeline.flow.stream import Stream
 
 TARGET_STREAM: Final = "bridge targets"

@@ -9,7 +9,6 @@ from typing import Final
 import msgspec
 
 from gateway.aio.environment import current_environment
-from gateway.core.abilities import implements
 from gateway.core.changes.write_meaning import meaning_change
 from gateway.core.clock import Clock
 from gateway.core.command import (
@@ -21,10 +20,11 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
+from gateway.core.contracts.abilities import implements
 from gateway.core.pair.duty import OutputGate
-from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandTarget, ValidatingTarget
 from gateway.core.values.conversion import step_operation
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.commands.authority import check_duty
 from gateway.pipeline.commands.checks import (
     Queue,

@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.core.abilities import implements
 from gateway.core.changes.write_meaning import WriteMeaning
 from gateway.core.clock import UNSYNCHRONISED, Clock
 from gateway.core.command import (
@@ -22,11 +21,12 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
+from gateway.core.contracts.abilities import implements
 from gateway.core.formatting import exact
 from gateway.core.point import Point, Value, ValueType
-from gateway.core.point_kind import STEP_CODES, PointKind, PointTraits
 from gateway.core.ports import RoundingTarget
 from gateway.core.role import Role
+from gateway.core.values.point_kind import STEP_CODES, PointKind, PointTraits
 
 CLOCK_SKEW_NS_MAX: Final = 2_000_000_000  # how far in the future an issue time may be
 _SINGLE_PRECISION: Final = 2.0**-22  # relative error of a float32 in its shortest decimal form

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from gateway.config.site import Site
-from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import (
@@ -19,14 +18,15 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
+from gateway.core.contracts.abilities import implements
 from gateway.core.health.metrics import Family, Sample
 from gateway.core.pair.duty import Duty
 from gateway.core.point import Layout, Point, Value
-from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandTarget, RoundingTarget
 from gateway.core.role import Role
 from gateway.core.service import Part
 from gateway.core.tasks import Launch
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.commands.authority import DRAINING
 from gateway.pipeline.commands.callers import Callers
 from gateway.pipeline.commands.checks import Writable

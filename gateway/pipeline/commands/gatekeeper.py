@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import (
@@ -18,9 +17,10 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
+from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import CommandTarget
-from gateway.core.pulses import BusyTarget
 from gateway.core.role import Role
 from gateway.core.tasks import RunInThread
 from gateway.pipeline.commands.admission import Admission

@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.abilities import implements
 from gateway.core.clock import Clock
 from gateway.core.command import (
     Arrival,
@@ -19,9 +18,10 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
+from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.errors import StorageError
 from gateway.core.ports import CommandTarget
-from gateway.core.pulses import BusyTarget
 from gateway.core.role import Role
 from gateway.pipeline.commands.admission import DEADLINE_NS, Admission
 from gateway.pipeline.commands.audit import (

@@ -7,11 +7,11 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from gateway.core.abilities import implements
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.point import Value
 from gateway.core.ports import CommandTarget, RoundingTarget, SelectTarget, ValidatingTarget
-from gateway.core.pulses import BusyTarget
 from gateway.core.values.raw_conversion import RawConversion
 from gateway.pipeline.flow.expressions import TagExpression, Write
 

@@ -35,7 +35,7 @@ from gateway.pipeline.translate.commands.command import RejectedCommand
 from gateway.pipeline.translate.commands.command_group import ParsedMessage
 
 if TYPE_CHECKING:  # needed only for an annotation
-    from gateway.core.connection_test import Tester
+    from gateway.core.contracts.connection_test import Tester
 
 CONTRACT: Final = 1
 """Version of the interfaces in this module."""

@@ -21,7 +21,7 @@ from gateway.core.driver import CompiledLink
 from gateway.core.errors import Problem
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout
-from gateway.core.point_kind import PointKind
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.bridges.route import (
     TARGET_STREAM,
     Bridge,

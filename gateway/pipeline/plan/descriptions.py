@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from gateway.config.site import TagSpec
 from gateway.config.values import duration_text
-from gateway.core.explain_steps import StepValue
+from gateway.core.contracts.explain_steps import StepValue
 from gateway.core.formatting import exact
 from gateway.core.point import Value
 from gateway.core.quality import Quality

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 from gateway.config.resolve.loops import CommandOutput, TopicInput, TopicLink, TopicUplink
 from gateway.config.resolve.selection import attributes_of
 from gateway.config.site import CommandRule, DeviceSpec, PublishRule, Site
-from gateway.core.command_topics import REQUEST
 from gateway.core.errors import PathPart, Problem
+from gateway.core.matching.command_topics import REQUEST
 from gateway.core.matching.pattern import EXCLUDE, glob
 from gateway.core.point import INTERNAL_PREFIX, Layout
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan

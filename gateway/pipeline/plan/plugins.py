@@ -13,7 +13,7 @@ import drivers
 from drivers.kinds import SHIPPED_DRIVERS
 from gateway.config.kinds import DocumentModels
 from gateway.config.plugins.packages import PluginError, load_guarded, load_plugin, package_name
-from gateway.core.document_transport import MakeDestination, MakeSource
+from gateway.core.contracts.document_transport import MakeDestination, MakeSource
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
 from gateway.core.plugin import CONTRACT, DriverPlugin
 

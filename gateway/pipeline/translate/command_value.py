@@ -13,7 +13,7 @@ from typing import Any, Final, NoReturn, TypeAlias
 from gateway.core.command import Operation
 from gateway.core.formatting import truncate
 from gateway.core.point import Point, Value, ValueType
-from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
+from gateway.core.values.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
 from gateway.pipeline.translate.errors import did_you_mean
 
 INTEGER_MIN: Final = -(2**63)  # the range that the journal and payloads represent exactly

@@ -16,7 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.point import Point, ValueType
-from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
+from gateway.core.values.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
 from gateway.pipeline.translate.payload import Format, encode
 
 UNKNOWN: Final = "None"

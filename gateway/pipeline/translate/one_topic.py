@@ -11,8 +11,8 @@ from functools import partial
 from typing import Any, Final
 
 from gateway.core.command import RefusalCause
-from gateway.core.command_topics import DIRECT_METHODS, REQUEST, is_direct_method, request_pattern
 from gateway.core.errors import Problem
+from gateway.core.matching.command_topics import DIRECT_METHODS, REQUEST, is_direct_method, request_pattern
 from gateway.core.point import Layout, Point
 from gateway.pipeline.translate.command_value import (
     InvalidPayloadError,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from gateway.core.past_points import Conversion
+from gateway.core.changes.past_points import Conversion
 from gateway.pipeline.translate.units import linear_conversion
 
 

@@ -10,7 +10,7 @@ import math
 from fractions import Fraction
 from typing import Final
 
-from gateway.core.past_points import Conversion
+from gateway.core.changes.past_points import Conversion
 from gateway.pipeline.translate.errors import did_you_mean
 
 _INCH: Final = Fraction("0.0254")

@@ -16,10 +16,10 @@ from gateway.config.keys.zones import load_zone
 from gateway.config.parsing.scalars import format_value
 from gateway.core.aggregates.time_functions import FUNCTIONS, FunctionCall, is_doubtful
 from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS, CALENDAR_UNITS
+from gateway.core.changes.past_points import is_superseded
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, HistoryQuery, Page
-from gateway.core.past_points import is_superseded
 from gateway.core.point import INTERNAL_PREFIX, ValueType
 from gateway.core.quality import BAD, GOOD, PARTIAL, SPAN_START, UNCERTAIN, describe, is_bad
 from gateway.core.samples import Gap, Sample

@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from gateway.core.changes.outline import TagOutline
+from gateway.core.changes.past_points import PastPoint
 from gateway.core.identity import Identities, Uids
-from gateway.core.past_points import PastPoint
 from gateway.core.point import NUMBER_TYPES, Layout, Point, ValueType
 from gateway.pipeline.translate.stored_units import stored_conversion
 from gateway.pipeline.views.tag_lineage import Lineage, RemovedTag

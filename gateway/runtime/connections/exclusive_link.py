@@ -9,8 +9,8 @@ from typing import Final
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import Clock
+from gateway.core.contracts.gated_driver import OWNS_BUS, TakingOverDriver
 from gateway.core.driver import LinkDriver
-from gateway.core.gated_driver import OWNS_BUS, TakingOverDriver
 from gateway.core.pair.duty import Output, OutputGate
 from gateway.core.point import Layout
 from gateway.core.ports import Sink

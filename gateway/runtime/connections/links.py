@@ -11,9 +11,10 @@ from typing import Final
 
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.config.site import LinkSpec
-from gateway.core.abilities import implements
 from gateway.core.alarms import FaultReportingDriver, ReportedAlarms
 from gateway.core.clock import Clock
+from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.pulses import PulsingDriver
 from gateway.core.driver import (
     AdaptingDriver,
     AddDevices,
@@ -38,7 +39,6 @@ from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.core.pair.shared_state import Confirm, SharingDriver
 from gateway.core.point import Layout, Value
 from gateway.core.ports import CommandTarget, Sink
-from gateway.core.pulses import PulsingDriver
 from gateway.core.quality import GOOD, STALE, UNCERTAIN, Quality
 from gateway.core.snapshot import Reading
 from gateway.pipeline.flow.image import stale_after_ns

@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from gateway.config.site import Site
-from gateway.core.abilities import implements
 from gateway.core.clock import Clock
+from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.gated_driver import TakingOverDriver, UsesGate
 from gateway.core.driver import LinkDriver
-from gateway.core.gated_driver import TakingOverDriver, UsesGate
 from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.core.ports import Sink
 from gateway.pipeline.flow.image import Image

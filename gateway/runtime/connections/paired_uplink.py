@@ -9,8 +9,8 @@ from typing import Final, Protocol, runtime_checkable
 import msgspec
 
 from gateway.aio.duty_changes import running, until
-from gateway.core.abilities import implements
 from gateway.core.bounded import Level
+from gateway.core.contracts.abilities import implements
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
 from gateway.core.pair.duty import Output, OutputGate

@@ -18,6 +18,7 @@ from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
+from gateway.core.contracts.gated_driver import UsesGate
 from gateway.core.driver import (
     AdaptingServer,
     CompiledServer,
@@ -31,7 +32,6 @@ from gateway.core.driver import (
     ReadsHistory,
 )
 from gateway.core.frames import FrameLog
-from gateway.core.gated_driver import UsesGate
 from gateway.core.health.components import Component
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.point import Layout

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any, Final
 from gateway.api.ports import Ports
 from gateway.api.topics import FeatureTopics, UplinkTopics
 from gateway.config.site import Site, UplinkSpec
-from gateway.core.abilities import implements
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
-from gateway.core.document_transport import UplinkIntakes
+from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.document_transport import UplinkIntakes
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.health.components import Component
 from gateway.core.health.metrics import Family

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.aio.connection_steps import step_connect
 from gateway.config.keys.web_client import PEER_KEYS
-from gateway.core.connection_test import ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import ConnectionTest, Tester, no_claims
 from gateway.core.errors import ConfigError
 from gateway.uplink.batching.credentials import Credentials
 from gateway.uplink.http.config import HttpUplink, PostingModel

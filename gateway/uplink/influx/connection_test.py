@@ -7,7 +7,7 @@ import contextlib
 from typing import Final
 
 from gateway.config.keys.web_client import PEER_KEYS
-from gateway.core.connection_test import ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import ConnectionTest, Tester, no_claims
 from gateway.uplink.http.connection_test import step_reach_server, step_token
 
 _EMPTY_BODY_ERRORS: Final = (b"writing requires points", b"write was empty")  # InfluxDB 2 and 3

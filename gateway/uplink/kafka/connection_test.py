@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.config.resolve.topics import render_topic
 from gateway.config.site import Site
-from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import WAIT_S, ConnectionTest, Tester, no_claims
 from gateway.core.errors import ConfigError, LinkError
 from gateway.uplink.kafka.compiled import library_problems, load_credentials
 from gateway.uplink.kafka.config import KafkaUplink

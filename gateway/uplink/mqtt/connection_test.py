@@ -10,7 +10,7 @@ from typing import Final
 
 from gateway.aio.connection_steps import RawConnection, describe_opened, raw_connection
 from gateway.config.site import Site
-from gateway.core.connection_test import Claim, ConnectionTest, Tester
+from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester
 from gateway.core.errors import ConfigError, LinkError
 from gateway.kit.mqtt import sas
 from gateway.kit.mqtt.connection_test import login_claims, step_log_in, temporary_client_id

@@ -7,7 +7,7 @@ from typing import Final
 
 from gateway.config.faults import Collector
 from gateway.config.resolve.selection import Selection
-from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import WAIT_S, ConnectionTest, Tester, no_claims
 from gateway.core.errors import ConfigError, LinkError
 from gateway.uplink.postgres.compiled import library_problems, load_credentials
 from gateway.uplink.postgres.config import PostgresUplink

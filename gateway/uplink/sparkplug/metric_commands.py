@@ -11,8 +11,8 @@ from gateway.config.site import Site
 from gateway.core.command import Policy, RefusalCause
 from gateway.core.formatting import truncate
 from gateway.core.point import Layout, Point
-from gateway.core.point_kind import PointKind
 from gateway.core.tasks import Launch
+from gateway.core.values.point_kind import PointKind
 from gateway.kit.mqtt.wire.events import Message
 from gateway.kit.sparkplug.wire.commands import RejectedMetric
 from gateway.kit.sparkplug.wire.node import NodeMetrics

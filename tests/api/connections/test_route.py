@@ -12,7 +12,7 @@ import pytest
 from gateway.api.connections.result import Order, Reply
 from gateway.api.management import connection_tests
 from gateway.api.request import Caller
-from gateway.core import connection_test as contract
+from gateway.core.contracts import connection_test as contract
 from gateway.core.plugin import DriverPlugin
 from gateway.core.role import Role
 from gateway.pipeline.plan.plugins import driver_plugin

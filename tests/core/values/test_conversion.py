@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from gateway.core import quality as q
 from gateway.core.command import SET, Action, Operation
 from gateway.core.point import Value, ValueType
-from gateway.core.point_kind import PointKind, PointTraits
 from gateway.core.values.conversion import Conversion, ConversionError, WireForm
+from gateway.core.values.point_kind import PointKind, PointTraits
 
 BOOL, INT, FLOAT = map(PointTraits.of_type, (ValueType.BOOL, ValueType.INT, ValueType.FLOAT))
 DOUBLE, STEP, COUNTER = (

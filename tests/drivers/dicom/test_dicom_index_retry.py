@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from drivers.dicom.index import ObjectIndex
 from drivers.dicom.index_updater import IndexUpdater
 from gateway.aio.tasks.threads import Worker
-from gateway.core.document_transport import ArchivedDocument
+from gateway.core.contracts.document_transport import ArchivedDocument
 from gateway.core.health.components import ComponentState
 from tests.simulation.gateway.threads import LoopEnvironment
 from tests.support.virtual_time import run

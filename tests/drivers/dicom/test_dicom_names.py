@@ -17,7 +17,7 @@ from drivers.dicom.reindexing import redecode
 from drivers.dicom.wire.character_sets import initial_codec
 from drivers.dicom.wire.dataset import DataSet, read
 from drivers.dicom.wire.names import is_name_match
-from gateway.core.document_transport import ArchivedDocument
+from gateway.core.contracts.document_transport import ArchivedDocument
 from tests.drivers.dicom.unusual_objects import IMPLICIT_CODE, image_with, sequence
 
 FILES = sorted(Path(pydicom.data.__file__).with_name("charset_files").glob("*.dcm"))

@@ -24,7 +24,7 @@ from drivers.dicom.index_updater import IndexUpdater
 from drivers.dicom.receiver import DicomReceiver
 from drivers.dicom.worklist.attributes import STATE
 from gateway.aio.tasks.detached_worker import DetachedWorker
-from gateway.core.document_transport import ArchivedDocument, OutgoingDocument
+from gateway.core.contracts.document_transport import ArchivedDocument, OutgoingDocument
 from gateway.core.documents.document import Document
 from gateway.core.health.components import ComponentState
 from gateway.core.poison import PoisonInputError

@@ -15,7 +15,7 @@ from drivers.dicom.commitments import AwaitedCommitments
 from drivers.dicom.config import DicomDestination as Model
 from drivers.dicom.destination import DicomDestination
 from drivers.dicom.wire.terms import PROCEDURE_STEP
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from tests.drivers.dicom.unusual_objects import image_with

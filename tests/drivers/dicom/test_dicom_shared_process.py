@@ -26,7 +26,7 @@ from drivers.dicom.config import DicomSource as SourceModel
 from drivers.dicom.destination import DicomDestination
 from drivers.dicom.process import DicomProcess, Placement
 from drivers.dicom.receiver import DicomReceiver
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from gateway.core.poison import PoisonInputError

@@ -13,7 +13,7 @@ from pynetdicom import AE, evt
 from drivers.dicom.config import DicomDestination as Model
 from drivers.dicom.destination import DicomDestination
 from drivers.dicom.out_of_resources import POSTPONED_MAX, Action, OutOfResources
-from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
+from gateway.core.contracts.document_transport import ConfirmationFollows, OutgoingDocument
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from tests.drivers.dicom.sample_image import IMAGE

@@ -16,7 +16,7 @@ from drivers.dicomweb.config import DicomWebDestination
 from drivers.dicomweb.destination import StowDestination
 from drivers.dicomweb.wire.store_response import Outcome, encode_json, encode_xml
 from gateway.cli.main import cli
-from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
+from gateway.core.contracts.document_transport import ConfirmationFollows, OutgoingDocument
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError, StorageError
 from tests.api.connections.connection_rig import assert_result, running

@@ -12,7 +12,7 @@ from drivers.dicom.documents import KIND
 from drivers.dicomweb.config import DicomWebSource
 from drivers.dicomweb.server import holdings, search, store
 from drivers.dicomweb.server.source import DicomWebServer
-from gateway.core.document_transport import ArchivedContent, ArchivedDocument
+from gateway.core.contracts.document_transport import ArchivedContent, ArchivedDocument
 from gateway.core.errors import StorageError
 from tests.drivers.dicomweb.web_rig import MULTIPART, VIEWER, multipart
 from tests.support.declared_limits import reaches

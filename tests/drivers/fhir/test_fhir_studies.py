@@ -23,7 +23,7 @@ from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.studies import OTHER_PATIENT
 from drivers.fhir.validation import validate
 from gateway.config.mapfiles.documents import load_document_map
-from gateway.core.document_transport import ConfirmationFollows, DocumentDestination
+from gateway.core.contracts.document_transport import ConfirmationFollows, DocumentDestination
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from gateway.pipeline.maps.document_cases import PatientsOfCase

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import pytest
 
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.support.virtual_time import run
 

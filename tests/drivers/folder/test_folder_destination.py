@@ -11,7 +11,7 @@ import pytest
 
 from drivers.folder.config import FolderDestination as FolderDestinationModel
 from drivers.folder.destination import FolderDestination
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError, StorageError
 

@@ -11,7 +11,7 @@ from drivers.hl7.destination import Hl7Destination
 from drivers.hl7.wire.acks import make_ack
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.mllp import MllpSession
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import Document
 
 Behave = Callable[["Caller", bytes], Awaitable[None]]

@@ -13,7 +13,7 @@ from drivers.hl7.destination import Hl7Destination
 from drivers.hl7.receiver import Hl7Receiver
 from drivers.hl7.wire.acks import read_ack
 from drivers.hl7.wire.message import lookup_codec, parse
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
 from tests.support.timeouts import scaled_timeout

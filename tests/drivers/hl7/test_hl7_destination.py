@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from gateway.core.document_transport import HoldQueue
+from gateway.core.contracts.document_transport import HoldQueue
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
 from tests.support.dead_port import dead_port

@@ -14,7 +14,7 @@ from drivers.hl7.config import Hl7Destination as Model
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.destination import Hl7Destination
 from drivers.hl7.tools.commands import probe
-from gateway.core.document_transport import ConfirmationFollows, HoldQueue
+from gateway.core.contracts.document_transport import ConfirmationFollows, HoldQueue
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.http_rig import ack, running_server, running_source
 from tests.drivers.hl7.receivers import message, outgoing

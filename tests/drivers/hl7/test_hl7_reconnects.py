@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
 from tests.support.timeouts import scaled_timeout

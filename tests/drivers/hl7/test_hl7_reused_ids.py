@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from drivers.hl7.destination import Hl7Destination
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving

@@ -19,7 +19,7 @@ from firmware_bridge.wire.message import read_message
 from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.command import Command, Outcome
-from gateway.core.firmware import FLEET_ISSUER, FirmwareOrder
+from gateway.core.contracts.firmware import FLEET_ISSUER, FirmwareOrder
 from gateway.disk.state_directory import FIRMWARE_UPDATES, is_backed_up
 from gateway.pipeline.plan.kinds import kinds
 from tests.aio.memory import LoopClock

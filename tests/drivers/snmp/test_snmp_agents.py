@@ -12,7 +12,7 @@ from drivers.snmp.walking import Walk
 from drivers.snmp.wire import ber, syntax
 from gateway.config.load import load
 from gateway.core import quality as q
-from gateway.core.browse import BrowseQuery, BrowseTarget
+from gateway.core.contracts.browse import BrowseQuery, BrowseTarget
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
 from gateway.pipeline.plan.kinds import kinds

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from drivers.hl7.documents import KIND
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.documents.document import Document
 from gateway.core.errors import InvariantError
 from gateway.core.health.components import ComponentState

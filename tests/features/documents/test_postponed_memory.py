@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.core.document_transport import ConfirmationFollows, WaitsForEarlierVersion
+from gateway.core.contracts.document_transport import ConfirmationFollows, WaitsForEarlierVersion
 from gateway.core.errors import LinkError
 from gateway.features.documents.records import StoredDocument
 from tests.features.documents.operations_rig import run_with_site

@@ -7,7 +7,7 @@ import asyncio
 import msgspec
 import pytest
 
-from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
+from gateway.core.contracts.document_transport import ConfirmationFollows, OutgoingDocument
 from gateway.core.documents.document import DOCUMENT_BYTES_MAX, Document
 from gateway.core.errors import LinkError
 from gateway.features.documents.records import REFUSED, StoredDocument

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from gateway.core.command import Outcome
+from gateway.core.contracts.pulses import SharedPulseStore
 from gateway.core.pair.duty import Duty
-from gateway.core.pulses import SharedPulseStore
 from gateway.pipeline.bridges.bridges import Bridges
 from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.support.virtual_time import run

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from gateway.core.firmware import FirmwareState, FirmwareStep, FirmwareWait
+from gateway.core.contracts.firmware import FirmwareState, FirmwareStep, FirmwareWait
 from gateway.fleet.agent.decisions import ClusterSeat, record_request
 from gateway.fleet.agent.memory import InboxContents, Memory
 from gateway.fleet.agent.observed import observe

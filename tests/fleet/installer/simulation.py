@@ -15,7 +15,7 @@ import msgspec
 from gateway.change.snapshot import GatewaySnapshot, Probing, UplinkSnapshot
 from gateway.change.startup import prepare_start
 from gateway.config.load import check
-from gateway.core.firmware import FirmwareOrder, FirmwareState
+from gateway.core.contracts.firmware import FirmwareOrder, FirmwareState
 from gateway.fleet.host.running_gateway import GatewayRequestError
 from gateway.fleet.installer.check import CheckRequest, CheckResult, run_check
 from gateway.fleet.installer.checker import Checker

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
-from gateway.core.firmware import FirmwareState
+from gateway.core.contracts.firmware import FirmwareState
 from gateway.fleet.errors import FleetError
 from gateway.fleet.releases.releases import Releases
 from gateway.fleet.rollout import Policy

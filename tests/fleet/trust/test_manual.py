@@ -27,7 +27,9 @@ PAGE = (DOCS / "gateways/fleet-repository.md").read_text()
 RECIPES = {
     title: lines
     for title, text in re.findall(
-        r"^## (.*?)\n(.*?)(?=^## |\Z)", (DOCS / "gateways/fleet-keys.md").read_text(), re.MULTILINE | re.DOTALL
+        r"^## (.*?)\n(.*?)(?=^## |\Z)",
+        (DOCS / "gateways/fleet-keys.md").read_text(),
+        re.MULTILINE | re.DOTALL,
     )
     if (lines := re.findall(r"^gateway fleet (.*)$", text, re.MULTILINE))
 }

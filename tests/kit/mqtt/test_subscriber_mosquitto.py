@@ -8,7 +8,7 @@ import tracemalloc
 
 import pytest
 
-from gateway.core.connection_test import ConnectionTest, Steps
+from gateway.core.contracts.connection_test import ConnectionTest, Steps
 from gateway.core.errors import LinkError
 from gateway.kit.mqtt.connection_test import TESTER
 from gateway.kit.mqtt.listen import listen

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from gateway.config.keys.native_key import NAMED_TYPES, carrier_type
-from gateway.core.dates import format_date, parse_date_ns
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Point
+from gateway.core.values.dates import format_date, parse_date_ns
 from gateway.kit.sparkplug.wire import payload as p
 from gateway.kit.sparkplug.wire.commands import DATATYPES, read_commands, read_state
 from tests.parsers.entry import Entry

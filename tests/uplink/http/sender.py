@@ -6,8 +6,8 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 from gateway.aio.clock import SystemClock
-from gateway.core import connection_test
 from gateway.core.batch import Batch
+from gateway.core.contracts import connection_test
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.outbox import Entry

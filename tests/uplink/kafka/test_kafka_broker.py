@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.core import connection_test
+from gateway.core.contracts import connection_test
 from gateway.core.errors import GatewayError
 from gateway.uplink.kafka.connection_test import TESTER
 from tests.system.plant import Plant

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from gateway.aio.clock import SystemClock
 from gateway.config.load import check, load
 from gateway.core.batch import Batch
-from gateway.core.connection_test import ConnectionTest, Steps
+from gateway.core.contracts.connection_test import ConnectionTest, Steps
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.plan.kinds import kinds

@@ -11,7 +11,7 @@ import msgspec
 from gateway.api.request import ApiError
 from gateway.config.values import NAME_SIZE_MAX
 from gateway.core import quality as q
-from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, Candidate, Column
+from gateway.core.contracts.browse import BrowsePage, BrowseParameter, BrowseQuery, Candidate, Column
 from gateway.core.formatting import truncate
 from gateway.core.point import Value
 

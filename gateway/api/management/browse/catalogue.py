@@ -12,8 +12,8 @@ from gateway.config.draft import Draft
 from gateway.config.editing.operations import Operation
 from gateway.config.mapfiles.maps import Maps, installed_maps, load_map
 from gateway.config.plugins.packages import PluginError
+from gateway.core.contracts.map_discovery import MapDiscovery
 from gateway.core.errors import ConfigError
-from gateway.core.map_discovery import MapDiscovery
 from gateway.pipeline.plan.plugins import drivers_with, load_driver_part
 
 _Name = Annotated[str, msgspec.Meta(max_length=200)]

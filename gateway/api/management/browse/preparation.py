@@ -18,8 +18,8 @@ from gateway.api.management.file_inspection import import_formats
 from gateway.api.request import ApiError
 from gateway.config.load import ConfigErrors, load
 from gateway.config.site import DeviceSpec, Site
-from gateway.core.browse import Browser, BrowseTarget
 from gateway.core.clock import Clock
+from gateway.core.contracts.browse import Browser, BrowseTarget
 from gateway.core.driver import LinkDriver
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.pipeline.plan.plugins import load_driver_part

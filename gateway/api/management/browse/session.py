@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeAlias, TypeVar
 
 from gateway.api.request import ApiError
-from gateway.core.browse import BrowsePage, BrowseQuery, Browser
+from gateway.core.contracts.browse import BrowsePage, BrowseQuery, Browser
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.management")

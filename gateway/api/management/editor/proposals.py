@@ -15,7 +15,7 @@ from gateway.api.ports import Configuration, Ports
 from gateway.api.request import ApiError, Caller, Fault
 from gateway.config.editing.operations import Operation
 from gateway.config.site import Site
-from gateway.core.connection_test import Connection
+from gateway.core.contracts.connection_test import Connection
 from gateway.core.errors import StorageError
 from gateway.core.health.components import ComponentState
 from gateway.pipeline.status.status import Status

@@ -12,7 +12,7 @@ from gateway.config.site import Site, TagSpec
 from gateway.config.tags.device_tags import per_template
 from gateway.core.command import Operation
 from gateway.core.point import Layout, Point, ValueType
-from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
+from gateway.core.values.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
 from gateway.pipeline.commands.checks import Writable
 
 DECIMALS_MAX: Final = 6

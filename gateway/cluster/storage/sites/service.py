@@ -45,8 +45,8 @@ from gateway.cluster.storage.sites.policies import Policies
 from gateway.cluster.storage.sites.ports import AgentResponse, Part
 from gateway.cluster.storage.sites.use import UseCounter
 from gateway.cluster.storage.sites.verification.content import ContentCheck
-from gateway.core.abilities import implements
 from gateway.core.clock import Clock
+from gateway.core.contracts.abilities import implements
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.core.probation import Probation
 from gateway.disk.filesystem import RealFileSystem

@@ -20,7 +20,7 @@ from gateway.aio.transport.pump import explain
 from gateway.config.keys.zones import load_zone
 from gateway.config.site import Site
 from gateway.config.values import HostPort
-from gateway.core.connection_test import WAIT_S, Connection, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import WAIT_S, Connection, ConnectionTest, Tester, no_claims
 from gateway.core.errors import LinkError
 from gateway.features.alarms.notifications.config import MailServer, NotifySpec, Recipient, port_error
 from gateway.features.alarms.notifications.delivery import Courier, Message, describe_subscription

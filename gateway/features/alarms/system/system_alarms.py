@@ -11,7 +11,6 @@ import msgspec
 from gateway.api.ports import Configuration, Ports, UplinkMessages
 from gateway.change import restart_state
 from gateway.config.site import Site
-from gateway.core.abilities import implements
 from gateway.core.alarms import (
     CONNECTION_PART,
     ActiveFaults,
@@ -23,6 +22,7 @@ from gateway.core.alarms import (
     SiteProblems,
 )
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.contracts.abilities import implements
 from gateway.core.health.components import ComponentKind
 from gateway.core.service import Service
 from gateway.features.alarms.enabled import has_loss_alarm, has_system_alarms

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from gateway.core.document_transport import ConfirmationFollows, OrderKeys
+from gateway.core.contracts.document_transport import ConfirmationFollows, OrderKeys
 from gateway.core.errors import LinkError, RemoteProtocolError, StorageError
 from gateway.core.poison import PoisonInputError, isolated
 from gateway.disk.record import Position

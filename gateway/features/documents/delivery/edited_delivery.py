@@ -9,7 +9,11 @@ from typing import Final
 import msgspec
 
 from gateway.aio.tasks.detached_worker import DetachedWorker
-from gateway.core.document_transport import ConfirmationFollows, DocumentDestination, OutgoingDocument
+from gateway.core.contracts.document_transport import (
+    ConfirmationFollows,
+    DocumentDestination,
+    OutgoingDocument,
+)
 from gateway.core.documents.document import Document
 from gateway.core.documents.document_editing import Content
 from gateway.features.documents.records import StoredDocument

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, TypeAlias
 
-from gateway.core.document_transport import OrderKeys
+from gateway.core.contracts.document_transport import OrderKeys
 from gateway.disk.record import Position
 from gateway.features.documents.storage.queue import Delivery
 

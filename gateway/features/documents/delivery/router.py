@@ -15,7 +15,7 @@ from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tasks.threads import Worker
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.document_transport import SizedChunks
+from gateway.core.contracts.document_transport import SizedChunks
 from gateway.core.documents.document import Document
 from gateway.core.documents.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.errors import InvariantError, StorageError

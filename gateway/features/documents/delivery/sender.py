@@ -15,7 +15,12 @@ from typing import Final, TypeAlias
 from gateway.aio.tasks.backoff import Backoff
 from gateway.aio.tasks.cancellation import CancelledAfterStoring
 from gateway.aio.tasks.threads import Worker
-from gateway.core.document_transport import ConfirmationFollows, HoldQueue, OrderKeys, WaitsForEarlierVersion
+from gateway.core.contracts.document_transport import (
+    ConfirmationFollows,
+    HoldQueue,
+    OrderKeys,
+    WaitsForEarlierVersion,
+)
 from gateway.core.errors import LinkError, RemoteProtocolError, StorageError, StorageFull
 from gateway.core.ports import Receipt
 from gateway.disk.record import Position

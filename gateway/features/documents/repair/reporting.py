@@ -8,7 +8,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.document_transport import ConfirmationFollows, DocumentDestination, OutgoingDocument
+from gateway.core.contracts.document_transport import (
+    ConfirmationFollows,
+    DocumentDestination,
+    OutgoingDocument,
+)
 from gateway.disk.record import Position
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.delivery.sender import Send

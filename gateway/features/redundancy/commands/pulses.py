@@ -13,8 +13,8 @@ import msgspec
 from gateway.cluster.commanding.executor import PREFIX
 from gateway.cluster.embedded.shared_store import StoreUnavailableError
 from gateway.cluster.wire.commands import Check, Delete, Put
+from gateway.core.contracts.pulses import PulseEnd, SharedPulseStore
 from gateway.core.errors import StorageError
-from gateway.core.pulses import PulseEnd, SharedPulseStore
 from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.ports import NotActiveError, Pair
 from gateway.pipeline.commands.dispatcher import CommandDispatcher

@@ -12,10 +12,10 @@ from typing import Final
 import msgspec
 
 from gateway.core import quality as q
-from gateway.core.dates import format_date
 from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.point import Value
 from gateway.core.quality import Quality
+from gateway.core.values.dates import format_date
 from gateway.kit.sparkplug.wire.columns import DETAIL, QUALITY_STALE
 from gateway.kit.sparkplug.wire.native import NS_PER_MS
 from gateway.kit.sparkplug.wire.payload import (

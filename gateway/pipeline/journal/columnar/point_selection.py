@@ -6,8 +6,8 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Final, TypeAlias
 
+from gateway.core.changes.past_points import PastNames
 from gateway.core.history import HistoryQuery
-from gateway.core.past_points import PastNames
 from gateway.core.point import Layout, Point, TemplatePoints
 from gateway.pipeline.journal.codec import Layouts
 from gateway.pipeline.journal.columnar.window import Window

@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 import msgspec
 import zstandard
 
-from gateway.core.past_points import PastPoint, removals_of
+from gateway.core.changes.past_points import PastPoint, removals_of
 from gateway.core.point import Point
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File

@@ -6,7 +6,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from itertools import pairwise
 
-from gateway.core.past_points import removals_of
+from gateway.core.changes.past_points import removals_of
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.buckets import Track
 from gateway.pipeline.journal.columnar.runs import runs_of

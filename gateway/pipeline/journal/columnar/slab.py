@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from gateway.core.batch import Cause
-from gateway.core.past_points import Conversion
+from gateway.core.changes.past_points import Conversion
 from gateway.core.point import Point
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, GOOD, SPAN_START, Quality
 from gateway.core.samples import Sample

@@ -12,8 +12,8 @@ from types import MappingProxyType
 from typing import Final, TypeAlias
 
 from gateway.core.aggregates.time_functions import FUNCTIONS
+from gateway.core.changes.past_points import removals_of, series_of
 from gateway.core.history import Moment
-from gateway.core.past_points import removals_of, series_of
 from gateway.core.point import Point
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.record import Position

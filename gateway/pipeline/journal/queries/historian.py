@@ -11,10 +11,10 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS
+from gateway.core.changes.past_points import PastNames
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, HistoryQuery, Page
-from gateway.core.past_points import PastNames
 from gateway.core.point import Point, ValueType
 from gateway.core.samples import Gap, Key, Sample
 from gateway.disk.filesystem import FileSystem

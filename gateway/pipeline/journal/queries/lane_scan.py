@@ -11,7 +11,7 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 
 from gateway.core.batch import Batch, Cause
-from gateway.core.past_points import PastPoint
+from gateway.core.changes.past_points import PastPoint
 from gateway.core.point import Layout
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File, FileSystem

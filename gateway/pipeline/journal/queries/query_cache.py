@@ -9,8 +9,8 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.aggregates.time_functions import FunctionCall
+from gateway.core.changes.past_points import PastNames
 from gateway.core.history import Bucket, Calendar, HistoryQuery, PointPredicate
-from gateway.core.past_points import PastNames
 from gateway.core.samples import Sample
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment

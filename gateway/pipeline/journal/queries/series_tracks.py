@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from gateway.core.changes.past_points import is_superseded, series_of
 from gateway.core.history import Bucket
-from gateway.core.past_points import is_superseded, series_of
 from gateway.core.point import Point
 from gateway.pipeline.journal.buckets import Track
 

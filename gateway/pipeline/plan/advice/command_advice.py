@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from gateway.config.site import CommandRule, Site
-from gateway.core.command_topics import is_direct_method
 from gateway.core.errors import Problem
+from gateway.core.matching.command_topics import is_direct_method
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match

@@ -10,7 +10,7 @@ import msgspec
 from gateway.core.command import SET, Action, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point, Value
-from gateway.core.point_kind import PointKind
+from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.translate.binary import FORMS, read
 from gateway.pipeline.translate.command_value import (
     InvalidPayloadError,

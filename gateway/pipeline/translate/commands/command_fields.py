@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from gateway.core.command import SET, Action, Operation
 from gateway.core.point import Point, Value, ValueType
-from gateway.core.point_kind import STEP_CODES, PointKind
+from gateway.core.values.point_kind import STEP_CODES, PointKind
 from gateway.pipeline.translate.command_value import InvalidPayloadError, describe_input, value_from_json
 from gateway.pipeline.translate.errors import did_you_mean
 

@@ -14,7 +14,7 @@ from drivers.bacnet.tools.simulated_network import SimulatedNetwork
 from drivers.bacnet.wire.apdu import Apdu, Pdu
 from drivers.bacnet.wire.frames import encode_frame
 from gateway.aio.clock import SystemClock
-from gateway.core.browse import Candidate
+from gateway.core.contracts.browse import Candidate
 from gateway.core.errors import ConfigError
 from gateway.features.demo.ports import free_port
 from tests.drivers import browse_rig

@@ -8,7 +8,7 @@ from drivers.dicom.config import WorklistKeys
 from drivers.dicom.worklist.destination import WorklistDestination
 from drivers.dicom.worklist.store import Worklist
 from drivers.hl7.documents import KIND
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import Document
 
 APPLIED, NO_EFFECT = "applied", "no effect"

@@ -14,8 +14,8 @@ from drivers.dnp3.wire.points import static_objects
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.point_kind import PointTraits
 from gateway.core.values.conversion import Conversion
+from gateway.core.values.point_kind import PointTraits
 
 KEYS = ("ai", "ai", "ctr", "bi", "bo", "dbi", "os")
 TYPES = {"bi": ValueType.BOOL, "bo": ValueType.BOOL, "dbi": ValueType.INT, "os": ValueType.STRING}

@@ -18,8 +18,8 @@ from drivers.dnp3.wire.terms import Qualifier
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.core.point_kind import PointTraits
 from gateway.core.values.conversion import Conversion
+from gateway.core.values.point_kind import PointTraits
 from gateway.pipeline.flow.image import Image
 
 HEADERS = 400  # number of headers that fit in one request

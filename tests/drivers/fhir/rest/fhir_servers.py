@@ -14,7 +14,7 @@ import h11
 
 from drivers.fhir.config import FhirDestination as Model
 from drivers.fhir.rest.destination import FhirDestination
-from gateway.core.document_transport import OutgoingDocument
+from gateway.core.contracts.document_transport import OutgoingDocument
 from gateway.core.documents.document import Document
 
 BASE = "/r4"

@@ -9,7 +9,7 @@ import pytest
 
 from drivers.fhir.rest.order_keys import LinkedNumbers, targets_of
 from drivers.fhir.updates.instructions import with_encoded_instructions
-from gateway.core.document_transport import HoldQueue
+from gateway.core.contracts.document_transport import HoldQueue
 from gateway.core.errors import LinkError
 from gateway.features.documents.delivery.ordering import BLOCKED_MAX
 from tests.features.documents.sending_rig import sending

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from drivers.fhir.tools.simulation import simulate_server
 from gateway.cli.main import cli
 from gateway.config.values import HostPort
-from gateway.core.document_transport import RejectionStoringDestination
+from gateway.core.contracts.document_transport import RejectionStoringDestination
 from gateway.core.errors import GatewayError, LinkError
 from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.rest.fhir_servers import (

@@ -16,8 +16,8 @@ from drivers.iec104.wire.timetag import decode_cp24, decode_cp56
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Layout, Point, ValueType
-from gateway.core.point_kind import PointTraits
 from gateway.core.values.conversion import Conversion
+from gateway.core.values.point_kind import PointTraits
 from gateway.pipeline.flow.outbox import Entry
 
 TIME_NS = 1_771_000_000_123_000_000

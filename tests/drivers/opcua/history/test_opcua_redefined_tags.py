@@ -4,8 +4,8 @@ import pytest
 
 from drivers.opcua.history.past_values import HistoryReader, Tag
 from drivers.opcua.wire.values import BuiltInType
+from gateway.core.changes.past_points import PastPoint
 from gateway.core.history import Page
-from gateway.core.past_points import PastPoint
 from gateway.core.point import ValueType
 from gateway.core.samples import Sample
 from tests.support.virtual_time import run

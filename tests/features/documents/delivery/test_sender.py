@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.core.document_transport import ConfirmationFollows, WaitsForEarlierVersion
+from gateway.core.contracts.document_transport import ConfirmationFollows, WaitsForEarlierVersion
 from gateway.core.errors import LinkError, StorageError
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.delivery.sender import DocumentSender, wait_committed

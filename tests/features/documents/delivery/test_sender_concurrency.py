@@ -7,7 +7,7 @@ import errno
 
 import pytest
 
-from gateway.core.document_transport import HoldQueue
+from gateway.core.contracts.document_transport import HoldQueue
 from gateway.core.errors import LinkError, StorageError
 from gateway.features.documents.delivery.sender import DocumentSender
 from tests.disk.faulty import FaultyFileSystem

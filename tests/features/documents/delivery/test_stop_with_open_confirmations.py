@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.features.documents.delivery.sender import DocumentSender
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.sending_rig import Peer, while_sending

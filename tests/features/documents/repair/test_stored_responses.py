@@ -9,7 +9,7 @@ import pytest
 
 from drivers.hl7.config import Hl7Destination as Model
 from drivers.hl7.destination import Hl7Destination
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError, StorageError
 from gateway.features.documents.delivery.sender import wait_committed

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.errors import StorageError
 from gateway.features.documents.delivery import sender
 from gateway.features.documents.delivery.router import QueueStatus

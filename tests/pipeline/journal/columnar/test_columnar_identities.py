@@ -3,8 +3,8 @@
 import pytest
 
 from gateway.core.changes.outline import TagOutline
+from gateway.core.changes.past_points import is_superseded
 from gateway.core.identity import NO_UIDS, Uids
-from gateway.core.past_points import is_superseded
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.segment_index import Stage

@@ -45,8 +45,8 @@ from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.agreement.write_requests import wait_for_response
 from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Revoke, Transaction
-from gateway.core.abilities import implements
 from gateway.core.clock import Clock
+from gateway.core.contracts.abilities import implements
 from gateway.core.errors import GatewayError
 
 

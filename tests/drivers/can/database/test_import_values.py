@@ -25,7 +25,7 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.signals_rig import Rig
 from tests.support.seeds import sample
 
-CORPUS = Path(__file__).parents[4] / "shared" / "corpora" / "can" / "dbc"
+CORPUS = Path(__file__).parents[5] / "shared" / "corpora" / "can" / "dbc"
 J1939 = 'BA_DEF_ "ProtocolType" STRING;\nBA_ "ProtocolType" "J1939";\n'
 
 

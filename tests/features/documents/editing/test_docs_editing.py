@@ -13,7 +13,7 @@ from gateway.cli.main import cli
 from gateway.config.load import check
 from tests.config.kinds import kinds
 
-PAGE = (Path(__file__).parents[3] / "docs/hospitals/editing.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/hospitals/editing.md").read_text()
 BLOCK = re.compile(r"^```yaml\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 SITE, *_, CASES = BLOCK.findall(PAGE)
 TYPES = {"FHIR": "fhir", "DICOM": "dicom"}  # by the first word of the section's title

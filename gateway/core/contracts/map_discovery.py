@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from gateway.core.browse import Browser
+from gateway.core.contracts.browse import Browser
 
 if TYPE_CHECKING:
     from gateway.config.draft import Draft

@@ -11,7 +11,7 @@ from gateway.uplink.mqtt.retained import retained_topics
 from tests.drivers.opcua.served import ServedSite, point
 
 OBJECTS, ORGANIZES, INVERSE = NodeId(0, 85), NodeId(0, 35), 1
-PAGE = Path(__file__).parents[3] / "docs/send/unified-namespace.md"
+PAGE = Path(__file__).parents[4] / "docs/send/unified-namespace.md"
 SITE = """\
 version: 1
 gateway: {name: g1, site: plant}

@@ -25,7 +25,7 @@ REQUEST_TO_SEND = 20
 def transfers() -> list[list[Recorded]]:
     """Return the recorded frames of both transfers: peer to gateway, then gateway to peer."""
     groups: list[list[Recorded]] = []
-    for recorded in Recording(Path(__file__).with_name("etp_agisostack.log"), datetime.UTC):
+    for recorded in Recording((Path(__file__).parents[1] / "etp_agisostack.log"), datetime.UTC):
         identifier, data, _ = recorded.frame
         if split(identifier).pgn == EXTENDED_CONTROL and data[0] == REQUEST_TO_SEND:
             groups.append([])

@@ -18,7 +18,7 @@ from tests.drivers.opcua.scripted_client import certificate_of, der, key_of
 from tests.support.timeouts import scaled_timeout, within
 
 GOOD = "The operation succeeded. StatusGood (0x0)"
-PROGRAM = Path(__file__).with_name("go_peer")
+PROGRAM = Path(__file__).parents[1] / "go_peer"
 
 
 @pytest.mark.interop

@@ -57,7 +57,7 @@ class Node(LinePeer):
 def wire() -> Iterator[tuple[Node, str]]:
     """The peer node, and the name of the adapter for the gateway."""
     require("can-j1939")
-    program = Path(__file__).with_name("j1939_peer.py")
+    program = Path(__file__).parents[1] / "j1939_peer.py"
     with (
         slcan_wire() as (local_channel, peer_channel),
         line_peer(Node, [sys.executable, str(program), peer_channel]) as node,

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from drivers.hl7.config import Hl7Source
-from gateway.core.document_transport import HoldQueue
+from gateway.core.contracts.document_transport import HoldQueue
 from gateway.features.documents.translation import EDIT_REMOVED
 from tests.features.documents.folder_rig import ADT, route, run
 

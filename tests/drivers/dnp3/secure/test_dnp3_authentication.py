@@ -43,7 +43,7 @@ from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from tests.drivers.dnp3.pair import KEY, LATCH, USER, Pair, S, only, outstation, pair
 from tests.drivers.dnp3.plant import Plant
 
-TRANSCRIPTS = Path(__file__).parent / "authentication.txt"
+TRANSCRIPTS = Path(__file__).parents[1] / "authentication.txt"
 SPOILED = 5_000
 
 

@@ -14,7 +14,7 @@ from gateway.config.load import check
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.config.kinds import kinds
 
-PAGE = (Path(__file__).parents[3] / "docs/hospitals/edit-recipes.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/hospitals/edit-recipes.md").read_text()
 RECIPES = {
     section.partition("\n")[0]: re.findall(r"^```\w+\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)
     for section in PAGE.split("\n## ")[1:]

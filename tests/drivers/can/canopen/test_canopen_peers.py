@@ -66,7 +66,7 @@ def peer(role: str, channel: str, folder: Path) -> Iterator[CanopenPeer]:
     require("canopen")
     sheet = folder / "drive.eds"
     sheet.write_text(data_sheet_of(simulated_drive(5), "Simulated drive"))
-    program = Path(__file__).with_name("canopen_peer.py")
+    program = Path(__file__).parents[1] / "canopen_peer.py"
     with line_peer(CanopenPeer, [sys.executable, str(program), role, channel, str(sheet), "5"]) as process:
         yield process
 

@@ -1,0 +1,4 @@
+"""Optional interfaces that a driver may implement.
+
+Start with `browse`.
+"""
