@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from bench.rows import Figures, percentiles
+from bench.harness.rows import Figures, percentiles
 
 Rows = Mapping[str, Figures]
 

@@ -15,64 +15,48 @@ from pathlib import Path
 
 import msgspec
 
-from bench import (
-    attached_sites,
+from bench.fieldbus import (
     bacnet,
     can_bus,
     can_latency,
     can_signals,
-    console,
-    console_edits,
-    console_pages,
-    costs,
-    databases,
-    dicom,
-    dicom_edit,
-    dnp3,
-    dnp3_server,
-    document_search,
     driver_cpu,
-    durable,
-    fhir,
+    logix,
+    modbus,
+    mqtt_source,
+    opcua_client,
+    opcua_notifications,
+    opcua_server,
+    rtos,
+    s7,
+    serial_line,
+)
+from bench.gateways import (
+    attached_sites,
     fleet_bytes,
     fleet_server,
     fleet_swarm,
     fleet_switch,
-    hl7,
-    hl7_edits,
-    iec104,
-    iec104_server,
-    large_sites,
-    logix,
-    modbus,
-    mqtt_source,
     objects,
-    opcua_client,
-    opcua_notifications,
-    opcua_server,
     outages,
     pair,
     queries,
-    released,
-    reloading,
-    rtos,
-    s7,
-    serial_line,
     shadows,
-    slow_lines,
-    sparkplug,
     storage,
-    windows,
 )
-from bench.features import describe_features
-from bench.formula import Mode
-from bench.history import measure_history
+from bench.harness.features import describe_features
+from bench.harness.formula import Mode
+from bench.harness.rig import ROOT, Programs, RigError, compile_programs
+from bench.harness.rows import Figures, Plan, ceiling, floor, gateway, measure, naive, raw
+from bench.harness.sites import SiteSpec, Topics
+from bench.harness.telegraf import make_telegraf_launcher
+from bench.hospital import dicom, dicom_edit, document_search, fhir, hl7, hl7_edits
+from bench.operation import console, console_edits, console_pages, costs, large_sites, released, reloading
+from bench.pipeline import databases, durable, slow_lines, sparkplug, windows
+from bench.pipeline.history import measure_history
+from bench.pipeline.translation import measure_translation
 from bench.report import NEURON, Goal, evaluate_goals, table
-from bench.rig import ROOT, Programs, RigError, compile_programs
-from bench.rows import Figures, Plan, ceiling, floor, gateway, measure, naive, raw
-from bench.sites import SiteSpec, Topics
-from bench.telegraf import make_telegraf_launcher
-from bench.translation import measure_translation
+from bench.telecontrol import dnp3, dnp3_server, iec104, iec104_server
 
 FULL = Plan(window_s=15.0, settle_s=3.0)
 # scans are aggregated every 192 s, after an initial history query

@@ -2,8 +2,8 @@
 
 import pytest
 
-from bench import can_signals
-from bench.rows import Plan
+from bench.fieldbus import can_signals
+from bench.harness.rows import Plan
 from drivers.can.database.dbc import read_dbc
 
 pytest.importorskip("cantools")

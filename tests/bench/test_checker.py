@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from bench.checker import Checker, split_packets
-from bench.formula import (
+from bench.harness.checker import Checker, split_packets
+from bench.harness.formula import (
     MODULUS,
     Mode,
     compute_position,

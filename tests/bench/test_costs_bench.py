@@ -2,10 +2,10 @@
 
 import pytest
 
-from bench import costs
-from bench.rig import RigError
-from bench.rows import Plan
-from bench.simulated_site import simulated_part
+from bench.harness.rig import RigError
+from bench.harness.rows import Plan
+from bench.harness.simulated_site import simulated_part
+from bench.operation import costs
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.features.demo.whole_plant.simulators import simulators_of
@@ -26,7 +26,7 @@ def test_parts_cover_every_driver_and_service(tmp_path):
     compiled = compile_site(site)
     missing = [kind.name for kind in service_kinds() if kind.section(compiled) is None]
     # `mappings` only reports configuration errors. A cluster member has no cache: it is measured alone.
-    # A pair needs three gateways: bench/pair.py measures it.
+    # A pair needs three gateways: bench/gateways/pair.py measures it.
     assert missing == ["redundancy", "mappings", "cache"]
 
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from bench import journal
+from bench.harness.rows import Figures
+from bench.harness.sites import SiteSpec, Topics, write_site
+from bench.pipeline import journal
 from bench.report import evaluate_goals, table
-from bench.rows import Figures
-from bench.sites import SiteSpec, Topics, write_site
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 

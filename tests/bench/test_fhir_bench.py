@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from bench.fhir import CASES
+from bench.hospital.fhir import CASES
 from drivers.fhir.validation.validator import Validator
 
 

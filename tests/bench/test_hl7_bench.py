@@ -2,8 +2,8 @@
 
 import pytest
 
-from bench import hl7
-from bench.rows import Plan
+from bench.harness.rows import Plan
+from bench.hospital import hl7
 
 pytest.importorskip("hl7")
 PLAN = Plan(window_s=1.0, settle_s=0.0)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bench.large_sites import TAGS_PER_DEVICE, LargeSite, write_site
+from bench.operation.large_sites import TAGS_PER_DEVICE, LargeSite, write_site
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from bench import modbus, modbus_client
-from bench.formula import Mode, compute_registers
-from bench.modbus_masters import ClientTotals, MasterConnection
-from bench.rows import Figures
-from bench.sites import SiteSpec, Topics, write_site
+from bench.fieldbus import modbus, modbus_client
+from bench.fieldbus.modbus_masters import ClientTotals, MasterConnection
+from bench.harness.formula import Mode, compute_registers
+from bench.harness.rows import Figures
+from bench.harness.sites import SiteSpec, Topics, write_site
 from drivers.modbus.wire import rtu
 from gateway.config.load import load
 from gateway.core.values.scale import Scale

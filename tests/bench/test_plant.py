@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from bench.formula import WRITABLE_AT, Mode, compute_registers
-from bench.rig import Plant, Programs, compile_programs, plant
+from bench.harness.formula import WRITABLE_AT, Mode, compute_registers
+from bench.harness.rig import Plant, Programs, compile_programs, plant
 from tests.support.timeouts import scaled_timeout
 
 
 @pytest.fixture(scope="module", params=[pytest.param("c", marks=pytest.mark.integration), "python"])
 def programs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Programs:
     if request.param == "python":
-        return Programs(plant=(sys.executable, "-m", "bench.plant"), hammer=None)
+        return Programs(plant=(sys.executable, "-m", "bench.harness.plant"), hammer=None)
     built = compile_programs(tmp_path_factory.mktemp("plant"))
     if not built.is_compiled:
         pytest.skip("no C compiler")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.scan_periods import TimeSpan, compute_scan_periods
+from bench.harness.scan_periods import TimeSpan, compute_scan_periods
 
 
 def test_one_late_scan_in_ten_shows_in_p95_and_not_in_p50(tmp_path: Path):

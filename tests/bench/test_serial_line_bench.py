@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.rows import Plan
-from bench.serial_line import measure_serial_line
+from bench.fieldbus.serial_line import measure_serial_line
+from bench.harness.rows import Plan
 from tests.support.timeouts import scaled_timeout
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from bench import shadows
-from bench.rows import Plan
+from bench.gateways import shadows
+from bench.harness.rows import Plan
 from tests.support.peers import require
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.sites import SiteSpec, Topics, write_site
+from bench.harness.sites import SiteSpec, Topics, write_site
 from gateway.config.load import check
 from gateway.pipeline.plan.kinds import kinds
 

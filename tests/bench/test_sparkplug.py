@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from bench.sparkplug import (
+from bench.pipeline.sparkplug import (
     METRICS,
     ProtobufEncoder,
     build_edge_node,

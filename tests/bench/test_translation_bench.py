@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from bench import translation
-from bench.rows import Plan
+from bench.harness.rows import Plan
+from bench.pipeline import translation
 
 
 @pytest.mark.integration

@@ -2,8 +2,8 @@
 
 import pytest
 
-from bench import windows
-from bench.rows import Plan
+from bench.harness.rows import Plan
+from bench.pipeline import windows
 
 PLAN = Plan(window_s=0.4, settle_s=0.0)
 

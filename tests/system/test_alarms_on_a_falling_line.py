@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from bench.formula import Mode
-from bench.rig import compile_programs, plant
+from bench.harness.formula import Mode
+from bench.harness.rig import compile_programs, plant
 from tests.support.peers import in_ci, mosquitto, require
 from tests.support.timeouts import scaled_timeout, slowness
 from tests.system.listeners import PahoListener

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from bench import history_data
+from bench.pipeline import history_data
 from gateway.core.formatting import rfc3339
 from tests.kit.simulate.simulator import gateway as say
 from tests.support.timeouts import scaled_timeout

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bench.s7 import PDU_SIZES, compare, layouts, run_nodes7
+from bench.fieldbus.s7 import PDU_SIZES, compare, layouts, run_nodes7
 from drivers.s7.data_types import CODES
 from drivers.s7.tools.commands import probe
 from drivers.s7.tools.controller import COUNTERS, DATA_BLOCK, FLAGS, TIMERS, Controller, Session

@@ -1,0 +1,1 @@
+"""Benchmarks of several gateways: pairs, clusters, storage and fleets. Start with `pair`."""

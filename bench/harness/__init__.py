@@ -1,0 +1,1 @@
+"""Processes, simulated devices and measurements that all benchmarks share. Start with `rig`."""

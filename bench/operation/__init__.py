@@ -1,0 +1,1 @@
+"""Benchmarks of a whole gateway: its parts, start-up, reloads and the console. Start with `costs`."""

@@ -1,0 +1,1 @@
+"""Benchmarks of the journal, the history, translation and the uplinks. Start with `durable`."""
