@@ -54,7 +54,7 @@ class Shadow:
         self.both_changed = both_changed
         self.has: dict[str, int] = {}
         self.paths: dict[str, list[Change]] = {}
-        self.told: dict[str, int] = {}  # the gateway's `has`, as far as known
+        self.gateway_has: dict[str, int] = {}  # the gateway's `has`, as far as known
         self.owes_answer = True
         self.missed = True  # whether a message from the gateway may have been missed
         self._now_ms = now_ms
@@ -136,11 +136,13 @@ class Shadow:
         message = json.loads(payload)
         if message.get("format", FORMAT) != FORMAT:
             raise ValueError(f"found format {message['format']}, expected {FORMAT}")
-        self.told = _merge_highest(message["has"], self.told) if message.get("heard") else message["has"]
+        self.gateway_has = (
+            _merge_highest(message["has"], self.gateway_has) if message.get("heard") else message["has"]
+        )
         after = message.get("after", {})
         received = self._changes_in(message)
         self.owes_answer |= bool(received) or any(
-            number > self.has.get(site, 0) for site, number in self.told.items()
+            number > self.has.get(site, 0) for site, number in self.gateway_has.items()
         )
         is_incomplete = any(number > self.has.get(site, 0) for site, number in after.items())
         self.missed |= is_incomplete
@@ -188,7 +190,7 @@ class Shadow:
         """
         groups: dict[tuple[int, str], dict[str, Any]] = {}
         for path, changes in self.paths.items():
-            if all(_is_received(self.told, change) for change in changes):
+            if all(_is_received(self.gateway_has, change) for change in changes):
                 continue
             part, _, name = path.partition("/")
             for number, site, is_there, value in changes:
@@ -202,13 +204,13 @@ class Shadow:
         message = {
             "from": self.site,
             "has": self.has,
-            "after": self.told,
+            "after": self.gateway_has,
             "changes": [groups[key] for key in sorted(groups)],
         }
         if not self.missed:
             message["heard"] = True
         self.owes_answer = self.missed = False
-        self.told = _merge_highest(self.has, self.told)
+        self.gateway_has = _merge_highest(self.has, self.gateway_has)
         return json.dumps(message)
 
     @classmethod
@@ -218,7 +220,7 @@ class Shadow:
         if os.path.exists(path):
             with open(path, encoding="utf-8") as file:
                 saved = json.load(file)
-            shadow.site, shadow.has, shadow.told = saved["site"], saved["has"], saved["told"]
+            shadow.site, shadow.has, shadow.gateway_has = saved["site"], saved["has"], saved["told"]
             shadow.paths = {
                 name: [tuple(change) for change in changes] for name, changes in saved["paths"].items()
             }
@@ -226,7 +228,7 @@ class Shadow:
 
     def save(self, path: str) -> None:
         """Save the shadow atomically: after a crash, the file holds either the old or the new state."""
-        saved = {"site": self.site, "has": self.has, "told": self.told, "paths": self.paths}
+        saved = {"site": self.site, "has": self.has, "told": self.gateway_has, "paths": self.paths}
         with open(f"{path}.new", "w", encoding="utf-8") as file:
             json.dump(saved, file)
             file.flush()

@@ -9,7 +9,7 @@ from gateway.core.ports import SelectTarget, ValidatingTarget
 
 
 class Validating:
-    def value_objection(self, command):
+    def validate_command(self, command):
         return ""
 
 
@@ -23,7 +23,7 @@ class Selecting(HalfSelecting):
 
 class Delegating:
     def __init__(self):
-        self.value_objection = Validating().value_objection
+        self.validate_command = Validating().validate_command
 
 
 @pytest.mark.parametrize("thing", [None, object(), Validating(), HalfSelecting(), Selecting(), Delegating()])

@@ -141,7 +141,11 @@ def _build_window_group(source: Layout, span_s: int) -> WindowGroup:
         for function, column in names
     ]
     return WindowGroup(
-        layout=layout, sources=(source,), tags=tuple(tags), every=Every(unit="step", step_s=span_s), said=""
+        layout=layout,
+        sources=(source,),
+        tags=tuple(tags),
+        every=Every(unit="step", step_s=span_s),
+        description="",
     )
 
 

@@ -100,7 +100,7 @@ class BacnetDriver:
         self.read_named = self.read_tags
         self.scan_again = self._polling.scan_again
         self.execute = self._commands.execute
-        self.value_objection = self._commands.value_objection
+        self.validate_command = self._commands.validate_command
         self.written_value = self._commands.written_value
 
     def _new_size(self, device: str, clock: Clock) -> RequestSize:

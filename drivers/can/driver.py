@@ -117,7 +117,7 @@ class CanDriver(DeviceCommands[Writable, None]):
             setting="commands_at_once",
         )
         self.execute: Final = commands.execute
-        self.value_objection: Final = commands.value_objection
+        self.validate_command: Final = commands.validate_command
         self.written_value: Final = commands.written_value
         self._command_levels: Final = commands.levels
 

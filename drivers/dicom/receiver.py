@@ -63,7 +63,7 @@ class DicomReceiver:
 
     def __init__(self, model: SourceModel) -> None:
         assert isinstance(model, DicomSource)
-        self.trouble = ""
+        self.last_error = ""
         self.title: Final = model.title
         self._intake: DocumentIntake | None = None
         self.bound: tuple[str, int] | None = None  # current listening address
@@ -163,10 +163,10 @@ class DicomReceiver:
                 listener_socket = bound_socket(listen.host, listen.port, Medium.TCP)
             except (OSError, TlsFileError) as error:
                 reason = explain(error) if isinstance(error, OSError) else f"TLS: {error}"
-                self.trouble = f"cannot listen on {listen}: {reason}"
+                self.last_error = f"cannot listen on {listen}: {reason}"
                 await asyncio.sleep(RETRY_S)
             else:
-                self.trouble = ""
+                self.last_error = ""
                 return listener_socket
 
     # Handling one connection
@@ -339,9 +339,9 @@ class DicomReceiver:
                 self._log_rejection("", message["reason"])
             return None
         if message.get("tell") == "unwritable":
-            if message["reason"] != self.trouble:
+            if message["reason"] != self.last_error:
                 _log.warning("cannot receive DICOM objects", extra={"reason": message["reason"]})
-            self.trouble = message["reason"]
+            self.last_error = message["reason"]
             return None
         if message.get("tell") == "unreported":
             self._log_unreported(message["to"], message["reason"])
@@ -382,14 +382,14 @@ class DicomReceiver:
             _log.warning("DICOM object rejected", extra={"from": by, "reason": str(error)})
             return DOES_NOT_MATCH_CLASS
         except (StorageError, OSError) as error:
-            self.trouble = str(error)
+            self.last_error = str(error)
             if self._peer_log.is_due("", type(error).__name__, time.monotonic_ns()):
                 _log.warning(
                     "cannot store a DICOM object (repeats are not logged)",
-                    extra={"from": by, "reason": self.trouble},
+                    extra={"from": by, "reason": self.last_error},
                 )
             return OUT_OF_RESOURCES
-        self.trouble = ""
+        self.last_error = ""
         self._index.wake()
         return SUCCESS
 

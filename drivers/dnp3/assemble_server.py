@@ -100,7 +100,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
     points = [point for parts in outstations for point in parts.shown]
     used = {point.layout for point in points}
     attributes = tuple([outstation.says for outstation in outstations])
-    rule_texts = tuple(rule.said() for rule in rules)
+    rule_texts = tuple(rule.content() for rule in rules)
     return ServerParts(
         link=link,
         made_from=(

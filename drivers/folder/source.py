@@ -53,7 +53,7 @@ class FolderSource:
 
     def __init__(self, model: SourceModel) -> None:
         assert isinstance(model, FolderSourceModel)
-        self.trouble = ""
+        self.last_error = ""
         self.refused = 0  # files that could not be opened; the intake counts those that it rejects
         # the last file that failed to open, and its number of failures
         self._open_failures: tuple[Path | None, int] = (None, 0)
@@ -85,14 +85,14 @@ class FolderSource:
                 self._set_error(_reason(error, self._path))
             else:
                 self._set_error("")
-            await asyncio.sleep(RETRY_S if self.trouble else POLL_INTERVAL_S)
+            await asyncio.sleep(RETRY_S if self.last_error else POLL_INTERVAL_S)
 
     def _set_error(self, error: str) -> None:
-        if error and not self.trouble:
+        if error and not self.last_error:
             _log.warning("cannot read documents from a folder: files remain there", extra={"reason": error})
-        elif self.trouble and not error:
+        elif self.last_error and not error:
             _log.info("reading documents from the folder has resumed", extra={"folder": str(self._path)})
-        self.trouble = error
+        self.last_error = error
 
     async def _accept(self, intake: DocumentIntake, path: Path) -> None:
         try:

@@ -82,7 +82,7 @@ class Hl7Receiver:
 
     def __init__(self, model: SourceModel, clock: Clock | None = None) -> None:
         assert isinstance(model, Hl7Source)
-        self.trouble = ""
+        self.last_error = ""
         self.storage_error = ""  # why messages cannot be stored at the moment
         self.model: Final = model
         self.listener: Listener | None = None
@@ -117,7 +117,7 @@ class Hl7Receiver:
                     tls = server_context(tls_files(model), takes_anybody=is_http)
                 accept = await self._http_acceptor(intake) if is_http else partial(self._accept_mllp, intake)
             except (TlsFileError, LinkError) as error:
-                self.trouble = str(error)
+                self.last_error = str(error)
                 await asyncio.sleep(RETRY_S)
         limits = Limits(
             connections_max=model.connections,
@@ -196,5 +196,5 @@ class Hl7Receiver:
         while True:
             self.read_ahead.review()
             blocked = _BLOCKED if self.read_ahead.is_blocked else ""
-            self.trouble = listener.last_error or self.storage_error or blocked
+            self.last_error = listener.last_error or self.storage_error or blocked
             await asyncio.sleep(POLL_INTERVAL_S)

@@ -116,7 +116,7 @@ class MemoryDriver:
         """Return why no command is accepted now, or an empty string."""
         return "its stored values are being loaded" if self._tasks is None else ""
 
-    def value_objection(self, command: Command) -> str:
+    def validate_command(self, command: Command) -> str:
         """Return why the value cannot be stored, or an empty string."""
         try:
             self._typed(command.device, command.tag, command.value)
@@ -128,8 +128,8 @@ class MemoryDriver:
         """Store and publish a value. There is no separate read-back, so `on_sent` is not called."""
         if self._tasks is None:
             reason = self.offline_reason(command.device)
-            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
-        if reason := self.value_objection(command):
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_transient=True)
+        if reason := self.validate_command(command):
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         # A value that reaches the disk is published even if the caller stops waiting.
         writing = self._tasks.create_task(self._write(command))
@@ -148,7 +148,7 @@ class MemoryDriver:
                 return rejected
             if self._sink.is_blocked():
                 reason = "the journal accepts no values"
-                return command.result(Outcome.REJECTED, reason, cause=RefusalCause.STORAGE, is_passing=True)
+                return command.result(Outcome.REJECTED, reason, cause=RefusalCause.STORAGE, is_transient=True)
             try:
                 if self._stored.get(name) != value or tag in self._errors[device]:
                     identity, unit = self._stored_as(device, tag)

@@ -100,7 +100,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         link=link,
         made_from=(
             link,
-            tuple(rule.said() for rule in rules),
+            tuple(rule.content() for rule in rules),
             frozenset(used),
             tls_files(_link(link)).digest(),
         ),

@@ -35,10 +35,10 @@ class MqttCommands(DeviceCommands[Target, None]):
     async def operate(self, command: Command, target: Target, selection: None) -> CommandResult | None:  # noqa: ARG002
         if not self._is_current(target):
             reason = "a reload changed or removed the device"
-            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_transient=True)
         # the broker might queue the command, and the device would execute it when it returns
         if reason := self._devices[target.device].offline_reason:
-            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_transient=True)
         try:
             await self._subscriber.publish(target.topic, target.payload(command.value), qos=target.write.qos)
         except NotPublished as error:

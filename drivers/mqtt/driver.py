@@ -157,9 +157,9 @@ class MqttDriver:
         """Return why the device cannot accept commands now, or "" if it can."""
         return self.devices[device].offline_reason if device in self.devices else "the device was removed"
 
-    def value_objection(self, command: Command) -> str:
+    def validate_command(self, command: Command) -> str:
         """Return why the command's value cannot be sent, or "". Implements `ValidatingTarget`."""
-        return self._commands.value_objection(command)
+        return self._commands.validate_command(command)
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """Publish a command once, and wait for the device to report the value."""

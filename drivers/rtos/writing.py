@@ -117,7 +117,7 @@ class BoardWriter:
         except NotSentInTimeError as error:
             return command.result(Outcome.EXPIRED, str(error), cause=RefusalCause.BUSY)
         except LinkError as error:
-            return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_passing=True)
+            return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_transient=True)
         except GatewayError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.DEVICE)
         return None
@@ -137,7 +137,7 @@ class BoardWriter:
         except InvalidImageError as image_error:
             return command.result(Outcome.REJECTED, str(image_error), cause=RefusalCause.VALUE)
         except LinkError as error:
-            return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_passing=True)
+            return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_transient=True)
         except GatewayError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.DEVICE)
         is_cancellation = updater.state().step in {FirmwareStep.CANCELLING, FirmwareStep.CANCELLED}

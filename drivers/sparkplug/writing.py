@@ -46,7 +46,7 @@ class MetricCommands(DeviceCommands[Target, None]):
         source, reader, column = target
         tag, device = reader.plan.tags[column], reader.plan.model
         if reason := self._offline_reason(command.device):
-            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_transient=True)
         if (entry := source.entries.get(tag.at)) is None:
             reason = f"the birth of {source.name} has no metric {tag.at!r}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.DEVICE)

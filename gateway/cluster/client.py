@@ -88,7 +88,7 @@ class ClusterClient:
         self._open: dict[int, None] = {}  # serial numbers of unanswered requests, in ascending order
         self._watches: set[Watch] = set()
         self._open_link: Final = connect or partial(open_link, cluster, places=places, clock=clock, tls=tls)
-        self.trouble = ""  # why the last attempt failed
+        self.last_error = ""  # why the last attempt failed
 
     async def __aenter__(self) -> Self:
         try:
@@ -312,7 +312,7 @@ class ClusterClient:
     ) -> Reply:
         """Send a request, retrying on one member after another until there is an outcome."""
         until_s = asyncio.get_running_loop().time() + self._timeout_s
-        self.trouble = "no member is reachable"
+        self.last_error = "no member is reachable"
         link = self._link
         # the usual case; skipping the timer saves a tenth of the time
         if link is not None and self._timeout_s > REPLY_TIMEOUT_S:
@@ -334,14 +334,14 @@ class ClusterClient:
                     self._record_failure(link, reply)
                     await asyncio.sleep(_RETRY_DELAY_S)
         except TimeoutError:
-            text = f"no response within {self._timeout_s:g} s: {self.trouble}"
+            text = f"no response within {self._timeout_s:g} s: {self.last_error}"
             raise NoAnswer(text, may_have_happened=may_have_happened) from None
 
     def _record_failure(self, link: Link, reply: Reply) -> None:
         """Record a reply without an outcome, and switch members if the connection is lost or the request was
         rejected.
         """
-        self.trouble = reply.reason
+        self.last_error = reply.reason
         if link.is_lost or not reply.is_unknown:
             self._leave(link)
 
@@ -362,7 +362,7 @@ class ClusterClient:
                 node = self._order[0]
                 link = await self._open_link(node)
                 if isinstance(link, str):
-                    self.trouble = f"member {node}: {link}"
+                    self.last_error = f"member {node}: {link}"
                     self._order.append(self._order.pop(0))
                     await asyncio.sleep(_RETRY_DELAY_S)
                 elif link.leader in {NOBODY, node} or link.leader not in self._addresses or is_moved:

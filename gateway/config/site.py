@@ -200,7 +200,7 @@ class ExposeRule(msgspec.Struct, frozen=True, kw_only=True):
     omitted: tuple[str, ...] = ()  # arrays and structures that a pattern matches, but the server omits
     stopped: tuple[Problem, ...] = ()  # see `Site.stopped_mappings`
 
-    def said(self) -> tuple[object, ...]:
+    def content(self) -> tuple[object, ...]:
         """Return the rule's content without its file location, for comparison.
 
         A server keeps running while it is unchanged.

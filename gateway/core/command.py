@@ -133,9 +133,14 @@ class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""  # human-readable explanation: what was found and what was expected
     value: Value = None  # the value that was read back
     cause: RefusalCause | None = None  # cause of the rejection, if known
-    is_passing: bool = False  # transient failure: nothing was sent, and the same command may succeed later
+    is_passing: bool = False  # the released name of `is_transient`
     native: str = ""  # the device's error code, for servers with the same protocol: "KIND CODE"
     parts: tuple[PartResult, ...] = ()  # for a command with several values: the result of each, in order
+
+    @property
+    def is_transient(self) -> bool:
+        """Whether nothing was sent, and the same command may succeed later."""
+        return self.is_passing
 
     def of_selection(self) -> CommandResult:
         """Return the result to report when the select step failed.

@@ -13,7 +13,7 @@ from gateway.core.native_type import NativeType
 
 Scalar: TypeAlias = bool | int | float | str | bytes | None
 
-Value: TypeAlias = "Scalar | list[Value] | dict[str, Value]"
+Value: TypeAlias = Scalar | list["Value"] | dict[str, "Value"]
 """The value of a point. It is `None` exactly if the quality is bad."""
 
 

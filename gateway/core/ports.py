@@ -135,7 +135,7 @@ class AutomaticCommands(Protocol):
     async def command_automatically(
         self, device: str, tag: str, value: Value, *, issuer: str
     ) -> CommandResult:
-        """As `CommandService.command`. If the result `is_passing`, the same command may succeed later."""
+        """As `CommandService.command`. If the result `is_transient`, the same command may succeed later."""
         ...
 
 
@@ -181,11 +181,15 @@ class CommandTarget(Protocol):
 class ValidatingTarget(Protocol):
     """A driver that can validate a value without contacting the device."""
 
-    def value_objection(self, command: Command) -> str:
-        """Return why the device cannot accept the value, such as a register overflow, or an empty string if
-        it can.
-        """
+    def validate_command(self, command: Command) -> str:
+        """Return why the device cannot accept the value, such as a register overflow, or "" if it can."""
         ...
+
+
+def validate_command(target: object, command: Command) -> str:
+    """Call the hook of a `ValidatingTarget` by its released or current name. Return "" if it has none."""
+    hook = getattr(target, "value_objection", None) or getattr(target, "validate_command", None)
+    return "" if hook is None else hook(command)
 
 
 @runtime_checkable

@@ -223,10 +223,8 @@ class Snapshot:
             self._native,
         )
 
-    def told_again(self, columns: Iterable[int]) -> Iterator[Batch]:
-        """Yield the current values of `columns` as snapshot batches for resending, one batch per receive
-        time.
-        """
+    def current_batches(self, columns: Iterable[int]) -> Iterator[Batch]:
+        """Yield the current values of `columns` as snapshot batches for resending, one per receive time."""
         view = self.view()
         count = len(self.layout)
         quality, source = _column(view.quality, count), _column(view.source_ns, count)
@@ -249,6 +247,8 @@ class Snapshot:
                 kind=Kind.SNAPSHOT,
                 cause=Cause.INTEGRITY,
             )
+
+    told_again = current_batches  # its released name
 
     def _merge(self) -> None:
         parts = self._parts

@@ -39,7 +39,7 @@ async def show_fleet(page_request: PageRequest) -> dict[str, Any]:
         "size": size,
         "fleet": fleet,
         "is_by_operator": is_by_operator,
-        "trouble": error,
+        "fleet_error": error,
         "find": find,
         "attention": attention,
         "query": page_request.request.url.query,
@@ -57,7 +57,7 @@ async def show_fleet_audit(page_request: PageRequest) -> dict[str, Any]:
         for line in reversed(lines or ())
         if all(term in f"{line['by']} {line['did']}".casefold() for term in terms)
     ]
-    return {"lines": matching[:AUDIT_LINES_SHOWN], "trouble": error, "find": find}
+    return {"lines": matching[:AUDIT_LINES_SHOWN], "fleet_error": error, "find": find}
 
 
 async def show_updates(page_request: PageRequest) -> dict[str, Any]:
@@ -65,7 +65,7 @@ async def show_updates(page_request: PageRequest) -> dict[str, Any]:
     from gateway.fleet.agent.views import AgentView  # imported lazily: only needed in a fleet
 
     agent, error = await _read(page_request, "/updates")
-    return {"agent": agent and msgspec.convert(agent, AgentView), "trouble": error}
+    return {"agent": agent and msgspec.convert(agent, AgentView), "fleet_error": error}
 
 
 async def _read(page_request: PageRequest, path: str, query: str = "") -> tuple[Any, str]:

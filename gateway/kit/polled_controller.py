@@ -123,7 +123,7 @@ class PolledController(DeviceCommands[TargetT, None], abc.ABC, Generic[ClientT, 
         at_once = dict.fromkeys(devices, COMMANDS_AT_ONCE)
         commands = CommandExecutor(self, plan.targets, at_once=at_once, bounds=bounds, clock=clock)
         self.execute, self.levels = commands.execute, commands.levels
-        self.value_objection, self.written_value = commands.value_objection, commands.written_value
+        self.validate_command, self.written_value = commands.validate_command, commands.written_value
         self.read_now = self._polling.read_now
         self.scan_again = self._polling.scan_again
         self.read_tags = self.read_named = self._polling.read_tags

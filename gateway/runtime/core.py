@@ -90,13 +90,13 @@ class Core:
         state: Path,
         fail: Callable[[BaseException], None],
         leads: Callable[[], Awaitable[bool]],
-        told: Callable[[Command, CommandResult], None],
+        on_result: Callable[[Command, CommandResult], None],
         duty: Duty = Duty.SINGLE,
     ) -> None:
         """`site_clock` is the clock presented to devices, and `reading` the thread that reads the journal.
 
         `fail(error)` stops the gateway. `leads()` returns whether this gateway executes leader-only commands.
-        `told(command, result)` is called with the result of each command.
+        `on_result(command, result)` is called with the result of each command.
         """
         opened = audit.open(clock.wall_ns())
         for problem in opened.problems:
@@ -119,7 +119,7 @@ class Core:
             offline_reason=self.links.offline_reason,
             queued_offline_reason=lambda device: self.links.offline_reason(device, is_queued=True),
         )
-        gatekeeper.on_result = told
+        gatekeeper.on_result = on_result
         self._commanded_devices: Final = gatekeeper.busy_devices
         self._alarm: Final = DeadlineTimer(
             loop=asyncio.get_running_loop(), clock=clock, fire=self._on_deadline

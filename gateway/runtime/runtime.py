@@ -297,7 +297,7 @@ class Gateway:
             fail=self._fail,
             duty=self._duty,
             leads=self.services.leads,
-            told=self.services.on_command_result,
+            on_result=self.services.on_command_result,
         )
         self.hub, self.dispatcher, self.links = core.hub, core.commands, core.links
         self._clock_and_certificates = ClockAndCertificates(

@@ -252,20 +252,20 @@ class Lifecycle(FleetMember):
         assert self.watchdog_fired(since), self.machine.log("--since", since)
         assert "Fatal Python error: Aborted" in self.machine.log("--since", since), "no trace of the threads"
         self.wait_for_values()
-        return "the watchdog bit, the log shows where it stood"
+        return "the watchdog fired, and the log has a stack trace"
 
     def survives_a_hanging_disk(self) -> str:
         before, since = self.pid(), self.now()
         self.killed_at.append(self.committed())
         self.machine.freeze()
         try:
-            until(lambda: self.watchdog_fired(since), "the watchdog bites", within_s=WAIT_S)
+            until(lambda: self.watchdog_fired(since), "the watchdog fires", within_s=WAIT_S)
         finally:
             self.machine.thaw()
         assert "the journal is not responding: disk I/O is hanging" in self.machine.log("--since", since)
         self.wait_for_restart(before)
         self.wait_for_values()
-        return "said which lane, the watchdog bit, it went on once the disk did"
+        return "the hang was logged, the watchdog fired, and delivery resumed when the disk recovered"
 
     def upgrades(self) -> str:
         self.machine.run("systemctl", "stop", "mosquitto")

@@ -56,7 +56,7 @@ class Program:
     @contextmanager
     def running(self, *arguments: str) -> Iterator[tuple[subprocess.Popen[bytes], Path]]:
         """Yield the running process and the file that receives its output."""
-        output = self._folder / "said"
+        output = self._folder / "output.txt"
         with output.open("wb") as file:
             process = subprocess.Popen(
                 [*self._command, *arguments],

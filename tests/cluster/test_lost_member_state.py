@@ -155,7 +155,7 @@ def test_number_of_a_removed_member_cannot_be_reused(tmp_path: Path) -> None:
             )
             await members.stop(removed)
             members.start(removed)  # with its old state
-            await members.until(lambda: members.running[removed].failure, "it is told again")
+            await members.until(lambda: members.running[removed].failure, "it is notified again")
             await members.stop(removed)
             members.wipe(removed)
             members.start(removed, is_joining=True)

@@ -68,7 +68,8 @@ def test_leader_with_a_hanging_disk_steps_down(tmp_path: Path, algorithm: str) -
                     await members.until(lambda: strategy.audit().leader not in {0, leader}, "another leads")
                 now = members.running[leader]._clock.monotonic_ns
                 await members.until(
-                    lambda: "its disk has not responded" in current_error(members, leader, now()), "said"
+                    lambda: "its disk has not responded" in current_error(members, leader, now()),
+                    "the error is reported",
                 )
             finally:
                 disks[leader].resume()

@@ -19,15 +19,15 @@ from tests.system.waiting import ROOT, until
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "expected"),
     [
         (ChangeView(revision=7, key="recipe", value="42"), "7  recipe = 42"),
         (ChangeView(revision=8, key="recipe", value=None), "8  recipe removed"),
         (ChangeView(revision=9, key="text", value="two\nlines"), "9  text = 'two\\nlines'"),
     ],
 )
-def test_change_is_formatted_as_one_line(change: ChangeView, said: str) -> None:
-    assert format_change(change) == said
+def test_change_is_formatted_as_one_line(change: ChangeView, expected: str) -> None:
+    assert format_change(change) == expected
 
 
 @pytest.mark.kills

@@ -81,7 +81,7 @@ class Workload:
         before = self.answered
         until(
             lambda: self.answered >= before + 2 * CLIENTS or self._check_crashes(),
-            "answers once the trouble is over",
+            "responses after the faults have ended",
             within_s=within_s,
         )
 

@@ -103,4 +103,4 @@ def test_a_write_that_the_driver_rounds_to_an_invalid_value_is_rejected(value, i
     command = Command(
         id="1", device="d", tag="t", value=value, issuer="test", received_ns=0, deadline_monotonic_ns=0
     )
-    assert ("`invalid`" in target.value_objection(command)) == is_rejected
+    assert ("`invalid`" in target.validate_command(command)) == is_rejected

@@ -1,6 +1,7 @@
 """The public modules export the pinned names lazily, and the examples and docs need no others."""
 
 import ast
+import pydoc
 import re
 import subprocess
 import sys
@@ -29,6 +30,14 @@ def test_module_exports_what_type_checkers_see(kind):
     exec((ROOT / f"gateway/kit/{kind}.pyi").read_text(), stub)
     assert sorted(stub["__all__"]) == module.__all__ == dir(module)
     assert [name for name in module.__all__ if getattr(module, name) is not stub[name]] == []
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_help_works_for_every_exported_class(kind):
+    module = import_module(f"gateway.kit.{kind}")
+    for name in module.__all__:
+        if isinstance(exported := getattr(module, name), type):
+            assert exported.__name__ in pydoc.render_doc(exported)
 
 
 def test_unknown_name_is_an_import_error():

@@ -6,7 +6,16 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.kit.driver import CommandExecutor, DeviceCommands, DeviceHealth, command_limits
+from gateway.core.ports import validate_command
+from gateway.kit.driver import (
+    Command,
+    CommandExecutor,
+    DeviceCommands,
+    DeviceHealth,
+    Outcome,
+    ValidatingTarget,
+    command_limits,
+)
 from tests.support.source_files import ROOT
 
 
@@ -14,6 +23,7 @@ from tests.support.source_files import ROOT
     ("module", "class_name", "released", "current"),
     [
         ("commands", "CommandExecutor", "forget_selections", "discard_selections"),
+        ("commands", "CommandExecutor", "value_objection", "validate_command"),
         ("connection", "ClientConnection", "hurry", "skip_backoff"),
         ("connection", "ClientConnection", "keep", "keep_open"),
         ("device_health", "DeviceHealth", "answered", "record_response"),
@@ -83,6 +93,20 @@ def test_executor_calls_a_hook_by_either_name(hook):
         clock=SystemClock(),
     )
     assert executor.value_objection(SimpleNamespace(device="oven", tag="sp", value=9)) == "9 > 5"
+
+
+@pytest.mark.parametrize("base", [object, ValidatingTarget])
+@pytest.mark.parametrize("hook", ["value_objection", "validate_command"])
+def test_driver_validates_a_command_by_either_name(base, hook):
+    driver = type("Driver", (base,), {hook: lambda self, command: f"{command.value} is too high"})()
+    assert validate_command(driver, SimpleNamespace(value=9)) == "9 is too high"
+
+
+@pytest.mark.parametrize("keyword", ["is_passing", "is_transient"])
+@pytest.mark.parametrize("value", [True, False])
+def test_result_is_transient_by_either_name(keyword, value):
+    result = Command.result(SimpleNamespace(id="1"), Outcome.REJECTED, **{keyword: value})
+    assert result.is_transient is result.is_passing is value
 
 
 @pytest.mark.parametrize(

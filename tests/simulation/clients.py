@@ -104,7 +104,7 @@ class Client:
                 return
             if response.error or response.revision < self._revision:
                 raise InvariantViolationError(
-                    f"seed {self.world.seed}: client {self.number} is told {response}"
+                    f"seed {self.world.seed}: client {self.number} receives {response}"
                     f" after revision {self._revision}"
                 )
             self._revision = response.revision

@@ -68,7 +68,9 @@ class DoubtingWorld(World):
         laws = self.laws[GROUP]
         assert isinstance(laws, PbftInvariants)
         laws.made = toy.made
-        laws.is_authentic = lambda sender, to, told: toy.new_keys(to).is_code(sender, told.body, told.code)
+        laws.is_authentic = lambda sender, to, message: toy.new_keys(to).is_code(
+            sender, message.body, message.code
+        )
         for number in self.chance.sample(sorted(self.machines), liars):
             others = tuple(other for other in self.machines if other != number)
             self.liars[number] = Liar(number, others, toy.new_keys(number), self.chance)
@@ -208,7 +210,7 @@ def run_world(world: DoubtingWorld, *, steps: int) -> Report:
         )
     lies: Counter[str] = Counter()
     for liar in world.liars.values():
-        lies.update(liar.told)
+        lies.update(liar.lie_counts)
     return Report(
         seed=world.seed,
         steps=steps,

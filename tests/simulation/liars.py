@@ -87,7 +87,7 @@ class Liar:
         self, node: NodeId, others: tuple[NodeId, ...], keys: ToyKeys, chance: random.Random
     ) -> None:
         self.node, self.others, self.keys, self.chance = node, others, keys, chance
-        self.told: dict[str, int] = {}  # lies of each kind
+        self.lie_counts: dict[str, int] = {}  # lies of each kind
         self._twins: dict[
             tuple[int, int], tuple[bytes, frozenset[NodeId]]
         ] = {}  # (view, slot) → other digest
@@ -126,7 +126,7 @@ class Liar:
         return Sealed(body, self.keys.code(to, body))
 
     def _count_lie(self, kind: str) -> None:
-        self.told[kind] = self.told.get(kind, 0) + 1
+        self.lie_counts[kind] = self.lie_counts.get(kind, 0) + 1
 
     def _forge(self, like: Message) -> Message:
         """Return a message that would help the liar if it were attributed to another member."""

@@ -46,7 +46,7 @@ class Script:
     def __init__(self) -> None:
         self.wanted: deque[Ready] = deque()
         self.durable: list[int] = []
-        self.told: list[Any] = []
+        self.notified: list[Any] = []
         self.due_ns: int | None = None
         self.members = Members((1, 2, 3))
         self.committed = 0
@@ -65,13 +65,13 @@ class Script:
         """Do nothing."""
 
     def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002 - the protocol's
-        self.told.append(id)
+        self.notified.append(id)
 
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002 - the protocol's
-        self.told.append(id)
+        self.notified.append(id)
 
     def reconfigure(self, change: Any, id: int, now_ns: int) -> None:  # noqa: A002 - the protocol's
-        self.told.append(change)
+        self.notified.append(change)
 
     def on_applied(self, upto: int) -> None:
         """Do nothing."""
@@ -83,7 +83,7 @@ class Script:
         return Snapshot(index, 1, self.members)
 
     def snapshot_received(self, sender: int, snapshot: Snapshot, term: int, now_ns: int) -> None:
-        self.told.append(snapshot)
+        self.notified.append(snapshot)
 
     def audit(self) -> Audit:
         return Audit(id=1, role="leader", term=1, leader=self.leader, voted_for=1, committed=self.committed,
@@ -185,10 +185,10 @@ def test_learner_is_promoted_once_nearly_caught_up() -> None:
     setup.script.committed = 5 * JOIN_ENTRIES
 
     def joins(applied: int, **fields: tuple[int, ...]) -> list[Any]:
-        setup.script.told.clear()
+        setup.script.notified.clear()
         setup.script.members = Members((1, 2, 3), **fields)
         setup.member.receive(4, Join(applied), 0)
-        return setup.script.told
+        return setup.script.notified
 
     assert joins(0) == [Members((1, 2, 3), learners=(4,))]
     assert joins(4 * JOIN_ENTRIES - 1, learners=(4, 5)) == []
@@ -203,13 +203,13 @@ def test_request_rejected_for_full_queue_is_not_executed(monkeypatch: pytest.Mon
     setup.member.read(responses.append, 0, until_ns=MS)
     setup.member.change(Transfer(2), responses.append, 0, until_ns=MS)
     assert responses == [Rejection("too many pending requests: the limit is 0")] * 3
-    assert setup.script.told == []
+    assert setup.script.notified == []
 
 
 def test_forwarding_member_receives_the_rejection_reason() -> None:
     setup = Setup()
     setup.member.receive(2, Forward(encode_request(Request(7, Put(b"k", b"1")))), 0)
-    (local_id,) = setup.script.told
+    (local_id,) = setup.script.notified
     setup.want(1, writes=False, events=(RequestRejected(local_id, "not now", 0),))
     assert setup.sent == [Forwarded(7, None, "not now")]
 
@@ -254,7 +254,7 @@ def test_received_snapshot_replaces_state_if_algorithm_accepts_it() -> None:
             setup.member.receive_snapshot(2, 1, data, 0, lambda: acks.append(True))  # noqa: B023 - now
             assert len(acks) == is_accepted, "not before it is durable"
             setup.saving.pop()()
-            assert setup.script.told.pop() == snapshot
+            assert setup.script.notified.pop() == snapshot
             assert not setup.member.take_snapshot(), "the state is about to be another one"
             if is_accepted:
                 setup.script.wanted.append(Ready(1, snapshot=snapshot))

@@ -71,7 +71,7 @@ class Watcher:
 
     def _start(self, after: int) -> None:
         self._course = WatchCursor(b"", end_of(b""), after=after)
-        self._told = after
+        self._reported_upto = after
 
     def _poll(self) -> None:
         self._world.after(self._chance.randrange(1, self._pause_ns), self._poll)
@@ -91,13 +91,15 @@ class Watcher:
             return
         for update in updates:
             expected = [
-                revision for revision in self._truth.changes if self._told < revision <= update.revision
+                revision
+                for revision in self._truth.changes
+                if self._reported_upto < revision <= update.revision
             ]
             assert expected == ([update.revision] if update.changes else [])
             assert not update.changes or update.changes == self._truth.changes[update.revision]
-            self._told = update.revision
+            self._reported_upto = update.revision
             self.seen += bool(update.changes)
-        self._told = self._course.after
+        self._reported_upto = self._course.after
 
 
 @pytest.mark.parametrize(

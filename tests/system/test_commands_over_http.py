@@ -57,7 +57,7 @@ class Reply(NamedTuple):
     """An HTTP response with its headers."""
 
     code: int
-    said: Any
+    body: Any
     header: dict[str, str]
 
 
@@ -137,7 +137,7 @@ def test_several_values_are_written_in_order(rig: Rig) -> None:
     code, body, _ = rig.send_request("POST", "/v1/commands", {"device": "d1", "values": values})
     assert (code, [value["outcome"] for value in body["values"]]) == (200, ["verified", "sent"])
     assert [value for *_, value in rig.plant.writes[-2:]] == [1200, 0]
-    assert rig.send_request("GET", f"/v1/commands?id={body['id']}").said["values"] == body["values"]
+    assert rig.send_request("GET", f"/v1/commands?id={body['id']}").body["values"] == body["values"]
     assert rig.send_request("POST", "/v1/commands", {"values": values}, token="0" * 32).code == 401
 
 
@@ -146,18 +146,18 @@ def test_bare_value_is_accepted_as_a_command(rig: Rig) -> None:
     assert (code, body["outcome"]) == (200, "sent")
     assert rig.written(10_000)[-1:] == [1]
     response = rig.send_request("GET", f"/v1/commands?id={body['id']}")
-    assert (response.code, response.said["outcome"]) == (200, "sent")
+    assert (response.code, response.body["outcome"]) == (200, "sent")
 
 
 def test_duplicate_id_gets_the_same_response_and_is_not_executed(rig: Rig) -> None:
     first = rig.send_request("POST", SP, {"id": "once", "v": 7})
     before = len(rig.plant.writes)
     repeated = rig.send_request("POST", SP, {"id": "once", "v": 7})
-    assert (first.code, repeated.code, repeated.said["outcome"]) == (200, 200, "verified")
+    assert (first.code, repeated.code, repeated.body["outcome"]) == (200, 200, "verified")
     assert len(rig.plant.writes) == before
     other = rig.send_request("POST", SP, {"id": "once", "v": 8})
-    assert (other.code, other.said["outcome"]) == (409, "rejected")
-    assert "already used" in other.said["reason"]
+    assert (other.code, other.body["outcome"]) == (409, "rejected")
+    assert "already used" in other.body["reason"]
     assert (
         rig.send_request("GET", "/v1/commands?id=once", token=RECIPES).code == 404
     )  # IDs are scoped to the caller
@@ -189,20 +189,20 @@ def test_invalid_command_is_rejected_with_a_reason(
     before = len(rig.plant.writes)
     response = rig.send_request("POST", f"/v1/commands/{path}", body)
     assert response.code == code, response
-    assert response.said["outcome"] in {"rejected", "expired"}
-    assert reason in response.said["reason"]
+    assert response.body["outcome"] in {"rejected", "expired"}
+    assert reason in response.body["reason"]
     assert len(rig.plant.writes) == before
 
 
 def test_ttl_needs_no_issue_time_over_http(rig: Rig) -> None:
-    assert rig.send_request("POST", SP, {"v": 9, "ttl": 30}).said["outcome"] == "verified"
+    assert rig.send_request("POST", SP, {"v": 9, "ttl": 30}).body["outcome"] == "verified"
 
 
 def test_caller_may_only_write_matching_tags(rig: Rig) -> None:
     assert rig.send_request("POST", "/v1/commands/d1/plain", 1, token=RECIPES).code == 200
     response = rig.send_request("POST", SP, 1, token=RECIPES)
-    assert (response.code, response.said["outcome"]) == (403, "rejected")
-    assert "recipes is not allowed to write d1/sp" in response.said["reason"]
+    assert (response.code, response.body["outcome"]) == (403, "rejected")
+    assert "recipes is not allowed to write d1/sp" in response.body["reason"]
 
 
 @pytest.mark.parametrize("token", [None, "", "x" * 32, HMI[:-1], f"{HMI} {HMI}", "\u00e9" * 20])
@@ -261,7 +261,7 @@ def test_other_methods_and_queries_are_rejected(rig: Rig) -> None:
 def test_oversized_body_gets_a_readable_413(rig: Rig) -> None:
     response = rig.send_request("POST", SP, b"1" * 900_000)
     assert response.code == 413
-    assert "65536" in response.said["error"]
+    assert "65536" in response.body["error"]
 
 
 def test_expect_100_continue_is_supported(rig: Rig) -> None:
@@ -318,7 +318,7 @@ def test_device_timeout_gives_unknown_outcome(rig: Rig) -> None:
         response = rig.send_request("POST", "/v1/commands/hasty/plain", {"id": "silent", "v": 44})
     finally:
         rig.plant.is_silent_on_write = False
-    assert (response.code, response.said["outcome"]) == (504, "unknown")
+    assert (response.code, response.body["outcome"]) == (504, "unknown")
 
 
 def test_commands_are_disabled_until_callers_are_configured(tmp_path: Path) -> None:
@@ -332,7 +332,7 @@ def test_commands_are_disabled_until_callers_are_configured(tmp_path: Path) -> N
         until(lambda: gateway.points()["d1/sp"]["quality"] == "good", "the device to be read")
         response = rig.send_request("POST", SP, 1)
         assert (response.code, not plant.writes) == (404, True)
-        assert "http: commands" in response.said["error"]
+        assert "http: commands" in response.body["error"]
 
         gateway.configure(site(plant.port, commands=CALLERS))  # a reload enables the callers …
         gateway.reload()
@@ -344,7 +344,7 @@ def test_commands_are_disabled_until_callers_are_configured(tmp_path: Path) -> N
         gateway.kill()  # … and a command's outcome survives a power cut
         gateway.start()
         response = rig.send_request("GET", "/v1/commands?id=kept", token="0" * 32)
-        assert (response.said["outcome"], response.said["v"]) == ("verified", 2)
+        assert (response.body["outcome"], response.body["v"]) == ("verified", 2)
     finally:
         gateway.kill()
         background.close()

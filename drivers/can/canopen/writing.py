@@ -34,10 +34,10 @@ NMT_COMMANDS: Final = {
 class WriteRejectedError(Exception):
     """The write was rejected, and nothing was written."""
 
-    def __init__(self, reason: str, cause: RefusalCause, *, is_passing: bool = False) -> None:
+    def __init__(self, reason: str, cause: RefusalCause, *, is_transient: bool = False) -> None:
         super().__init__(reason)
         self.cause: Final = cause
-        self.is_passing: Final = is_passing
+        self.is_transient: Final = is_transient
 
 
 def rejection_reason(tag: ObjectTag | None, value: Value) -> str:
@@ -74,7 +74,7 @@ async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sen
         if node.is_offline or node.state is State.STOPPED:
             reason = "is not responding" if node.is_offline else "is stopped"
             raise WriteRejectedError(
-                f"node {node.plan.number} {reason}", RefusalCause.OFFLINE, is_passing=True
+                f"node {node.plan.number} {reason}", RefusalCause.OFFLINE, is_transient=True
             )
         data = tag.data_type.encode(command.value)
         pdo = _find_pdo(node.received, tag.place) if node.plan.keys.write_by == "pdo" else None
@@ -96,10 +96,10 @@ async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sen
             )
     except WriteRejectedError as rejection:
         return command.result(
-            Outcome.REJECTED, str(rejection), cause=rejection.cause, is_passing=rejection.is_passing
+            Outcome.REJECTED, str(rejection), cause=rejection.cause, is_transient=rejection.is_transient
         )
     except LinkError as error:
-        return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_passing=True)
+        return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_transient=True)
     except TimeoutError:
         return command.result(Outcome.EXPIRED, "the transmit queue was full")
     node.refresh(tag)
@@ -117,7 +117,7 @@ async def _build_pdo_data(node: Node, pdo: Pdo, key: ObjectKey, data: bytes, com
     """
     if node.state not in {None, State.OPERATIONAL}:
         reason = f"node {node.plan.number} accepts PDOs only while it is operational"
-        raise WriteRejectedError(reason, RefusalCause.OFFLINE, is_passing=True)
+        raise WriteRejectedError(reason, RefusalCause.OFFLINE, is_transient=True)
     bits = 0
     for mapped in pdo.objects:
         if mapped.place != key:
@@ -143,6 +143,6 @@ async def _transfer(node: Node, key: ObjectKey, value: bytes | None, command: Co
     result = await completed
     if result is None:
         raise WriteRejectedError(
-            "the request to the node could not be sent in time", RefusalCause.OFFLINE, is_passing=True
+            "the request to the node could not be sent in time", RefusalCause.OFFLINE, is_transient=True
         )
     return result

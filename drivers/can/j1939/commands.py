@@ -183,7 +183,7 @@ class Commands:
         except LinkError as error:
             return _rejected_as_offline(command, str(error))
         except TimeoutError as error:
-            return command.result(results.Outcome.EXPIRED, str(error), is_passing=True)
+            return command.result(results.Outcome.EXPIRED, str(error), is_transient=True)
         return None
 
     async def _send_long(self, command: Command, frame: Frame) -> CommandResult | None:
@@ -203,7 +203,7 @@ class Commands:
             await asyncio.wait([future], timeout=max(0, left_ns) / 1e9)
             if not future.done() and self._transport.sender.withdraw(number):
                 reason = "timed out waiting for another multi-packet transfer to finish"
-                return command.result(results.Outcome.EXPIRED, reason, is_passing=True)
+                return command.result(results.Outcome.EXPIRED, reason, is_transient=True)
             result = await future
         finally:
             del self._outcomes[number]
@@ -253,4 +253,4 @@ def _destination(pgn: int, address: int) -> int:
 
 
 def _rejected_as_offline(command: Command, reason: str) -> CommandResult:
-    return command.result(results.Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
+    return command.result(results.Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_transient=True)

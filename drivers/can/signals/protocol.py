@@ -213,10 +213,10 @@ class SignalsProtocol:
                         is_withdrawn=inhibition_check(command),
                     )
             except TimeoutError as error:
-                return command.result(Outcome.EXPIRED, str(error), is_passing=True)
+                return command.result(Outcome.EXPIRED, str(error), is_transient=True)
             except LinkError as error:
                 return command.result(
-                    Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_passing=True
+                    Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_transient=True
                 )
             sender.written(writable, frame, clock.monotonic_ns())
         self._host.deadline_changed()

@@ -205,7 +205,7 @@ class Requests:
         for name in [name for name, known in self._tokens.items() if hmac.compare_digest(token, known)]:
             return name, self._model.clients[name].may
         found = "an unknown token" if authorization else "no token"
-        raise RequestError(401, f"found {found}, expected that of one of `clients`")
+        raise RequestError(401, f"found {found}, expected the token of a client that is listed in `clients`")
 
     def _base_url(self, headers: Mapping[str, str]) -> str:
         model, host = self._model, headers.get("host", "")

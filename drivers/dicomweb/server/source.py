@@ -48,11 +48,11 @@ class DicomWebServer:
         self._setup_error = ""
 
     @property
-    def trouble(self) -> str:
+    def last_error(self) -> str:
         """Why no objects can arrive; empty if they can."""
         if self._setup_error or self.listener is None or self._store is None:
             return self._setup_error
-        return self.listener.last_error or self._store.trouble
+        return self.listener.last_error or self._store.last_error
 
     @property
     def refused(self) -> int:

@@ -92,7 +92,7 @@ class Store:
         on_rejected: Callable[[str, str], None],
     ) -> None:
         """`on_rejected` is called with the client's address and the reason."""
-        self.trouble = ""  # why the last object could not be stored
+        self.last_error = ""  # why the last object could not be stored
         self.refused = 0  # objects that were rejected before they reached the intake
         self._intake: Final = intake
         self._scratch: Final = scratch
@@ -152,9 +152,9 @@ class Store:
         except ValueError as error:
             return outcome(response.CANNOT_UNDERSTAND), str(error)
         except (StorageError, OSError) as error:
-            self.trouble = str(error)
+            self.last_error = str(error)
             return outcome(response.OUT_OF_RESOURCES), "the gateway's storage is full or not writable"
-        self.trouble = ""
+        self.last_error = ""
         self._on_stored()
         return outcome(url=resource_url(exchange.base_url, *indexed[1:4])), ""
 

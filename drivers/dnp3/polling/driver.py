@@ -82,7 +82,7 @@ class Dnp3Driver:
         self._executor: Final = executor
         self.execute: Final = executor.execute
         self._addressed_before = 0  # valid frames on earlier connections
-        self.value_objection: Final = executor.value_objection
+        self.validate_command: Final = executor.validate_command
         self.written_value: Final = executor.written_value
         self.select: Final = executor.select
         self.cancel: Final = executor.cancel

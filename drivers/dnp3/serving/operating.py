@@ -49,7 +49,7 @@ class Operator:
         issuer: str,
         outputs: Outputs,
         answer: SendResponse,
-        told: OnControlled,
+        on_controlled: OnControlled,
         refused: Callable[[Status], None],
     ) -> None:
         self._command_service: Final = command_service
@@ -57,7 +57,7 @@ class Operator:
         self._issuer: Final = issuer
         self._outputs: Final = outputs
         self._send_response: Final = answer
-        self._on_controlled: Final = told
+        self._on_controlled: Final = on_controlled
         self._on_rejected: Final = refused
         self._selections: dict[int, list[str]] = {}  # by SELECT number; a session has one at a time
         self.in_progress = 0

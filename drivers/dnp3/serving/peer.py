@@ -132,7 +132,7 @@ class Master:
             issuer=f"{station.name}:{name}",
             outputs=station.outputs,
             answer=self.respond,
-            told=station.notes.record_controls,
+            on_controlled=station.notes.record_controls,
             refused=lambda status: self._count_rejection(
                 f"status {status} {status.name.lower().replace('_', ' ')}"
             ),

@@ -66,7 +66,7 @@ _STEP_NS: Final = (
 class MastersTime(msgspec.Struct, frozen=True):
     """The time that a master wrote, used while the gateway's clock is not synchronised."""
 
-    said_ns: int  # the master's time, since 1970
+    master_ns: int  # the master's time, since 1970
     wall_ns: int  # the gateway's wall clock at that moment
     at_ns: int  # monotonic
 
@@ -76,7 +76,7 @@ class MastersTime(msgspec.Struct, frozen=True):
         Return None if the gateway's clock was stepped or restarted since.
         """
         step_ns = (wall_ns - monotonic_ns) - (self.wall_ns - self.at_ns)
-        return None if abs(step_ns) > _STEP_NS else self.said_ns + monotonic_ns - self.at_ns
+        return None if abs(step_ns) > _STEP_NS else self.master_ns + monotonic_ns - self.at_ns
 
 
 class _PendingEvents(NamedTuple):

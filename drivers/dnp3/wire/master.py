@@ -146,7 +146,7 @@ class _Pending(NamedTuple):
     sequence: int
     unsolicited: bool
     since_ns: int
-    told: bool = False
+    is_reported: bool = False
     void: bool = False  # the outstation has abandoned this response and sent a different one
 
 
@@ -244,7 +244,7 @@ class MasterSession:
     def is_busy(self) -> bool:
         """Whether a response is outstanding, in which case no other master may use a shared line."""
         pending = self._pending.get(False)
-        return self._in_flight is not None or (pending is not None and not pending.told)
+        return self._in_flight is not None or (pending is not None and not pending.is_reported)
 
     def on_connect(self, now_ns: int) -> None:  # noqa: ARG002 - same signature in all sessions
         """Mark the session as connected. Raises LocalProtocolError if it is already connected."""
@@ -315,7 +315,9 @@ class MasterSession:
         if self._events:
             return 0
         deadlines = [
-            pending.since_ns + self._acknowledge_ns for pending in self._pending.values() if not pending.told
+            pending.since_ns + self._acknowledge_ns
+            for pending in self._pending.values()
+            if not pending.is_reported
         ]
         if self._in_flight is not None and False not in self._pending:
             deadlines.append(min(self._in_flight.due_ns, self._in_flight.limit_ns))
@@ -328,8 +330,8 @@ class MasterSession:
         events = self._drain_events()
         for unsolicited, pending in list(self._pending.items()):
             waited_ns = now_ns - pending.since_ns
-            if not pending.told and waited_ns >= self._acknowledge_ns:
-                self._pending[unsolicited] = pending._replace(told=True)
+            if not pending.is_reported and waited_ns >= self._acknowledge_ns:
+                self._pending[unsolicited] = pending._replace(is_reported=True)
                 events.append(AcknowledgementDue(pending.number, waited_ns))
                 if not unsolicited and self._in_flight is not None:  # no further fragment will arrive
                     self._fail(

@@ -102,8 +102,8 @@ class ClientConnection:
                 self._connection.mark_valid()
             following = self.session.respond(response)
             self._connection.flush()
-            if response.told is not None and not self._is_disconnected:
-                response.told()
+            if response.on_sent is not None and not self._is_disconnected:
+                response.on_sent()
         if self.session.is_over:
             if self.session.is_rejected:
                 await self._linger()

@@ -54,7 +54,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     body: bytes = b""
     headers: Sequence[tuple[str, str]] = ()
     # called after the response was sent on a connection that was still open
-    told: Callable[[], None] | None = None
+    on_sent: Callable[[], None] | None = None
 
 
 class ServerSession:

@@ -261,7 +261,7 @@ class FhirRequests:
                 raise FhirRequestError(422, str(error)) from None
         if not is_new:
             await self._audit(call, READ, [stored.name])
-        return msgspec.structs.replace(self._write_response(call, stored, 201), told=on_sent)
+        return msgspec.structs.replace(self._write_response(call, stored, 201), on_sent=on_sent)
 
     async def _repeat(self, call: AuthenticatedRequest, resource: Resource, stored: StoredResource) -> None:
         try:

@@ -44,7 +44,7 @@ class FhirServer:
 
     def __init__(self, model: SourceModel, clock: Clock | None = None) -> None:
         assert isinstance(model, FhirSource)
-        self.trouble = ""
+        self.last_error = ""
         self.listener: Listener | None = None
         self._model: Final = model
         self._clock: Final = clock or current_environment().clock
@@ -94,7 +94,7 @@ class FhirServer:
                     tls = server_context(files, takes_anybody=True)
                     break
                 except TlsFileError as error:
-                    self.trouble = str(error)
+                    self.last_error = str(error)
                     await asyncio.sleep(RETRY_S)
             async with asyncio.TaskGroup() as tasks:
                 listener = self.listener = Listener(
@@ -133,7 +133,7 @@ class FhirServer:
             try:
                 return await work()
             except (StorageError, ValueError) as error:
-                self.trouble = str(error)
+                self.last_error = str(error)
                 await asyncio.sleep(RETRY_S)
 
     async def _open_store(self) -> ResourceStore:
@@ -178,5 +178,5 @@ class FhirServer:
     async def _watch(self, listener: Listener, access: AccessControl, requests: FhirRequests) -> None:
         """Keep the source's status updated with the reason why requests cannot be served."""
         while True:
-            self.trouble = listener.last_error or access.last_error or requests.last_error
+            self.last_error = listener.last_error or access.last_error or requests.last_error
             await asyncio.sleep(STATUS_INTERVAL_S)

@@ -36,7 +36,7 @@ class Creation(NamedTuple):
 
     held: StoredResource
     is_new: bool  # False if an earlier request created it
-    told: Callable[[], None]  # call this once the response has been sent to the client
+    on_sent: Callable[[], None]  # call this once the response has been sent to the client
 
 
 class ResourceWrites:

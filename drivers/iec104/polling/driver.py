@@ -99,7 +99,7 @@ class Iec104Driver:
         self._commands, executor = make_commands(self)
         self._executor: Final = executor
         self.execute: Final = executor.execute
-        self.value_objection: Final = executor.value_objection
+        self.validate_command: Final = executor.validate_command
         self.written_value: Final = executor.written_value
         self.select: Final = executor.select
         self.cancel: Final = executor.cancel

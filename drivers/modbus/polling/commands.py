@@ -78,7 +78,7 @@ class Commands:
         target = self._targets.get(device, tag)
         return "" if target is None else self.pulses.busy_reason(target.outputs)
 
-    def value_objection(self, command: Command) -> str:
+    def validate_command(self, command: Command) -> str:
         """Return the reason why the value does not fit its register, or "" if it fits."""
         target = self._targets.get(command.device, command.tag)
         if target is None:

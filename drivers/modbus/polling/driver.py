@@ -145,7 +145,7 @@ class ModbusDriver:
         self.end_pulses: Final = commands.pulses.end_all
         self.execute: Final = commands.execute
         self.busy_reason: Final = commands.busy_reason
-        self.value_objection: Final = commands.value_objection
+        self.validate_command: Final = commands.validate_command
         self.written_value: Final = commands.written_value
         self._parallelism: Final = (
             AutomaticParallelism(

@@ -135,7 +135,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
             setting="commands_at_once",
         )
         self.execute: Final = commands.execute
-        self.value_objection: Final = commands.value_objection
+        self.validate_command: Final = commands.validate_command
         self.written_value: Final = commands.written_value
         self.levels: Final[Callable[[], tuple[Level, ...]]] = commands.levels
 
@@ -394,7 +394,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
     def _offline(self, command: Command, reason: str) -> CommandResult:
         """Return the result for a command that was not sent because the server or node is unavailable."""
         reason = reason or self._connection.reason_down
-        return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
+        return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_transient=True)
 
     def check_value(self, target: Item, value: Value) -> str:
         """Return why `value` is rejected, or an empty string.

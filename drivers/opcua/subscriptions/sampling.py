@@ -72,7 +72,7 @@ class SampledLayout:
         is_moved = item.last is not None and bool(cell[1] & q.NOT_YET_READ)
         if is_moved:
             self._moved[item] = 0
-        group.join(item, cell, is_told=not is_moved)
+        group.join(item, cell, reports_current=not is_moved)
 
     def leave(self, item: MonitoredItem) -> None:
         """Detach an item (see `Source.leave`)."""
@@ -207,12 +207,12 @@ class _Group:
 
     # Members
 
-    def join(self, item: MonitoredItem, cell: _Cell, *, is_told: bool) -> None:
+    def join(self, item: MonitoredItem, cell: _Cell, *, reports_current: bool) -> None:
         """Add an item.
 
         The group samples now, slightly early for its other members, so that all share the same sample.
 
-        If `is_told` is true, the current value is reported to the item, provided that it passes the filter.
+        If `reports_current` is true, the current value is reported to the item if it passes the filter.
         """
         self._sample_pending()
         self.members += 1
@@ -222,7 +222,7 @@ class _Group:
             item.take(self._data_value(item.column, *cell))
             return
         now = (value, quality_to_status(quality), source_ns)
-        if is_told and (item.last is None or item.filter.passes(item.last, now)):
+        if reports_current and (item.last is None or item.filter.passes(item.last, now)):
             kind = self._kinds[item.column]
             assert kind is not None  # hidden columns cannot be monitored
             item.push(encoded_reading(kind, value, quality, source_ns, received_ns, times=self._times))

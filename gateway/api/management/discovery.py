@@ -206,7 +206,7 @@ class DiscoveryResource:
             IMPORT,
             request.caller.name,
             ["import", f"--out={folder / DRAFT}", *options, "--", tool.name, source],
-            said=request.body.decode(errors="replace") if tool.asks_device else "",
+            input_text=request.body.decode(errors="replace") if tool.asks_device else "",
             about=query.file[:100],
             role=Role.ENGINEER,
             folder=folder,

@@ -115,7 +115,7 @@ class Jobs:
         folder: Path | None = None,
         result: Path | None = None,
         files: Sequence[int] = (),
-        said: str = "",
+        input_text: str = "",
         module: str = "gateway.cli.main",
         then: Callable[[Job], Awaitable[None]] | None = None,
     ) -> Job:
@@ -123,7 +123,7 @@ class Jobs:
 
         `module` selects another program.
 
-        `role` is the minimum role that may stop it, and `folder` comes from `new_folder`. `said` is sent to
+        `role` is the minimum role that may stop it. `folder` comes from `new_folder`. `input_text` goes to
         its standard input, such as a password. `files` are descriptors that it inherits; they are closed
         here. `then(job)` is awaited once it has succeeded. Raises `ApiError` while another job of its kind is
         running.
@@ -141,7 +141,7 @@ class Jobs:
         folder = folder or self.directory / secrets.token_hex(6)
         job = Job(kind, by, about=about, role=role, begun_ms=self._now_ms(), result=result, folder=folder)
         self._jobs[job.id] = job
-        self._launch(f"job {kind}", self._run(job, (module, *arguments), tuple(files), said, then))
+        self._launch(f"job {kind}", self._run(job, (module, *arguments), tuple(files), input_text, then))
         return job
 
     def new_folder(self) -> Path:

@@ -217,7 +217,7 @@ class SitesSettings(msgspec.Struct, frozen=True, array_like=True):
 
     own: str  # name of this site
     listen: str  # host:port
-    said: str  # the `sites` section as JSON
+    section_json: str  # the `sites` section as JSON
     ca: bytes
     certificate: bytes
     certificate_key: bytes

@@ -95,14 +95,14 @@ class SharedIds:
         if record.request != _digest(request):
             request = msgspec.json.encode((record.target, "another value"))
         result = _unfinished(key, record) if record.result is None else _restore(record.result)
-        return KnownCommand(key=key, said=request, result=result)
+        return KnownCommand(key=key, request=request, result=result)
 
     async def claim(self, known: KnownCommand, command: Command, arrival: Arrival) -> CommandResult | None:
         """As `IdSharing.claim`. The transaction also proves that no committed override is missing here."""
         if not self._executor.shares_command(arrival):
             return None
         key = _store_key(known.key)
-        record = IdRecord(self._executor.member, self._run, command.target, _digest(known.said))
+        record = IdRecord(self._executor.member, self._run, command.target, _digest(known.request))
         self._claims[known.key] = record
         if self._executor.is_forced and self._uncommitted is not None:
             if error := await self._uncommitted.add(key, record):
@@ -136,7 +136,11 @@ class SharedIds:
             and len(self._unshared) < REJECTED_MAX
         ):
             self._unshared[_store_key(known.key, _REJECTED)] = IdRecord(
-                self._executor.member, self._run, command.target, _digest(known.said), _shorten(known.result)
+                self._executor.member,
+                self._run,
+                command.target,
+                _digest(known.request),
+                _shorten(known.result),
             )
             self._has_results.set()
 

@@ -74,10 +74,10 @@ class Watchers:
         self._next += 1
         self._waiting[self._next] = watch
 
-    def notify(self, store: Store, now_ns: int, trouble: Callable[[], str]) -> None:
+    def notify(self, store: Store, now_ns: int, lag_reason: Callable[[], str]) -> None:
         """Respond to the watches affected by new changes, and to those whose idle timeout has expired.
 
-        `trouble` returns why this member may be missing changes, or an empty string.
+        `lag_reason` returns why this member may be missing changes, or an empty string.
         """
         revision = store.revision
         if self._waiting and revision != self._revision:
@@ -88,7 +88,7 @@ class Watchers:
             if now_ns < watch.until_ns:
                 return
             del self._waiting[number]
-            if reason := trouble():
+            if reason := lag_reason():
                 watch.reply(Reply(watch.id, None, reason))
             else:
                 watch.reply(Reply(watch.id, Outcome(store.revision)))

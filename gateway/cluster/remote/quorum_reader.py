@@ -16,7 +16,7 @@ class _MemberUpdates(msgspec.Struct):
 
     course: WatchCursor
     # updates with changes that are not confirmed yet
-    told: list[Update] = msgspec.field(default_factory=list)
+    pending: list[Update] = msgspec.field(default_factory=list)
     oldest: int = 0  # the member's oldest available revision, if it has compacted the next one
 
 
@@ -50,13 +50,13 @@ class QuorumReader:
 
         It is not polled again until they are confirmed.
         """
-        return bool(self._updates[node].told)
+        return bool(self._updates[node].pending)
 
     def add_updates(self, node: NodeId, updates: list[Update]) -> None:
         """Record the updates that a member reported."""
         member = self._updates[node]
         member.oldest = 0
-        member.told += [update for update in updates if update.changes and update.revision > self.after]
+        member.pending += [update for update in updates if update.changes and update.revision > self.after]
 
     def reset_member(self, node: NodeId, *, oldest: int = 0) -> None:
         """Discard a member's updates after an invalid or compacted response, and restart it from the
@@ -81,13 +81,13 @@ class QuorumReader:
 
         At least one of them is honest, so none was skipped.
         """
-        heads = [member.told[0] for member in self._updates.values() if member.told]
+        heads = [member.pending[0] for member in self._updates.values() if member.pending]
         return next((head for head in heads if heads.count(head) > self._faults_max), None)
 
     def _unchanged_revision(self) -> int:
         """Return the revision up to which f + 1 members report no changes."""
         revisions = [
-            member.told[0].revision - 1 if member.told else member.course.after
+            member.pending[0].revision - 1 if member.pending else member.course.after
             for member in self._updates.values()
         ]
         return sorted(revisions, reverse=True)[self._faults_max]
@@ -95,7 +95,7 @@ class QuorumReader:
     def _advance(self, after: int) -> None:
         self.after = after
         for member in self._updates.values():
-            member.told = [update for update in member.told if update.revision > after]
+            member.pending = [update for update in member.pending if update.revision > after]
 
     def oldest(self) -> int:
         """Return the oldest revision that f + 1 members still have if too few have the next

@@ -409,10 +409,10 @@ def _overlap(earlier: str, later: str) -> bool:
 
 
 class SitesSpec(ConnectedSites, frozen=True):
-    """The parsed `sites` section, and its source as JSON (`said`) for the storage process."""
+    """The parsed `sites` section, and its source as JSON (`section_json`) for the storage process."""
 
     section: SitesSection
-    said: str
+    section_json: str
 
 
 def read_sites(reading: Reading) -> SitesSpec | None:

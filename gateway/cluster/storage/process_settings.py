@@ -58,7 +58,7 @@ def _sites_settings(site_name: str, spec: SitesSpec) -> SitesSettings:
     return SitesSettings(
         own=site_name,
         listen=str(section.listen),
-        said=spec.said,
+        section_json=spec.section_json,
         ca=_read(section.ca),
         certificate=_read(section.cert),
         certificate_key=_read(section.key_file),

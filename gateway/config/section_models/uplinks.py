@@ -137,5 +137,5 @@ class Uplink(Model):
         return written
 
     def rule_problems(self, rule: Publish) -> Iterable[Problem]:  # noqa: ARG002 - used by subclasses
-        """Return this uplink's objections to a valid `publish` rule, with paths relative to the rule."""
+        """Return this uplink's problems with a valid `publish` rule, with paths relative to the rule."""
         return ()

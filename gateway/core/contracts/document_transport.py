@@ -233,7 +233,7 @@ class DocumentSource(Protocol):
     """Receives documents. It opens nothing before `run`."""
 
     @property
-    def trouble(self) -> str:
+    def last_error(self) -> str:
         """The reason why no documents can arrive, without patient data; empty if the source works."""
         ...
 
@@ -244,6 +244,11 @@ class DocumentSource(Protocol):
     def close(self) -> None:
         """Release resources. Called when the source will not run again."""
         ...
+
+
+def source_error(source: DocumentSource) -> str:
+    """Return the source's `last_error`, which plug-ins for earlier releases call `trouble`."""
+    return source.trouble if hasattr(source, "trouble") else source.last_error
 
 
 @runtime_checkable

@@ -25,7 +25,7 @@ ChangeCallback = Callable[[AlarmState, AlarmState], None]
 
 
 class AlarmRegister:
-    """All alarms, keyed by name. `told` is called on every change."""
+    """All alarms, keyed by name. `on_change` is called on every change."""
 
     def __init__(self, on_change: ChangeCallback, *, first: int = 1) -> None:
         """`first` is the sequence number of the next change."""

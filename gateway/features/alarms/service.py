@@ -259,7 +259,7 @@ class AlarmService(FlowService[AlarmPlan]):
             if self._on_batch not in snapshot.watchers:
                 snapshot.watchers = (*snapshot.watchers, self._on_batch)
             if not alarms.has_evaluated:
-                for batch in snapshot.told_again(plan.columns):
+                for batch in snapshot.current_batches(plan.columns):
                     alarms.process(batch, self._now)
         self._after_change()
 

@@ -270,7 +270,7 @@ class Backups:
             module="gateway.features.backup.contents",
             about="uploaded backup",
             folder=folder,
-            said=passphrase,
+            input_text=passphrase,
             then=on_verified,
         )
 

@@ -24,11 +24,11 @@ PROGRESS_INTERVAL_S: Final = 1.0
 
 
 def read_contents(
-    file: Path, passphrase: str, *, told: Callable[[int, int], None], state: Path, config: Path
+    file: Path, passphrase: str, *, on_progress: Callable[[int, int], None], state: Path, config: Path
 ) -> BackupContents:
     """Verify a whole backup and return a summary of its contents. Raises `BackupError`.
 
-    `told(done, size)` is a progress callback that gets the bytes read. `state` and `config` are those of the
+    `on_progress(done, size)` is called with the bytes read. `state` and `config` are those of the
     gateway that would be replaced.
     """
 
@@ -37,7 +37,7 @@ def read_contents(
     def compare(member: str, data: bytes) -> None:
         warnings.extend(merge_accounts(member, data, state).warnings)
 
-    read = verify(file, passphrase=passphrase, told=told, on_accounts=compare)
+    read = verify(file, passphrase=passphrase, on_progress=on_progress, on_accounts=compare)
     assert read.manifest is not None
     items, head = read.manifest.files, read.head
     warnings += fleet_warnings(read.manifest)
@@ -80,7 +80,11 @@ def main() -> int:
     file, output, state, config = map(Path, sys.argv[1:])
     try:
         contents = read_contents(
-            file, sys.stdin.readline().rstrip("\n"), told=_Progress().report, state=state, config=config
+            file,
+            sys.stdin.readline().rstrip("\n"),
+            on_progress=_Progress().report,
+            state=state,
+            config=config,
         )
     except (GatewayError, OSError) as error:
         sys.stdout.write(str(error).replace(f"{file}: ", "") + "\n")

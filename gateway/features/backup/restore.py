@@ -101,14 +101,14 @@ def verify(
     file: Path,
     *,
     passphrase: str = "",
-    told: Callable[[int, int], None] = lambda _done, _size: None,
+    on_progress: Callable[[int, int], None] = lambda _done, _size: None,
     on_accounts: Callable[[str, bytes], None] = lambda _member, _data: None,
 ) -> ArchiveReader:
     """Verify a whole backup and return the closed reader with its metadata and manifest.
 
     Raises `BackupError`.
 
-    `told(done, size)` is a progress callback that gets the bytes read. `on_accounts` is called with the name
+    `on_progress(done, size)` is called with the bytes read. `on_accounts` is called with the name
     and content of the user and token files.
     """
     accounts: dict[str, bytes] = {}
@@ -119,7 +119,7 @@ def verify(
                 accounts[member.name] = b"".join(reader.hashed_chunks(member))
                 continue
             for _chunk in reader.hashed_chunks(member):
-                told(reader.read_bytes, reader.size)
+                on_progress(reader.read_bytes, reader.size)
     finally:
         reader.close()
     for name, data in accounts.items():

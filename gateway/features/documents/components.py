@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Protocol, runtime_checkable
 
 from gateway.core.clock import NS_PER_S
-from gateway.core.contracts.document_transport import DocumentSource
+from gateway.core.contracts.document_transport import DocumentSource, source_error
 from gateway.core.health.components import (
     Component,
     ComponentKind,
@@ -50,7 +50,7 @@ def source_components(
     name: str, transport: DocumentSource, *, handled: int, task: str
 ) -> Iterator[Component]:
     """Yield a source and its parts. `handled` counts the documents that it has accepted or rejected."""
-    error = transport.trouble
+    error = source_error(transport)
     listener: object = getattr(transport, "listener", transport)
     yield Component(
         kind=ComponentKind.SOURCE,
@@ -81,7 +81,7 @@ def destination_component(
     if is_stopped:
         reason = f"held: {reason}" if view.state == "held" else reason
         state = ComponentState.DOWN if queue.waiting else ComponentState.STANDBY
-    elif queue.trouble and queue.waiting and (view.oldest_s or 0) >= STALLED_AFTER_S:
+    elif queue.last_error and queue.waiting and (view.oldest_s or 0) >= STALLED_AFTER_S:
         # an uplink reports its own failure
         state = ComponentState.STANDBY if is_uplink else ComponentState.DOWN
     if queue.refused and not state.is_problem:
@@ -90,7 +90,7 @@ def destination_component(
     if missed := "; ".join(view.missed_warnings()):
         state, reason = state if state.is_problem else ComponentState.DEGRADED, missed
     # Confirmations may take hours, and the destination has its own timeout for them.
-    awaiting = 0 if queue.trouble else queue.awaiting_confirmation
+    awaiting = 0 if queue.last_error else queue.awaiting_confirmation
     return Component(
         kind=ComponentKind.DESTINATION,
         name=queue.name,
@@ -100,7 +100,7 @@ def destination_component(
         pending_age_ns=0 if awaiting else round((view.oldest_s or 0) * NS_PER_S),
         unit="documents",
         progress=queue.delivered + queue.refused + queue.lost + awaiting,
-        activity=0 if queue.trouble else activity,  # retries read the same bytes again
+        activity=0 if queue.last_error else activity,  # retries read the same bytes again
         tasks=(task,),
         depends_on=(component_id(ComponentKind.UPLINK, queue.name),) if is_uplink else (),
         message=warnings[0] if len(warnings) == 1 else "",

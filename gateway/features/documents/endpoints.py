@@ -295,7 +295,7 @@ class UplinkSource:
     `Documents.intake_of`.
     """
 
-    trouble: Final = ""
+    last_error: Final = ""
 
     async def run(self, intake: DocumentIntake) -> None:  # noqa: ARG002 - required by the protocol
         """Wait until cancelled."""

@@ -18,6 +18,7 @@ from gateway.core.contracts.document_transport import (
     DocumentDestination,
     DocumentIntake,
     ParsingDestination,
+    source_error,
 )
 from gateway.core.documents.document import DocumentKind, IndexedKind
 from gateway.core.driver import KeepsFiles
@@ -447,7 +448,7 @@ class Documents(Service[DocumentsSpec]):
                     driver=source.spec.driver,
                     accepted_total=source.accepted,
                     refused_total=source.refused,
-                    trouble=source.transport.trouble,
+                    trouble=source_error(source.transport),
                     warning=self._translations.warning(name),
                     counters=_counters(source.transport),
                 )

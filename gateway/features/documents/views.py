@@ -26,12 +26,12 @@ def queue_view(
     queue: QueueStatus, *, driver: str, now_ns: int, counters: Mapping[str, int]
 ) -> DocumentQueueView:
     """Return the API view of one destination's queue."""
-    state: QueueState = "waiting" if queue.trouble else "ok"
+    state: QueueState = "waiting" if queue.last_error else "ok"
     pending = (
         (queue.unconfirmed - queue.held_back, "sent, awaiting confirmation"),
         (queue.held_back, "waiting for an earlier version"),
     )
-    reason = queue.trouble or "; ".join(f"{count} {text}" for count, text in pending if count > 0)
+    reason = queue.last_error or "; ".join(f"{count} {text}" for count, text in pending if count > 0)
     if queue.held is not None:
         state, reason = "held", queue.held
     if not queue.is_configured:

@@ -133,7 +133,7 @@ def from_files(site: Path, request: ExplainRequest) -> Explanation:
         compiled,
         clock=SystemClock(),
         routes=RuleCompiler(compiled.site).routes,
-        objection=stage.rejection_reason,
+        rejection_reason=stage.rejection_reason,
         command_topics=stage.topics_of,
     )
     return guide.explain(request)

@@ -89,18 +89,18 @@ class ValueTracer:
         *,
         clock: Clock,
         routes: Routes,
-        objection: Callable[[ParsedCommand], str],
+        rejection_reason: Callable[[ParsedCommand], str],
         command_topics: Callable[[str], Iterable[str]],
         live: LivePorts | None = None,
     ) -> None:
-        """`objection` returns why a command would be rejected.
+        """`rejection_reason` returns why a command would be rejected.
 
         `command_topics` returns a tag's command topics.
         """
         self._compiled: Final = compiled
         self._clock: Final = clock
         self._routes: Final = routes
-        self._rejection_reason: Final = objection
+        self._rejection_reason: Final = rejection_reason
         self._command_topics: Final = command_topics
         self._live: Final = live
 
@@ -226,7 +226,7 @@ class ValueTracer:
                     reading = live.reading(source.device, source.tag)
                     now = None if reading is None else display_value(reading.value)
                     yield Step(name="now", how=window_tag.inside, value=now)
-                    yield Step(name="time", how=group.said)
+                    yield Step(name="time", how=group.description)
 
     def _expression(self, configured: ConfiguredTag, value: Value) -> list[Step]:
         expression = self._compiled.expressions.tags.get(configured.spec.point.name)

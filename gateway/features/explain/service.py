@@ -44,7 +44,7 @@ class ExplainService:
             compiled,
             clock=self._clock,
             routes=RuleCompiler(compiled.site).routes,
-            objection=self._rejection_reason,
+            rejection_reason=self._rejection_reason,
             command_topics=self._commands.topics_of,
             live=self,
         )

@@ -66,7 +66,7 @@ def _is_covered(root: _Tree, path: Sequence[str]) -> bool:
 
 
 class Subscriptions:
-    """Subscribes on each connection, unsubscribes removed filters, and collects the broker's objections."""
+    """Subscribes on each connection, unsubscribes removed filters, and collects the broker's rejections."""
 
     def __init__(self, link: str, filters: Iterable[str], session: ClientSession, *, broker: str) -> None:
         self.filters = without_covered(filters)

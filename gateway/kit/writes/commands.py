@@ -177,8 +177,8 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
         """Discard all selections after the connection is lost."""
         self._selections.clear()
 
-    def value_objection(self, command: Command) -> str:
-        """Return why the command's value is invalid, or "". Implements `ValidatingTarget.value_objection`."""
+    def validate_command(self, command: Command) -> str:
+        """Return why the command's value is invalid, or "". Implements `ValidatingTarget`."""
         target = self._targets.get((command.device, command.tag))
         if target is None:
             return ""
@@ -299,6 +299,7 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
 
     # Names in earlier releases
     forget_selections = discard_selections
+    value_objection = validate_command
 
 
 def _not_writable(command: Command) -> CommandResult:

@@ -67,7 +67,7 @@ def _failure(command: Command, error: Exception, sent: int) -> CommandResult:
         return command.result(Outcome.UNKNOWN, f"{reason}; a part of the value was already written")
     if isinstance(error, WriteError) and (not sent or error.was_not_executed):
         return command.result(
-            Outcome.REJECTED, reason, cause=RefusalCause.DEVICE, is_passing=error.is_transient
+            Outcome.REJECTED, reason, cause=RefusalCause.DEVICE, is_transient=error.is_transient
         )
     if sent:
         return command.result(Outcome.UNKNOWN, reason)

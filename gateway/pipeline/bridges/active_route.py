@@ -308,7 +308,7 @@ class ActiveRoute:
         """Process the result of the command in flight."""
         sent, self._sending = self._sending, None
         assert sent is not None
-        if result.is_passing or result.outcome is Outcome.EXPIRED:
+        if result.is_transient or result.outcome is Outcome.EXPIRED:
             self._retry(sent, result, now_ns)
             return
         self._sent, self._written_ns, self.doubt, self.local = sent, now_ns, Doubt.NONE, None

@@ -20,9 +20,8 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
-from gateway.core.contracts.abilities import implements
 from gateway.core.pair.duty import OutputGate
-from gateway.core.ports import CommandTarget, ValidatingTarget
+from gateway.core.ports import CommandTarget, validate_command
 from gateway.core.values.conversion import step_operation
 from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.commands.authority import check_duty
@@ -162,8 +161,7 @@ class Admission:
         if (rejected := check_target(command, self.points)) is not None:
             return rejected
         try:
-            reason = route.value_objection(command) if implements(route, ValidatingTarget) else ""
-            if not reason:
+            if not (reason := validate_command(route, command)):
                 return check_rounding(command, self.points[command.target], route)
         except Exception as error:  # the issuer must get a result even if the driver raises
             log.exception("driver failed to validate a value", extra={"target": command.target})

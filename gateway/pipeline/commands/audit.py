@@ -70,7 +70,7 @@ class KnownCommand(msgspec.Struct, kw_only=True):
     """A previously seen command, with its request and its result."""
 
     key: Key
-    said: bytes  # encoded target and value, to distinguish a redelivery from a reused id
+    request: bytes  # encoded target and value, to distinguish a redelivery from a reused id
     result: CommandResult
     values: int = 1  # number of values in the command
 
@@ -300,14 +300,14 @@ def _known_command(record: AuditRecord) -> KnownCommand:
     key, result = (record.issuer, record.id), _result(record.id, record)
     if not record.values:
         request = _encode(_request(record.target, record.value, record.operation))
-        return KnownCommand(key=key, said=request, result=result)
+        return KnownCommand(key=key, request=request, result=result)
     parts = tuple(
         PartResult(value.tag, _result(part_id(record.id, index), value))
         for index, value in enumerate(record.values)
     )
     return KnownCommand(
         key=key,
-        said=_encode([_request(value.tag, value.value, value.operation) for value in record.values]),
+        request=_encode([_request(value.tag, value.value, value.operation) for value in record.values]),
         result=msgspec.structs.replace(result, parts=parts),
         values=len(parts),
     )

@@ -40,7 +40,7 @@ NOT_FOUND: Final = 404
 class ParsedRequest(NamedTuple):
     """A parsed command or its rejection. `code` is the HTTP status of a rejection."""
 
-    said: ParsedMessage
+    parsed: ParsedMessage
     code: int | None = None
 
 

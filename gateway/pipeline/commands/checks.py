@@ -48,9 +48,9 @@ class Rejection(NamedTuple):
     reason: str  # human-readable
     cause: RefusalCause
 
-    def result(self, command: Command, *, is_passing: bool = False) -> CommandResult:
+    def result(self, command: Command, *, is_transient: bool = False) -> CommandResult:
         """Return this rejection as the result of `command`."""
-        return command.result(self.outcome, self.reason, cause=self.cause, is_passing=is_passing)
+        return command.result(self.outcome, self.reason, cause=self.cause, is_transient=is_transient)
 
 
 def rejection(reason: str, cause: RefusalCause) -> Rejection:

@@ -187,9 +187,9 @@ class Gatekeeper:
             return await ledger.handle_duplicate(command, known, request)
         if (rejected := admission.check(command, arrival, policy, route)) is not None:
             result = rejected.result(command)
-            ledger.remember_rejected(KnownCommand(key=key, said=request, result=result), command, arrival)
+            ledger.remember_rejected(KnownCommand(key=key, request=request, result=result), command, arrival)
             return await ledger.reject(command, result)
-        known = KnownCommand(key=key, said=request, result=command.result(Outcome.ACCEPTED))
+        known = KnownCommand(key=key, request=request, result=command.result(Outcome.ACCEPTED))
         ledger.start(known)
         queue_entry = self._queues.enter(
             admission.with_deadline(command, policy),
@@ -244,7 +244,7 @@ class Gatekeeper:
 
         It is validated as usual but audited separately, and its id is not remembered.
 
-        For a transient rejection, the result has `is_passing` set.
+        For a transient rejection, the result has `is_transient` set.
         """
         command = self.command(parsed, issuer=issuer, policy=Policy())
         rejected = self._admission.check_target_and_value(command, route)
@@ -260,28 +260,30 @@ class Gatekeeper:
             busy = route.busy_reason(command.device, command.tag)
             rejected = rejection(busy, RefusalCause.BUSY) if busy else None
         if rejected is not None:
-            return await self._reject_automatic(command, rejected.result(command, is_passing=True))
+            return await self._reject_automatic(command, rejected.result(command, is_transient=True))
         queue_entry = self._queues.enter(command, queue, is_counted=False)
         try:
             if (
                 queue_entry.waits_for
                 and (rejected := await self._admission.wait(queue_entry, route)) is not None
             ):
-                is_passing = rejected.cause is not RefusalCause.OVERTAKEN
-                return await self._reject_automatic(command, rejected.result(command, is_passing=is_passing))
+                is_transient = rejected.cause is not RefusalCause.OVERTAKEN
+                return await self._reject_automatic(
+                    command, rejected.result(command, is_transient=is_transient)
+                )
             if audit_error := await self._ledger.trace(command, command.result(Outcome.ACCEPTED)):
-                return audit_failure(audit_error).result(command, is_passing=True)
+                return audit_failure(audit_error).result(command, is_transient=True)
             if queue_entry.outdated is ROLE_LOST:
-                return await self._reject_automatic(command, ROLE_LOST.result(command, is_passing=True))
+                return await self._reject_automatic(command, ROLE_LOST.result(command, is_transient=True))
             if reason := self.inhibition(command.target):
                 rejected = rejection(reason, RefusalCause.INHIBITED)
-                return await self._reject_automatic(command, rejected.result(command, is_passing=True))
+                return await self._reject_automatic(command, rejected.result(command, is_transient=True))
             self._last_bridge_rejections.pop(command.target, None)
             self._admission.record_acceptance(command)
             result = await self._execution.send(command, route, lambda: None)
             if result.outcome is Outcome.REJECTED and result.cause in _WITHDRAWN:
                 result = msgspec.structs.replace(result, is_passing=True)  # while it waited in the driver
-            self._ledger.report(command, result, is_listed=not result.is_passing)
+            self._ledger.report(command, result, is_listed=not result.is_transient)
         finally:
             self._queues.leave(queue_entry)
         await self._ledger.trace(command, result)
@@ -289,9 +291,9 @@ class Gatekeeper:
 
     async def _reject_automatic(self, command: Command, result: CommandResult) -> CommandResult:
         """Audit the rejection of a bridge command. A repeated transient rejection is recorded only once."""
-        if not result.is_passing or self._last_bridge_rejections.get(command.target) != result.reason:
+        if not result.is_transient or self._last_bridge_rejections.get(command.target) != result.reason:
             self._last_bridge_rejections[command.target] = result.reason
-            self._ledger.report(command, result, is_listed=not result.is_passing)
+            self._ledger.report(command, result, is_listed=not result.is_transient)
             await self._ledger.trace(command, result)
         return result
 

@@ -97,7 +97,7 @@ class Groups:
             command = msgspec.structs.replace(commands[0], id=identity, group="")
             return await self._ledger.handle_duplicate(command, earlier, request)
         accepted = CommandResult(id=identity, outcome=Outcome.ACCEPTED)
-        known = KnownCommand(key=key, said=request, result=accepted, values=len(parts))
+        known = KnownCommand(key=key, request=request, result=accepted, values=len(parts))
         arrival = msgspec.structs.replace(arrival, has_own_id=group.id is not None)
         if rejections := self._check(parts, route_of, arrival):
             known.result = self._combine(commands, rejections)

@@ -98,8 +98,8 @@ class Ledger:
 
     async def handle_duplicate(self, command: Command, known: KnownCommand, request: bytes) -> CommandResult:
         """Return the result of the first command with this id, or reject a different request."""
-        if request != known.said:
-            reason = f"the id was already used for {describe_request(known.said)}; expected a unique id"
+        if request != known.request:
+            reason = f"the id was already used for {describe_request(known.request)}; expected a unique id"
             return await self.reject(command, command.result(Outcome.REJECTED, reason))
         result_future = self._result_futures.get(known.key)
         return known.result if result_future is None else await asyncio.shield(result_future)

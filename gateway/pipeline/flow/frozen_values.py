@@ -36,7 +36,7 @@ class QualityChange(NamedTuple):
 
     def for_image(self) -> list[Batch]:
         """Return the values with their original times, by which a device's backlog is put in order."""
-        batches, native = list(self.snapshot.told_again(self.qualities)), self.snapshot.native
+        batches, native = list(self.snapshot.current_batches(self.qualities)), self.snapshot.native
         for batch in batches:
             assert batch.columns is not None
             batch.kind = Kind.EVENT

@@ -11,7 +11,7 @@ from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.contracts.abilities import implements
 from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.point import Value
-from gateway.core.ports import CommandTarget, RoundingTarget, SelectTarget, ValidatingTarget
+from gateway.core.ports import CommandTarget, RoundingTarget, SelectTarget, validate_command
 from gateway.core.values.raw_conversion import RawConversion
 from gateway.pipeline.flow.expressions import TagExpression, Write
 
@@ -46,19 +46,15 @@ class ScaledTarget:
         """Return why the driver would reject a command as busy; see `BusyTarget`."""
         return self._target.busy_reason(device, tag) if implements(self._target, BusyTarget) else ""
 
-    def value_objection(self, command: Command) -> str:
-        """Return why the command's value would be rejected, in the command's unit;
-        empty if it is acceptable.
-        """
-        turned = self._to_device_units(command)
-        if isinstance(turned, CommandResult):
-            return turned.reason
-        if not implements(self._target, ValidatingTarget):
-            return ""
-        reason = self._target.value_objection(turned)
-        if not reason or turned.value is command.value:
+    def validate_command(self, command: Command) -> str:
+        """Return why the command's value would be rejected, in the command's unit, or "" if it is valid."""
+        converted = self._to_device_units(command)
+        if isinstance(converted, CommandResult):
+            return converted.reason
+        reason = validate_command(self._target, converted)
+        if not reason or converted.value is command.value:
             return reason
-        return f"found {command.value!r}, which is {turned.value!r} for the device: {reason}"
+        return f"found {command.value!r}, which is {converted.value!r} for the device: {reason}"
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
         """Return the value that the device would store after rounding, in the command's unit."""

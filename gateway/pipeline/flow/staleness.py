@@ -70,7 +70,7 @@ def _stale_values(snapshot: Snapshot, oldest_ns: int) -> list[Batch]:
             cause=Cause.INTEGRITY,
         )
         return [full_batch]
-    batches = list(snapshot.told_again(columns))
+    batches = list(snapshot.current_batches(columns))
     for batch in batches:
         batch.kind, batch.source_time_ns = Kind.EVENT, None
         batch.quality = tuple([stale[column] for column in batch.columns or ()])

@@ -193,7 +193,7 @@ class StreamReports:
             self._deadbands.record_repeat(layout, feed.reporter.columns)
             read = feed.reporter.snapshot(now_ns)
             batches = (
-                self._hub.image.snapshot(layout).told_again(feed.reporter.columns)
+                self._hub.image.snapshot(layout).current_batches(feed.reporter.columns)
                 if read is None
                 else (read,)
             )

@@ -42,11 +42,11 @@ class CaseResults(msgspec.Struct, frozen=True):
 
 
 class ReceivedMessage(msgspec.Struct, frozen=True):
-    """An actual message: its topic, text and parsed content (`said`)."""
+    """An actual message: its topic, text and parsed content (`content`)."""
 
     topic: str
     text: str
-    said: Any
+    content: Any
 
 
 def compare_messages(
@@ -67,11 +67,11 @@ def compare_messages(
         left.remove(closest)
         yield from differences
     for extra in left:
-        yield Difference(extra.topic, None, to_text(extra.said))
+        yield Difference(extra.topic, None, to_text(extra.content))
 
 
 def _differences(expected: Any, actual: ReceivedMessage) -> Iterator[Difference]:
-    content = actual.text if isinstance(expected, str) else actual.said
+    content = actual.text if isinstance(expected, str) else actual.content
     for path, expected_item, other in compare(expected, content, ""):
         name = f"{path}: " if path else ""
         yield Difference(actual.topic, f"{name}{expected_item}", f"{name}{other}")

@@ -75,7 +75,7 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     condition: ValuePosition | None = None  # a span lasts while this value is true
     so_far: bool = False
     late_ns: int = 0  # how long a finished span can still be corrected
-    said: str  # description, such as `every 15m`
+    description: str  # description, such as `every 15m`
     owner: str = ""  # the identity of the device
     keys: tuple[StateKey, ...] = ()  # by column, with identities within the device; shared by a template
 

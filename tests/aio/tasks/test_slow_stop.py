@@ -19,7 +19,7 @@ from tests.support.virtual_time import run
 class Stubborn:
     """A component that ignores cancellation until `may_end` is set."""
 
-    trouble = ""
+    last_error = ""
 
     def __init__(self, name, events, error=None):
         self.name, self.events, self.error = name, events, error

@@ -152,8 +152,8 @@ class Setup:
     def watch(self, id_: int, key: bytes, *, after: int = 0, now_ns: int = 0) -> None:
         self.watchers.add(id_, Follow(key, b"", after), self.replies.append, self.store, now_ns)
 
-    def poll(self, now_ns: int, trouble: str = "") -> list[Reply]:
-        self.watchers.notify(self.store, now_ns, lambda: trouble)
+    def poll(self, now_ns: int, lag_reason: str = "") -> list[Reply]:
+        self.watchers.notify(self.store, now_ns, lambda: lag_reason)
         replies = self.replies.copy()
         self.replies.clear()
         return replies

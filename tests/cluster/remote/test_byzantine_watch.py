@@ -40,7 +40,7 @@ class Liar:
 
 
 @pytest.mark.parametrize(
-    ("liar", "trouble"),
+    ("liar", "expected_error"),
     [
         (Liar(ENDLESS), "a revision is larger than 100 bytes"),
         (Liar(Reply(0, Outcome(7)), is_signed=False), "the response is not authenticated"),
@@ -52,7 +52,7 @@ class Liar:
     ],
 )
 def test_misbehaving_member_is_reported_and_retried(
-    liar: Liar, trouble: str, monkeypatch: pytest.MonkeyPatch
+    liar: Liar, expected_error: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(byzantine_watch, "REVISION_BYTES_MAX", 100)
 
@@ -65,7 +65,7 @@ def test_misbehaving_member_is_reported_and_retried(
             connect=cast("Any", None),
         )
         errors = [await watch._poll(1, cast("Link", liar)) for _ in range(8)]
-        assert trouble in errors
+        assert expected_error in errors
         assert reader.course(1).partial_bytes <= 100
         assert reader.pop_confirmed() == []
 

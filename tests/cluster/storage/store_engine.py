@@ -19,21 +19,21 @@ from gateway.core.errors import GatewayError
 
 
 class StoreEngine:
-    """An in-memory `Engine`. Set `trouble` to an error message to make all requests fail."""
+    """An in-memory `Engine`. Set `failure` to an error message to make all requests fail."""
 
     word_s = 1.0  # heartbeat interval of a watch
 
     def __init__(self) -> None:
         self.store = Store()
-        self.trouble = ""
+        self.failure = ""
         self.is_silent = False  # suppresses heartbeats, as if the machine had frozen
         self.confirmations = 0
         self.on_changes: Callable[[Sequence[Change]], None] | None = None  # called for each write
         self._changed = asyncio.Event()
 
     def _check(self) -> None:
-        if self.trouble:
-            raise NoAnswer(self.trouble, may_have_happened=False)
+        if self.failure:
+            raise NoAnswer(self.failure, may_have_happened=False)
 
     async def look(self, first: bytes, end: bytes = b"", *, limit: int = RESULT_KEYS_MAX) -> RangeResult:
         await asyncio.sleep(0)

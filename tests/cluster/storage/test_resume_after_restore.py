@@ -43,9 +43,9 @@ async def serve_restored_store():
         await write(engine, 3)
         backup = engine.store.encode()
         await served.copy.wait_for_revision(await write(engine, 7))
-        engine.store, engine.trouble = Store.decode(backup), "restoring"
+        engine.store, engine.failure = Store.decode(backup), "restoring"
         await until(lambda: served.copy.error == "restoring")
-        engine.trouble = ""
+        engine.failure = ""
         await until(lambda: served.copy.loads == 2)
         yield served
 

@@ -37,7 +37,7 @@ def test_health_is_not_serving_while_writes_fail(monkeypatch: pytest.MonkeyPatch
                 return int((await stub.Check(h.HealthCheckRequest(service=name))).status)
 
             assert {await status(name) for name in ("", "read", "write", SERVICE)} == {Status.SERVING}
-            rig.engine.trouble = "the disks of a majority are full"
+            rig.engine.failure = "the disks of a majority are full"
             assert [await status(name) for name in ("read", "write", "", SERVICE)] == [
                 Status.SERVING, Status.NOT_SERVING, Status.NOT_SERVING, Status.NOT_SERVING
             ]  # fmt: skip
@@ -45,7 +45,7 @@ def test_health_is_not_serving_while_writes_fail(monkeypatch: pytest.MonkeyPatch
             assert (code, fault.field) == (grpc.StatusCode.NOT_FOUND, "service")
             watch = aiter(stub.Watch(h.HealthCheckRequest(service="write")))
             assert (await anext(watch)).status == Status.NOT_SERVING
-            rig.engine.trouble = ""
+            rig.engine.failure = ""
             assert (await anext(watch)).status == Status.SERVING
 
     asyncio.run(run())

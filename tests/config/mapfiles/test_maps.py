@@ -116,7 +116,7 @@ def test_unparsable_map_is_reported_at_its_position(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("wrong", "said"),
+    ("wrong", "expected"),
     [
         ("- {name: x, example: computed}", "found neither expect nor command, expected exactly one of them"),
         (
@@ -138,12 +138,12 @@ def test_unparsable_map_is_reported_at_its_position(tmp_path: Path) -> None:
         ("{}", "expected a list of cases"),
     ],
 )
-def test_invalid_map_case_is_reported(wrong: str, said: str, tmp_path: Path) -> None:
+def test_invalid_map_case_is_reported(wrong: str, expected: str, tmp_path: Path) -> None:
     file = tmp_path / "m.yaml"
     file.write_text(f"{MAP}cases:\n  {wrong}\n")
     with pytest.raises(ConfigError, match=r"m\.yaml:9:") as error:
         load_map(file)
-    assert said in str(error.value)
+    assert expected in str(error.value)
 
 
 def test_similar_map_names_are_suggested(tmp_path: Path) -> None:

@@ -59,7 +59,7 @@ def test_overlong_number_is_rejected() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("a: 1\nt: {device}/{tag}", '2:4: found {device}/{tag} without quotes, expected "{device}/{tag}"'),
         ("- {t: {device}/x, u: 1}", '1:7: found {device}/x without quotes, expected "{device}/x"'),
@@ -73,11 +73,11 @@ def test_overlong_number_is_rejected() -> None:
         ("a: {b: 1 c: 2}", "1:10: found no comma before 'c:'"),
     ],
 )
-def test_common_yaml_mistakes_get_specific_messages(text: str, said: str) -> None:
+def test_common_yaml_mistakes_get_specific_messages(text: str, expected: str) -> None:
     tree, errors = read(text.encode(), "f")
     assert tree is None
     [error] = errors
-    assert str(error).startswith(f"f:{said}")
+    assert str(error).startswith(f"f:{expected}")
 
 
 def test_every_key_and_value_has_a_position() -> None:

@@ -38,7 +38,7 @@ def resolve_conflict(
 
 
 @pytest.mark.parametrize(
-    ("rule", "said", "expected"),
+    ("rule", "expected_text", "expected"),
     [
         ("newest", "| 80 |", (80, ())),
         ("gateway", "70, 80", (70, ())),
@@ -47,10 +47,10 @@ def resolve_conflict(
         ("ask", "neither", (None, (70, 80))),
     ],
 )
-def test_behaviour_matches_table_in_manual(rule: BothChanged, said: str, expected: object) -> None:
+def test_behaviour_matches_table_in_manual(rule: BothChanged, expected_text: str, expected: object) -> None:
     """aws-greengrass-shadow-manager#121: its manual did not say which change wins."""
     [line] = [line for line in TABLE.splitlines() if re.match(rf"\| .*`{rule}`", line)]
-    assert said in line
+    assert expected_text in line
     assert resolve_conflict(rule, 50, 70, 80) == expected
 
 

@@ -71,7 +71,7 @@ class ScriptedProtocol:
 
     async def write(self, command: Command) -> CommandResult | None:
         identifier, byte, _ = self.tags[command.device, command.tag]
-        data = bytes(byte) + bytes([int(command.value)])  # type: ignore[arg-type]  # checked by `objection`
+        data = bytes(byte) + bytes([int(command.value)])  # type: ignore[arg-type]  # checked by `check_value`
         try:
             await self.host.sender.send((identifier, data, 0), deadline_ns=command.deadline_monotonic_ns)
         except TimeoutError as error:

@@ -46,7 +46,7 @@ def test_common_notations_are_accepted(tmp_path: Path, link: str, bitrate: int |
 
 
 @pytest.mark.parametrize(
-    ("link", "said"),
+    ("link", "expected"),
     [
         ("channel: can0, bitrate: 250", "found the number 250, expected a bit rate in bit/s, such as 250000"),
         ("channel: can0, bitrate: fast", "found 'fast', expected a bit rate in bit/s"),
@@ -57,19 +57,19 @@ def test_common_notations_are_accepted(tmp_path: Path, link: str, bitrate: int |
         ("interface: slcan", "found no 'channel'"),
     ],
 )
-def test_invalid_key_is_reported(tmp_path: Path, link: str, said: str) -> None:
+def test_invalid_key_is_reported(tmp_path: Path, link: str, expected: str) -> None:
     (line,) = check(written(tmp_path, link), kinds()).errors
     assert "gateway.yaml:3:" in line
-    assert said in line
+    assert expected in line
 
 
 @pytest.mark.parametrize(
-    ("link", "tag", "said"),
+    ("link", "tag", "expected"),
     [
         ("channel: can0, listen_only: true", "write: {}", "a writable tag on a bus with listen_only"),
         ("channel: can0", "write: {verify: readback, answer: s}", "found the tag 's', expected t"),
     ],
 )
-def test_impossible_write_is_reported(tmp_path: Path, link: str, tag: str, said: str) -> None:
-    with pytest.raises(Exception, match=said):
+def test_impossible_write_is_reported(tmp_path: Path, link: str, tag: str, expected: str) -> None:
+    with pytest.raises(Exception, match=expected):
         compile_site(load(written(tmp_path, link, tag), kinds()))

@@ -74,11 +74,11 @@ def test_c_store_gets_a700_while_no_file_can_be_created(tmp_path: Path) -> None:
             folder = tmp_path / "dicom" / "0"
             folder.rmdir()
             assert await asyncio.to_thread(store, receiver.bound[1]) == 0xA700
-            await until(lambda: receiver.trouble)
-            assert receiver.trouble == f"{folder}: No such file or directory"
+            await until(lambda: receiver.last_error)
+            assert receiver.last_error == f"{folder}: No such file or directory"
             folder.mkdir()
             assert await asyncio.to_thread(store, receiver.bound[1]) == 0
-            assert (receiver.trouble, len(stored)) == ("", 1)
+            assert (receiver.last_error, len(stored)) == ("", 1)
         # wait for the child process to exit
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
         receiver.close()

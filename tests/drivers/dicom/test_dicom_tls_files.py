@@ -58,6 +58,6 @@ def test_a_source_names_the_file(keys: dict[str, Any], tmp_path: Path) -> None:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         receiver.close()
-        return receiver.trouble
+        return receiver.last_error
 
     assert "other.key, which are not a valid pair" in asyncio.run(listen())

@@ -25,7 +25,7 @@ def test_valid_image_has_no_findings() -> None:
 
 
 @pytest.mark.parametrize(
-    ("keyword", "value", "told"),
+    ("keyword", "value", "expected_text"),
     [
         ("StudyDate", "2004.01.19", "'2004.01.19'"),
         ("StudyTime", "25", "'25'"),
@@ -36,11 +36,11 @@ def test_valid_image_has_no_findings() -> None:
         ("Modality", "ct", "'ct'"),
     ],
 )
-def test_invalid_value_is_reported_with_its_attribute(keyword: str, value: str, told: str) -> None:
+def test_invalid_value_is_reported_with_its_attribute(keyword: str, value: str, expected_text: str) -> None:
     image, data = dcmread(FILES / "CT_small.dcm"), BytesIO()
     image[keyword]._value = value
     image.save_as(data)
-    assert (keyword, told) in findings_of(data.getvalue())
+    assert (keyword, expected_text) in findings_of(data.getvalue())
 
 
 def test_non_dicom_file_is_reported() -> None:

@@ -98,10 +98,10 @@ def test_full_disk_stores_and_discloses_nothing(serve) -> None:
             ("POST /studies", multipart(OBJECT)),
         ):
             assert re.match(r"HTTP/1.1 503 .*Retry-After", await served.request(line, body), re.DOTALL)
-        assert served.server.trouble == "no space left"
+        assert served.server.last_error == "no space left"
         served.intake.is_full = False
         assert "200 OK" in await served.request("POST /studies", multipart(OBJECT))
-        assert not served.server.trouble
+        assert not served.server.last_error
 
     serve(scenario)
 

@@ -77,7 +77,7 @@ class StuckIndicationsOutstation(Outstation):
 
     def __init__(self, indications: Indications, times: int) -> None:
         super().__init__()
-        self.said, self.times = indications, times
+        self.added_indications, self.times = indications, times
         original = self.session.to_send
 
         def to_send(now_ns: int) -> list[bytes]:
@@ -89,7 +89,7 @@ class StuckIndicationsOutstation(Outstation):
         if octets[1] < Function.RESPONSE or self.times <= 0:
             return octets
         self.times -= 1
-        indications = (octets[2] | octets[3] << 8) | self.said
+        indications = (octets[2] | octets[3] << 8) | self.added_indications
         return octets[:2] + indications.to_bytes(2, "little") + octets[4:]
 
 

@@ -183,7 +183,7 @@ def test_values_after_ignored_objects_are_read(other: str) -> None:
     run_driver(PLAIN, script)
 
 
-@pytest.mark.parametrize("is_named", [True, False], ids=["read by name", "told by nobody"])
+@pytest.mark.parametrize("is_named", [True, False], ids=["read by name", "never reported"])
 def test_points_after_object_of_unknown_size_are_read_by_index(
     is_named: bool, caplog: pytest.LogCaptureFixture
 ) -> None:

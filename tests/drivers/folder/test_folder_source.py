@@ -66,8 +66,8 @@ def test_storage_failure_is_retried_and_not_marked_as_repeat(tmp_path: Path) -> 
     errors: list[str] = []
 
     def done(source: FolderSource) -> bool:
-        errors.append(source.trouble)
-        return len(intake.got) == 3 and not source.trouble and not files(tmp_path)
+        errors.append(source.last_error)
+        return len(intake.got) == 3 and not source.last_error and not files(tmp_path)
 
     asyncio.run(run_until(tmp_path, intake, done))
     assert intake.got == [("1", b"one", False), ("1", b"one", False), ("2", b"two", False)]
@@ -101,11 +101,11 @@ def test_missing_folder_is_reported_and_awaited(tmp_path: Path) -> None:
     errors: list[str] = []
 
     def mount(source: FolderSource) -> bool:
-        if source.trouble and not folder.exists():
-            errors.append(source.trouble)
+        if source.last_error and not folder.exists():
+            errors.append(source.last_error)
             folder.mkdir()
             (folder / "1").write_text("x")
-        return bool(intake.got) and not source.trouble
+        return bool(intake.got) and not source.last_error
 
     asyncio.run(run_until(folder, intake, mount))
     assert errors == [f"{folder}: No such file or directory"]
@@ -124,7 +124,7 @@ def test_hanging_folder_is_reported_without_blocking(tmp_path: Path, monkeypatch
     errors: list[str] = []
 
     def seen(source: FolderSource) -> bool:
-        errors.append(source.trouble)
+        errors.append(source.last_error)
         return errors.count(f"{tmp_path}: not responding") > 20
 
     asyncio.run(run_until(tmp_path, Intake(), seen))

@@ -87,7 +87,7 @@ def test_a_message_is_written_from_nested_objects() -> None:
 
 
 @pytest.mark.parametrize(
-    ("template", "said"),
+    ("template", "expected_text"),
     [
         ({"MSH": {}}, "found no list"),
         ([{"PID": {3: "1"}}], "expected MSH"),
@@ -96,8 +96,8 @@ def test_a_message_is_written_from_nested_objects() -> None:
         ([{"MSH": {3: "x"}}, {"PID": {3: "x"}, "OBX": {3: "x"}}], "found no segment"),
     ],
 )
-def test_invalid_template_is_rejected_early(template: object, said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_invalid_template_is_rejected_early(template: object, expected_text: str) -> None:
+    with pytest.raises(ValueError, match=expected_text):
         KIND.write_body(template)
 
 

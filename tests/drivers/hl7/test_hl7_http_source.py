@@ -193,8 +193,8 @@ def test_a_source_does_not_listen_without_its_token(tmp_path: Path, content: str
     async def work() -> None:
         source = Source({"token_file": f"{tmp_path}/token"})
         task = asyncio.create_task(source.receiver.run(source))
-        await until(lambda: source.receiver.trouble)
-        assert source.receiver.trouble.startswith("token_file: found")
+        await until(lambda: source.receiver.last_error)
+        assert source.receiver.last_error.startswith("token_file: found")
         assert source.receiver.listener is None
         task.cancel()
         source.receiver.close()

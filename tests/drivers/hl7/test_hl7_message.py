@@ -151,7 +151,7 @@ def test_character_sets_are_those_of_msh_18() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "said"),
+    ("data", "expected_text"),
     [
         (b"", "no MSH segment"),
         (b"PID|1|2|3", "no MSH segment"),
@@ -159,8 +159,8 @@ def test_character_sets_are_those_of_msh_18() -> None:
         (b"MSH|^~\\&|\rpid|1\r", "no segment name at the start of segment 2"),
     ],
 )
-def test_invalid_message_is_rejected_without_quoting_it(data: bytes, said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_invalid_message_is_rejected_without_quoting_it(data: bytes, expected_text: str) -> None:
+    with pytest.raises(ValueError, match=expected_text):
         parse(data)
 
 

@@ -47,7 +47,7 @@ def test_a_large_message_overtakes_slow_senders(sent_bytes: list[int]) -> None:
             fast = connect()
             await fast.send(large(1, 2 * MIB))
             await until(fast.acknowledged_ids)
-            assert not receiver.trouble
+            assert not receiver.last_error
             for line, size in zip(slow, sent_bytes, strict=True):
                 await line.send(data[size:])
                 await until(line.acknowledged_ids)
@@ -63,12 +63,12 @@ def test_the_source_reports_when_slow_senders_fill_its_memory() -> None:
             for line in slow:
                 await line.send(data[: 2 * MIB])
             sending = asyncio.create_task(last.send(data))
-            await until(lambda: "slow senders" in receiver.trouble)
+            await until(lambda: "slow senders" in receiver.last_error)
             assert receiver.read_ahead.held_bytes < 7 * MIB
             assert not last.is_read
             await slow[0].send(data[2 * MIB :])
             await sending
-            await until(lambda: last.acknowledged_ids() and not receiver.trouble)
+            await until(lambda: last.acknowledged_ids() and not receiver.last_error)
 
     asyncio.run(work())
 

@@ -88,7 +88,7 @@ SERVER: Final = "driver: iec104, role: server, listen: 10.0.0.1"
 
 
 class Master:
-    """A controlling station that records received ASDUs in `told`, in order."""
+    """A controlling station that records received ASDUs in `inbox`, in order."""
 
     def __init__(
         self, site: ControlledSite, host: str = "10.0.0.5", *, settings: Settings | None = None
@@ -96,13 +96,13 @@ class Master:
         self.site = site
         self.host = host
         self.session = Session(Role.CONTROLLING, settings or Settings())
-        self.told: list[Asdu] = []
+        self.inbox: list[Asdu] = []
         self.events: list[Event] = []
         self.octets = b""  # all bytes received
         self.delay_s: Callable[[], float] = lambda: 0.001
         self.wire: Wire | None = None
         self.is_held = False  # if set, traffic is dropped in both directions
-        self.acknowledged = 0  # number of ASDUs in `told` whose acknowledgement reached the gateway
+        self.acknowledged = 0  # number of ASDUs in `inbox` whose acknowledgement reached the gateway
         self._arrives_s = 0.0
         self._first = 0
 
@@ -114,7 +114,7 @@ class Master:
         if pump is None:
             return False
         self.is_held = False
-        self._first = len(self.told)
+        self._first = len(self.inbox)
         self.wire = Wire(pump, self._on_data)
         self.session.on_connect(now_ns())
         pump.connection_made(self.wire)
@@ -183,15 +183,15 @@ class Master:
         self.request(type_id, command(state, select=select), address=address, **more)
 
     async def wait_for_responses(self, type_id: int, *causes: int) -> list[Asdu]:
-        """Wait for an ASDU of this type with each cause; remove them from `told` and return them."""
+        """Wait for an ASDU of this type with each cause; remove them from `inbox` and return them."""
         responses: list[Asdu] = []
         for cause in causes:
 
             def is_it(asdu: Asdu, cause: int = cause) -> bool:
                 return asdu.type_id == type_id and asdu.cause == cause
 
-            await self.until(lambda: any(map(is_it, self.told)))
-            responses.append(self.told.pop(next(n for n, asdu in enumerate(self.told) if is_it(asdu))))
+            await self.until(lambda: any(map(is_it, self.inbox)))
+            responses.append(self.inbox.pop(next(n for n, asdu in enumerate(self.inbox) if is_it(asdu))))
         return responses
 
     def flush(self) -> None:
@@ -226,7 +226,7 @@ class Master:
             raise
         for event in events:
             if isinstance(event, Received):
-                self.told.append(event.asdu)
+                self.inbox.append(event.asdu)
             else:
                 self.events.append(event)
         self.flush()

@@ -86,12 +86,12 @@ def run_with_server(
         async with site.serving():
             master = Master(site, settings=settings)
             await master.start()
-            await master.until(lambda: any(200 in asdu.addresses for asdu in master.told))
-            master.told.clear()
+            await master.until(lambda: any(200 in asdu.addresses for asdu in master.inbox))
+            master.inbox.clear()
             await work(site, master)
 
     run(main())
 
 
 def spontaneous(master: Master) -> list[Asdu]:
-    return [asdu for asdu in master.told if asdu.cause == Cause.SPONTANEOUS]
+    return [asdu for asdu in master.inbox if asdu.cause == Cause.SPONTANEOUS]

@@ -86,13 +86,13 @@ class Peer:
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self._process = process
-        self.said: list[dict[str, Any]] = []
+        self.reports: list[dict[str, Any]] = []
         self._news = asyncio.Event()
 
     async def listen(self) -> None:
         assert self._process.stdout is not None
         async for line in self._process.stdout:
-            self.said.append(json.loads(line))
+            self.reports.append(json.loads(line))
             self._news.set()
 
     def order(self, instruction: str) -> None:
@@ -113,10 +113,10 @@ class Peer:
     async def done(self, instruction: str) -> bool:
         """Send a command to a client and return whether it succeeded."""
         self.order(instruction)
-        await self.until(lambda: any(record.get("order") == instruction for record in self.said))
+        await self.until(lambda: any(record.get("order") == instruction for record in self.reports))
         return bool(
-            self.said.pop(
-                next(n for n, record in enumerate(self.said) if record.get("order") == instruction)
+            self.reports.pop(
+                next(n for n, record in enumerate(self.reports) if record.get("order") == instruction)
             )["done"]
         )
 
@@ -138,7 +138,7 @@ async def c104(role: str, port: int, *more: Path | int) -> AsyncIterator[Peer]:
     peer = Peer(process)
     listening = asyncio.create_task(peer.listen())
     try:
-        await peer.until(lambda: bool(peer.said))
+        await peer.until(lambda: bool(peer.reports))
         yield peer
     finally:
         with contextlib.suppress(ProcessLookupError):

@@ -54,7 +54,7 @@ def asdus(draw: st.DrawFn) -> bytes:
 
 @given(st.lists(asdus(), max_size=20))
 @settings(max_examples=100, deadline=None)
-def test_driver_survives_any_asdu(said: list[bytes]) -> None:
+def test_driver_survives_any_asdu(asdus: list[bytes]) -> None:
     async def body() -> None:
         wires: list[Wire] = []
 
@@ -72,7 +72,7 @@ def test_driver_survives_any_asdu(said: list[bytes]) -> None:
             driver.execute(command("single", value=True), lambda: None)
         )
         await asyncio.sleep(0.1)
-        for number, asdu in enumerate(said):
+        for number, asdu in enumerate(asdus):
             wires[0].feed(apci.i_frame(number, 0, asdu))
             await asyncio.sleep(0.1)
         assert not running.done()

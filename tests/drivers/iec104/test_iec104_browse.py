@@ -28,7 +28,7 @@ def with_station(check):
 
 async def make_good(peer):
     peer.order("good")
-    await peer.until(lambda: {"good": True} in peer.said)
+    await peer.until(lambda: {"good": True} in peer.reports)
 
 
 def test_points_of_an_interrogation_become_tags_with_the_same_values(tmp_path):

@@ -36,19 +36,19 @@ def test_interrogation_is_a_snapshot_and_events_wait_for_its_end(tmp_path: Path)
         (ended,) = await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
         assert (confirmed.negative, confirmed.originator, ended.originator) == (False, 9, 9)
         await master.rest(5)
-        causes = [item.cause for item in master.told]
+        causes = [item.cause for item in master.inbox]
         first = causes.index(Cause.INTERROGATED_BY_STATION)
         count = causes.count(Cause.INTERROGATED_BY_STATION)
         assert set(causes[first : first + count]) == {Cause.INTERROGATED_BY_STATION}, "nothing in between"
         snapshot = {
             address: item.columns[0][index]
-            for item in master.told[first : first + count]
+            for item in master.inbox[first : first + count]
             for index, address in enumerate(item.addresses)
         }
         assert set(snapshot) == {1, 2, 3, 100, 101}, "counters are asked for by counter interrogations"
         assert snapshot[101] == 2 * snapshot[100], "both of one scan"
-        before = [item.columns[0][0] for item in master.told[:first] if item.addresses == (100,)]
-        after = [item.columns[0][0] for item in master.told[first + count :] if item.addresses == (100,)]
+        before = [item.columns[0][0] for item in master.inbox[:first] if item.addresses == (100,)]
+        after = [item.columns[0][0] for item in master.inbox[first + count :] if item.addresses == (100,)]
         assert all(value <= snapshot[100] for value in before)
         assert after[0] == snapshot[100] + 1, "every change since the snapshot follows"
         assert after == list(range(after[0], after[0] + len(after)))
@@ -66,7 +66,7 @@ def test_interrogation_response_that_starts_early_is_not_interrupted(
         master.delay_s = lambda: 0.3
         master.interrogate()
         await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
-        causes = [item.cause for item in master.told]
+        causes = [item.cause for item in master.inbox]
         first, count = causes.index(Cause.INTERROGATED_BY_STATION), causes.count(20)
         assert count > 20
         assert set(causes[first : first + count]) == {Cause.INTERROGATED_BY_STATION}
@@ -80,7 +80,7 @@ def test_group_interrogation_and_deactivation(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         master.interrogate(22)
         await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
-        addresses = [item.addresses for item in master.told if item.cause == Cause.INTERROGATED_BY_GROUP_2]
+        addresses = [item.addresses for item in master.inbox if item.cause == Cause.INTERROGATED_BY_GROUP_2]
         assert addresses == [(2,), (3,)]
         master.interrogate(36)
         await master.wait_for_responses(TypeId.C_IC_NA_1, CON, CON, TERM)
@@ -96,8 +96,8 @@ def test_group_interrogation_and_deactivation(tmp_path: Path) -> None:
         (ended,) = await master.wait_for_responses(TypeId.C_IC_NA_1, Cause.DEACTIVATION_CONFIRMATION)
         assert not ended.negative
         await master.rest(20)
-        assert not [item for item in master.told if item.cause == TERM]
-        assert len([item for item in master.told if item.cause == Cause.INTERROGATED_BY_STATION]) < 20
+        assert not [item for item in master.inbox if item.cause == TERM]
+        assert len([item for item in master.inbox if item.cause == Cause.INTERROGATED_BY_STATION]) < 20
 
     server = "k: 1, sizes: {asdu: 32}"
     run_with_server(tmp_path, work, server=server, settings=Settings(w=1), exposed=EXPOSED + MANY)
@@ -106,8 +106,8 @@ def test_group_interrogation_and_deactivation(tmp_path: Path) -> None:
 def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         def reading() -> int:
-            counters = [item for item in master.told if item.type_id == TypeId.M_IT_NA_1]
-            master.told.clear()
+            counters = [item for item in master.inbox if item.type_id == TypeId.M_IT_NA_1]
+            master.inbox.clear()
             (asdu,) = counters
             assert (asdu.addresses, asdu.cause) == ((200,), Cause.REQUESTED_BY_GENERAL_COUNTER)
             return int(asdu.columns[0][0])
@@ -121,7 +121,7 @@ def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
         await master.wait_for_responses(TypeId.C_CI_NA_1, CON, TERM)
         site.plant.registers[1][25] = 2000
         await master.rest(2)
-        master.told.clear()
+        master.inbox.clear()
         master.interrogate_counters()
         await master.wait_for_responses(TypeId.C_CI_NA_1, TERM)
         assert reading() == 1000, "as it was frozen"
@@ -129,15 +129,15 @@ def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
         await other.start()
         other.interrogate_counters()
         await other.wait_for_responses(TypeId.C_CI_NA_1, TERM)
-        live = [item.columns[0] for item in other.told if item.type_id == TypeId.M_IT_NA_1]
+        live = [item.columns[0] for item in other.inbox if item.type_id == TypeId.M_IT_NA_1]
         assert live == [(2000,)], "without a freeze, a master reads the live value"
         master.interrogate_counters(freeze=Freeze.FREEZE)
         await master.wait_for_responses(TypeId.C_CI_NA_1, TERM)
         master.interrogate_counters(request=3)
         await master.wait_for_responses(TypeId.C_CI_NA_1, TERM)
-        (group,) = [item for item in master.told if item.cause == Cause.REQUESTED_BY_COUNTER_GROUP_3]
+        (group,) = [item for item in master.inbox if item.cause == Cause.REQUESTED_BY_COUNTER_GROUP_3]
         assert group.columns[0] == (2000,)
-        master.told.clear()
+        master.inbox.clear()
         for freeze in (Freeze.RESET, Freeze.FREEZE_AND_RESET):
             master.interrogate_counters(freeze=freeze)
             (rejection,) = await master.wait_for_responses(TypeId.C_CI_NA_1, CON)
@@ -156,8 +156,8 @@ def test_threshold_is_a_deadband_per_client_group(tmp_path: Path) -> None:
 
         async def reported(*raw: int) -> list[float]:
             """Set the level to each value (in tenths) in turn and return what is reported."""
-            master.told.clear()
-            other.told.clear()
+            master.inbox.clear()
+            other.inbox.clear()
             for value in raw:
                 site.plant.registers[1][22] = value
                 await master.rest(2.5)
@@ -270,7 +270,7 @@ def test_bad_value_of_type_without_quality_is_not_sent(tmp_path: Path) -> None:
         assert rejection.negative
         master.interrogate()
         await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
-        snapshot = [item for item in master.told if item.cause == Cause.INTERROGATED_BY_STATION]
+        snapshot = [item for item in master.inbox if item.cause == Cause.INTERROGATED_BY_STATION]
         assert snapshot
         assert TypeId.M_ME_ND_1 not in {item.type_id for item in snapshot}
 
@@ -357,10 +357,10 @@ def test_each_group_gets_all_events_over_its_started_connection(tmp_path: Path) 
         await other.start()
         await master.rest(3)
         await standby.rest(3)
-        assert standby.told == []
+        assert standby.inbox == []
         standby.session.start()
         standby.flush()
-        await standby.until(lambda: len(standby.told) >= 3)
+        await standby.until(lambda: len(standby.inbox) >= 3)
         assert master.is_cut, "one at a time"
         counts = [
             item.columns[0][index]
@@ -413,7 +413,7 @@ def test_cyclic_and_background_transmission(tmp_path: Path) -> None:
             master = Master(site)
             await master.start()
             await master.rest(121)
-            causes = [(item.addresses[0], item.cause) for item in master.told if item.type_id != 70]
+            causes = [(item.addresses[0], item.cause) for item in master.inbox if item.type_id != 70]
             assert causes.count((1, Cause.PERIODIC)) == 60
             assert causes.count((2, Cause.BACKGROUND_SCAN)) == 2
             assert causes.count((2, Cause.SPONTANEOUS)) == 1
@@ -430,14 +430,14 @@ def test_while_stopped_events_wait_and_a_command_ends_the_connection(tmp_path: P
         master.session.stop()
         master.flush()
         await master.until(lambda: master.session.state.value == "stopped")
-        last = [item.columns[0][0] for item in master.told if item.addresses == (100,)]
-        master.told.clear()
+        last = [item.columns[0][0] for item in master.inbox if item.addresses == (100,)]
+        master.inbox.clear()
         await master.rest(10)
-        assert master.told == []
+        assert master.inbox == []
         master.session.start()
         master.flush()
-        await master.until(lambda: len(master.told) >= 3)
-        counts = [n for item in master.told if 100 in item.addresses for n in item.columns[0]]
+        await master.until(lambda: len(master.inbox) >= 3)
+        counts = [n for item in master.inbox if 100 in item.addresses for n in item.columns[0]]
         assert counts[0] == (last[-1] if last else counts[0] - 1) + 1
         assert len(counts) >= 10
         assert master.wire is not None
@@ -477,14 +477,14 @@ def test_vanished_client_is_disconnected_and_missed_events_are_resent(tmp_path: 
     async def work(site: ControlledSite, master: Master) -> None:
         await master.rest(5)
         master.is_held = True
-        before = [n for item in master.told if 100 in item.addresses for n in item.columns[0]]
+        before = [n for item in master.inbox if 100 in item.addresses for n in item.columns[0]]
         await master.until(lambda: master.is_cut, within_s=40)
         master.cut()
         await master.rest(30)
         reconnected = Master(site)
         await reconnected.start()
         await reconnected.rest(5)
-        after = [n for item in reconnected.told if 100 in item.addresses for n in item.columns[0]]
+        after = [n for item in reconnected.inbox if 100 in item.addresses for n in item.columns[0]]
         assert after[0] <= before[-1] + 1
         assert after == list(range(after[0], after[0] + len(after)))
 
@@ -506,7 +506,7 @@ def test_connection_storm_leaks_nothing(tmp_path: Path) -> None:
         last = Master(site)
         await last.start()
         await last.rest(3)
-        counts = [n for item in last.told if 100 in item.addresses for n in item.columns[0]]
+        counts = [n for item in last.inbox if 100 in item.addresses for n in item.columns[0]]
         assert counts == list(range(counts[0], counts[0] + len(counts)))
 
     run_with_server(tmp_path, work)
@@ -532,7 +532,7 @@ def test_malformed_asdu_does_not_end_the_connection(
     async def work(site: ControlledSite, master: Master) -> None:
         master.send(Asdu(type_id, Cause.ACTIVATION, STATION, raw=bytes.fromhex(body), count=1))
         await master.rest(2)
-        assert [(item.cause, item.negative) for item in master.told if item.type_id == type_id] == answers
+        assert [(item.cause, item.negative) for item in master.inbox if item.type_id == type_id] == answers
         assert master.session.in_flight == 0, "acknowledged: else it would come again"
         master.interrogate()
         await master.wait_for_responses(TypeId.C_IC_NA_1, CON, TERM)

@@ -27,7 +27,7 @@ def test_command_is_confirmed_after_the_device_write(tmp_path: Path) -> None:
         await master.rest(2.5)
         registers[20] = 1
         await master.rest(2.5)
-        causes = [asdu.cause for asdu in master.told if asdu.addresses == (1,)]
+        causes = [asdu.cause for asdu in master.inbox if asdu.addresses == (1,)]
         assert causes == [Cause.RETURN_REMOTE, Cause.SPONTANEOUS], "off by command, on spontaneously"
         master.request(TypeId.C_SE_NC_1, 12.5, 0, address=3)
         await master.wait_for_responses(TypeId.C_SE_NC_1, CON, TERM)
@@ -43,7 +43,7 @@ def test_command_is_confirmed_after_the_device_write(tmp_path: Path) -> None:
         (rejection,) = await master.wait_for_responses(TypeId.C_SC_NA_1, CON)
         assert rejection.negative, "it is unknown whether the device executed the command"
         await master.rest(5)
-        assert not [asdu for asdu in master.told if asdu.cause == TERM]
+        assert not [asdu for asdu in master.inbox if asdu.cause == TERM]
 
     run_with_server(tmp_path, work)
 

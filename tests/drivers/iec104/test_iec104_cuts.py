@@ -30,7 +30,7 @@ def counts_of(master: Master, first: int = 0) -> list[int]:
     """Return the counting register's value in each event."""
     return [
         asdu.columns[0][index]
-        for asdu in master.told[first:]
+        for asdu in master.inbox[first:]
         if asdu.cause == Cause.SPONTANEOUS
         for index, address in enumerate(asdu.addresses)
         if address == 100
@@ -64,7 +64,7 @@ class Breaking:
         """Run one connection from STARTDT to its end."""
         master, chance = self.master, self.random
         master.is_held = False
-        first = len(master.told)
+        first = len(master.inbox)
         await master.start()
         await master.rest(chance.choice((0.05, 0.5, 3.0, 8.0)))
         if chance.random() < 0.3:

@@ -148,8 +148,8 @@ def test_our_controlling_station_interrogates_commands_and_sets_the_clock_of_c10
             ]
             clock = single_asdu(T.C_CS_NA_1, Cause.ACTIVATION, 0, (WHEN,))
             assert not (await request_mirror(pump, clock, Cause.ACTIVATION_CONFIRMATION)).negative
-            await peer.until(lambda: any("clock" in record for record in peer.said))
-            assert [record["clock"] for record in peer.said if "clock" in record] == [
+            await peer.until(lambda: any("clock" in record for record in peer.reports))
+            assert [record["clock"] for record in peer.reports if "clock" in record] == [
                 "2026-03-04T05:06:07.890"
             ]
             test = single_asdu(T.C_TS_TA_1, Cause.ACTIVATION, 0, (0x1234, WHEN))
@@ -176,8 +176,8 @@ def test_c104_accepts_all_our_commands() -> None:
                 response = await request_mirror(pump, command, Cause.ACTIVATION_CONFIRMATION)
                 assert response == confirmation(command)
                 # awaited here
-                await peer.until(lambda: peer.said[-1].get("command") == type_id.name)  # noqa: B023
-                check_reported_command(type_id, row, peer.said[-1])
+                await peer.until(lambda: peer.reports[-1].get("command") == type_id.name)  # noqa: B023
+                check_reported_command(type_id, row, peer.reports[-1])
             rejected = single_asdu(T.C_SC_NA_1, Cause.ACTIVATION, 2999, (1,))
             assert (await request_mirror(pump, rejected, Cause.ACTIVATION_CONFIRMATION)) == confirmation(
                 rejected, negative=True
@@ -368,7 +368,7 @@ def test_c104_interrogates_and_sets_the_clock_of_our_controlled_station() -> Non
         async with controlled_station() as (_, station, peer):
             assert await peer.done("interrogation")
             assert await peer.done("counters")
-            values = {record["value"]: record for record in peer.said if "value" in record}
+            values = {record["value"]: record for record in peer.reports if "value" in record}
             for type_id, kind in KINDS.items():
                 if "time" not in LAYOUTS[type_id].fields:
                     check_value(kind, values[type_id.name])
@@ -438,15 +438,15 @@ def test_c104_handles_spontaneous_values_test_frames_and_stopdt() -> None:
             for type_id in KINDS:
                 session.send(station_object(type_id, Cause.SPONTANEOUS), token=type_id)
             pump.flush()
-            await peer.until(lambda: sum("value" in record for record in peer.said) == len(KINDS))
+            await peer.until(lambda: sum("value" in record for record in peer.reports) == len(KINDS))
             for record, (type_id, kind) in zip(
-                (s for s in peer.said if "value" in s), KINDS.items(), strict=True
+                (s for s in peer.reports if "value" in s), KINDS.items(), strict=True
             ):
                 assert record["value"] == type_id.name
                 check_value(kind, record)
                 if "time" in LAYOUTS[type_id].fields:
                     assert record["recorded_at"] == "2026-03-04T05:06:07.890"
-            peer.said.clear()
+            peer.reports.clear()
             sent = 0
             while sent < SPONTANEOUS:
                 while session.capacity() and sent < SPONTANEOUS:
@@ -454,8 +454,8 @@ def test_c104_handles_spontaneous_values_test_frames_and_stopdt() -> None:
                     sent += 1
                 pump.flush()
                 await pump.until(lambda: session.capacity() > 0)
-            await peer.until(lambda: sum("value" in record for record in peer.said) == SPONTANEOUS)
-            assert [record["actual"] for record in peer.said if "value" in record] == [
+            await peer.until(lambda: sum("value" in record for record in peer.reports) == SPONTANEOUS)
+            assert [record["actual"] for record in peer.reports if "value" in record] == [
                 *map(float, range(SPONTANEOUS))
             ]
             assert await peer.done("mute")

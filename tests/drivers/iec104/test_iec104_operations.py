@@ -138,7 +138,7 @@ def test_coil_takes_no_pulse_but_any_double_command(tmp_path: Path) -> None:
         assert not registers[20]
         master.interrogate()
         await master.wait_for_responses(TypeId.C_IC_NA_1, CON, TERM)
-        shown = values_of([asdu for asdu in master.told if asdu.type_id < TypeId.C_SC_NA_1])
+        shown = values_of([asdu for asdu in master.inbox if asdu.type_id < TypeId.C_SC_NA_1])
         assert (1 in shown, 11 in shown) == (True, False), "a command-only object has no value"
 
     run_with_server(tmp_path, work, exposed=EXPOSED)
@@ -150,10 +150,10 @@ def test_full_scale_and_scaled_counters_are_valid(tmp_path: Path) -> None:
         await master.wait_for_responses(TypeId.C_SE_NA_1, TERM)
         await master.rest(3)
         assert site.plant.registers[1][22] == 1000
-        assert values_of(master.told)[3] == (32767, 0)
+        assert values_of(master.inbox)[3] == (32767, 0)
         site.plant.registers[1][22] = 3
         await master.rest(3)
-        assert values_of(master.told)[201] == (3, 0)
+        assert values_of(master.inbox)[201] == (3, 0)
 
     run_with_server(tmp_path, work, exposed=EXPOSED)
 
@@ -166,7 +166,7 @@ def test_step_on_a_register_stops_only_its_commands(tmp_path: Path) -> None:
         site.plant.registers[1][21] = 9
         assert not await is_confirmed(master, TypeId.C_RC_NA_1, 2, 2)
         await master.rest(45)
-        assert values_of(master.told)[2] == (9, 0)
+        assert values_of(master.inbox)[2] == (9, 0)
         alarms = site.gateway._ports.service(Alarms)
         assert alarms is not None
         assert "d1/relay on scada, whose commands are rejected" in str(alarms.current())

@@ -68,7 +68,7 @@ def faults(folder: Path, link: str = "", device: str = "", tag: str = "at: 2, ty
 
 
 @pytest.mark.parametrize(
-    ("where", "written", "said"),
+    ("where", "written", "expected_text"),
     [
         ("tag", "at: 0, type: float", "found the number 0, expected the address of an information object"),
         ("tag", "at: 1, type: float", "found 1, which a already uses, expected an unused address"),
@@ -92,10 +92,12 @@ def faults(folder: Path, link: str = "", device: str = "", tag: str = "at: 2, ty
         ("device", "interrogation: {groups: [17]}", "expected"),
     ],
 )  # fmt: skip
-def test_configuration_errors_are_reported(tmp_path: Path, where: str, written: str, said: str) -> None:
+def test_configuration_errors_are_reported(
+    tmp_path: Path, where: str, written: str, expected_text: str
+) -> None:
     keys = {"tag": "at: 300, type: float", where: written}
     errors = faults(tmp_path, keys.get("link", ""), keys.get("device", ""), keys["tag"])
-    assert [line for line in errors if said in line], errors
+    assert [line for line in errors if expected_text in line], errors
 
 
 def test_two_devices_cannot_share_a_common_address(tmp_path: Path) -> None:

@@ -34,7 +34,7 @@ def test_malformed_entry_is_rejected(entry):
 
 
 @pytest.mark.parametrize(
-    ("found", "objection"),
+    ("found", "reason"),
     [
         ((False, GOOD), ""),
         ((True, GOOD), "boiler/running is True"),
@@ -42,6 +42,6 @@ def test_malformed_entry_is_rejected(entry):
         (None, "tag boiler/running does not exist"),
     ],
 )
-def test_restart_requires_condition_known_to_be_true(found, objection):
+def test_restart_requires_condition_known_to_be_true(found, reason):
     condition = Condition("", "running", is_not=True)
-    assert condition.unmet_reason("boiler", lambda _device, _tag: found) == objection
+    assert condition.unmet_reason("boiler", lambda _device, _tag: found) == reason

@@ -192,7 +192,7 @@ def test_a_bad_tag_reverts_the_image_when_the_machine_has_stopped(with_site):
 def test_probation_is_the_longer_time_within_the_deadline(with_site, monkeypatch, watch_s, expected_s):
     async def scenario(site):
         site.is_stopped = True
-        assert (await site.write(issuer=FLEET_ISSUER)).is_passing, "it has no order"
+        assert (await site.write(issuer=FLEET_ISSUER)).is_transient, "it has no order"
         site.updates.expect_order(FirmwareOrder(id="7", version=NEW, watch_s=watch_s))
         await site.write(issuer=FLEET_ISSUER)
         await site.reach("staged", "go_ahead")

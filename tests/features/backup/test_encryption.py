@@ -193,7 +193,7 @@ def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "expected"),
     [
         (b"short\n", "found a passphrase of 5 characters"),
         (b"", "found 0 lines"),
@@ -201,13 +201,13 @@ def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -
         (b"\xff\xfew\0o\0", "expected a passphrase as UTF-8 text"),
     ],
 )
-def test_invalid_passphrase_file_is_rejected(box: Box, tmp_path: Path, content: bytes, said: str) -> None:
+def test_invalid_passphrase_file_is_rejected(box: Box, tmp_path: Path, content: bytes, expected: str) -> None:
     (tmp_path / "words").write_bytes(content)
     rejected = run(
         "backup", tmp_path / "gw", "--passphrase-file", tmp_path / "words", *directory_options(box)
     )
     assert isinstance(rejected.exception, GatewayError)
-    assert said in str(rejected.exception)
+    assert expected in str(rejected.exception)
     assert not (tmp_path / "gw").exists()
 
 

@@ -109,7 +109,7 @@ def test_accounts_are_merged_and_restored_access_is_reported(old: Machine) -> No
     file = old.save(with_secrets=True)
     old.write(accounts("users", anna="2", hired="1") | accounts("tokens", rotated="2", new="1"))
     preview = read_contents(
-        file, "", told=lambda _done, _size: None, state=old.state, config=old.config
+        file, "", on_progress=lambda _done, _size: None, state=old.state, config=old.config
     ).warnings
     done = old.restore(file)
     for expected in (

@@ -104,7 +104,7 @@ def test_action_is_attributed_to_the_user_of_the_socket() -> None:
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "query", "said"),
+    ("method", "path", "query", "expected"),
     [
         ("GET", "/content", "", "id: found 0, expected exactly one document ID"),
         ("GET", "/content", "id=1/2&id=1/3", "id: found 2"),
@@ -122,9 +122,9 @@ def test_action_is_attributed_to_the_user_of_the_socket() -> None:
         ("PUT", "/lab", "do=hold&why=a%0Ab", "why: found 3 characters, expected at most 200, all printable"),
     ],
 )
-def test_invalid_request_is_rejected_with_a_reason(method: str, path: str, query: str, said: str) -> None:
+def test_invalid_request_is_rejected_with_a_reason(method: str, path: str, query: str, expected: str) -> None:
     source = Source()
     code, body = send_request(source, method, path, query)
     assert code == 400
-    assert said in body["error"]
+    assert expected in body["error"]
     assert (source.list_page, source.done) == ([], [])

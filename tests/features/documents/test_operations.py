@@ -30,7 +30,7 @@ def test_undeliverable_document_can_be_dead_lettered_to_unblock_the_queue(tmp_pa
 
         site.respond = respond
         await site.put("bad", "good")
-        await site.until(lambda: any(queue.trouble for queue in site.service.status()))
+        await site.until(lambda: any(queue.last_error for queue in site.service.status()))
         stored = await site.operations.dead_letter("lab", "by joe: broken")
         assert stored.label == "label bad"
         await site.until(lambda: site.lab == ["good"])
@@ -83,7 +83,7 @@ def test_a_release_does_not_wait_for_the_next_attempt(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         site.respond = unreachable
         await site.put("1")
-        await site.until(lambda: any(queue.trouble for queue in site.service.status()))
+        await site.until(lambda: any(queue.last_error for queue in site.service.status()))
         began_s = asyncio.get_running_loop().time()
         site.respond = lambda _: None
         site.service.senders["lab"]._backoff = Backoff(first_s=7200, limit_s=7200)

@@ -127,8 +127,8 @@ def test_errors_not_caused_by_the_input_propagate(kind: type[BaseException]) -> 
     [
         ({"waiting": 3}, ComponentState.OK, 3),
         ({"waiting": 3, "awaiting_confirmation": 3}, ComponentState.OK, 0),
-        ({"waiting": 3, "awaiting_confirmation": 3, "trouble": "lost"}, ComponentState.OK, 3),
-        ({"waiting": 3, "trouble": "lost", "oldest_ns": -(10**12)}, ComponentState.DOWN, 3),
+        ({"waiting": 3, "awaiting_confirmation": 3, "last_error": "lost"}, ComponentState.OK, 3),
+        ({"waiting": 3, "last_error": "lost", "oldest_ns": -(10**12)}, ComponentState.DOWN, 3),
         ({"waiting": 3, "held": "by anna"}, ComponentState.DOWN, 0),
         ({"held": "by anna"}, ComponentState.STANDBY, 0),
         ({"refused": 1}, ComponentState.DEGRADED, 0),
@@ -139,14 +139,15 @@ def test_component_state_of_a_destination(
 ) -> None:
     counts = dict.fromkeys(("waiting", "waiting_bytes", "oldest_ns", "delivered", "refused", "lost"), 0)
     queue = QueueStatus(
-        **{"name": "lab", "is_configured": True, "held": None, "trouble": "", **counts, **facts}
+        **{"name": "lab", "is_configured": True, "held": None, "last_error": "", **counts, **facts}
     )
     view = queue_view(queue, driver="hl7", now_ns=0, counters={})
     component = destination_component(queue, view, task="documents to lab", is_uplink=False)
     assert (component.id, component.state, component.pending) == ("destination/lab", state, pending)
 
 
-def test_component_state_of_a_source() -> None:
-    (source,) = source_components("his", SimpleNamespace(trouble="no folder"), handled=0, task="t")
+@pytest.mark.parametrize("attribute", ["last_error", "trouble"], ids=["current name", "released name"])
+def test_component_state_of_a_source(attribute: str) -> None:
+    (source,) = source_components("his", SimpleNamespace(**{attribute: "no folder"}), handled=0, task="t")
     assert (source.id, source.state, source.tasks) == ("source/his", ComponentState.DOWN, ("t",))
     assert source.message == "no documents are arriving from his: no folder"

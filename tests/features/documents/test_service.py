@@ -95,7 +95,7 @@ def test_unreachable_destination_is_reported(tmp_path: Path) -> None:
         await documents.accept(Document.of("hl7v2", b"x"), fields={})
         await tried.wait()
         await asyncio.sleep(0)
-        assert documents.status()[0].trouble == "10.0.0.9:2575: connection refused"
+        assert documents.status()[0].last_error == "10.0.0.9:2575: connection refused"
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         await documents.stop()

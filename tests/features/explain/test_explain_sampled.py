@@ -56,7 +56,7 @@ def test_message_newer_than_the_last_scan_is_shown_separately(
     )  # fmt: skip
     monkeypatch.setattr(explain, "held", lambda *_args: b"\x05\x00")
     guide = ValueTracer(
-        compiled, clock=SystemClock(), routes=lambda *_rule: (), objection=lambda _command: "",
+        compiled, clock=SystemClock(), routes=lambda *_rule: (), rejection_reason=lambda _command: "",
         command_topics=lambda _tag: (), live=Running(reading),  # type: ignore[arg-type]  # a partial fake
     )  # fmt: skip
     explanation = guide.explain(ExplainRequest(tag="pump/speed"))

@@ -113,7 +113,7 @@ def test_remote_analyst_is_preferred_and_the_example_analyst_works():
 
 
 @pytest.mark.parametrize(
-    "said",
+    "stub_response",
     [
         b"{",
         b'{"id": "another", "value": 1, "low": 0, "high": 2, "confidence": 1}',
@@ -121,10 +121,10 @@ def test_remote_analyst_is_preferred_and_the_example_analyst_works():
         None,
     ],
 )
-def test_forecast_is_local_without_a_valid_remote_response_in_time(said):
+def test_forecast_is_local_without_a_valid_remote_response_in_time(stub_response):
 
     def respond(payload):
-        return said and said.replace(b"%s", json.loads(payload)["id"].encode())
+        return stub_response and stub_response.replace(b"%s", json.loads(payload)["id"].encode())
 
     site = Site([50.0] * 50, respond, uplink="cloud", topic="t", within="1s")
     site.section = site.section.model_copy(update={"within_ns": 50_000_000})

@@ -118,6 +118,6 @@ def test_result_during_a_server_outage_is_reported_later(keeper: RunningServer) 
     keeper.start()
     with gateway.running():
         keeper.await_serving()
-        until(lambda: phases(keeper) == {"pump-1": ["kept"]}, "the server is told")
+        until(lambda: phases(keeper) == {"pump-1": ["kept"]}, "the server has the report")
         until(lambda: not gateway.send_request().unreached_s, "it has reached the server")
         assert not gateway.locations.request.exists()

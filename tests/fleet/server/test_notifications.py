@@ -107,7 +107,7 @@ def test_webhook_gets_publication_and_stop_signed_per_standard_webhooks(
         (stop,) = until(
             lambda: [message for message in receiver.accepted() if message["event"] == "stopped"], "the stop"
         )
-        until(lambda: not server.view().troubles, "no trouble")
+        until(lambda: not server.view().troubles, "no errors")
 
     assert (stop["server"], stop["rollout"], stop["title"]) == ("keeper", number, "maps meters 1")
     assert "no values" in stop["reason"]

@@ -35,7 +35,7 @@ class Device(DeviceCommands[Target, int]):
         self.refusal = ""
         self.shows: Value = None  # the value returned when it is read
 
-    def objection(self, target: Target, value: Value) -> str:
+    def check_value(self, target: Target, value: Value) -> str:
         return "found text" if isinstance(value, str) else ""
 
     def needs_selection(self, target: Target) -> bool:
@@ -110,8 +110,8 @@ def test_executor_implements_the_driver_protocols() -> None:
         assert isinstance(executor, SelectTarget)
         target: CommandTarget = executor
         assert (await target.execute(command("a"), noop)).outcome is Outcome.SENT
-        assert executor.value_objection(command("a", "x")) == "found text"
-        assert not executor.value_objection(command("nothing", "x"))
+        assert executor.validate_command(command("a", "x")) == "found text"
+        assert not executor.validate_command(command("nothing", "x"))
 
     run_script(script)
 

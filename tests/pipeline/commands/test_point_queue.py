@@ -30,7 +30,7 @@ class SlowPlant(Site):
         self.value_max = 1000.0
         self.configure()
         self.route.execute = self.write  # type: ignore[method-assign]  # a slow device
-        self.route.value_objection = self.value_objection  # type: ignore[attr-defined]  # with a value limit
+        self.route.validate_command = self.validate_command  # type: ignore[attr-defined]  # with a value limit
 
     def configure(self, **changes: Any) -> None:
         queues = {"every": Queue.EVERY, "latest": Queue.LATEST, "switch": Queue.NEVER}
@@ -44,7 +44,7 @@ class SlowPlant(Site):
             }
         )
 
-    def value_objection(self, command: Command) -> str:
+    def validate_command(self, command: Command) -> str:
         return "" if command.value <= self.value_max else "found too much"  # type: ignore[operator]  # numbers here
 
     async def write(self, command: Command, _on_sent: Callable[[], None]) -> CommandResult:
@@ -227,6 +227,6 @@ def test_bridge_commands_share_the_queue(tag: str, written: list[float]) -> None
         )
         assert (first.outcome, last.outcome) == (Outcome.SENT, Outcome.SENT)
         if tag == "latest":  # final, because a retry a second later would undo the newer command
-            assert (bridge.cause, bridge.is_passing) == (RefusalCause.OVERTAKEN, False)
+            assert (bridge.cause, bridge.is_transient) == (RefusalCause.OVERTAKEN, False)
 
     assert run_script(script).written == written

@@ -58,7 +58,7 @@ def test_limits(tmp_path, driver, tag, value, reason):
     async def main():
         conversions = compile_expressions(config, parts.layouts).conversions
         real = ScaledTarget(parts.make_driver(sink=RecordingSink(), clock=SystemClock()), {}, {}, conversions)
-        site.route.written_value, site.route.value_objection = real.written_value, real.value_objection
+        site.route.written_value, site.route.validate_command = real.written_value, real.validate_command
         site.gatekeeper.use_points(Writables(config, parts.layouts))
         return await site.execute(site.command("t", value))
 

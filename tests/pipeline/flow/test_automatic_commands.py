@@ -42,14 +42,14 @@ def test_bridge_command_is_audited_separately_and_its_id_is_not_stored() -> None
 def test_invalid_value_is_a_permanent_rejection_and_offline_a_transient_one() -> None:
     site = Site()
     rejected = send_from_bridge(site, value=2500.0)
-    assert (rejected.outcome, rejected.is_passing) == (Outcome.REJECTED, False)
+    assert (rejected.outcome, rejected.is_transient) == (Outcome.REJECTED, False)
     assert "above 2000" in rejected.reason
     site.offline = "no answer"
     rejected = send_from_bridge(site)
-    assert (rejected.reason, rejected.is_passing) == ("p1 is offline: no answer", True)
+    assert (rejected.reason, rejected.is_transient) == ("p1 is offline: no answer", True)
     site.offline = ""
     assert send_from_bridge(site, "slow", 1).outcome is Outcome.VERIFIED
-    assert send_from_bridge(site, "slow", 2).is_passing
+    assert send_from_bridge(site, "slow", 2).is_transient
     site.clock.now_ns += SECOND
     assert send_from_bridge(site, "slow", 2).outcome is Outcome.VERIFIED
     assert len(site.route.seen) == 2
@@ -59,7 +59,7 @@ def test_bridge_command_that_cannot_be_audited_is_not_executed() -> None:
     site = Site()
     site.disk.room = 10
     rejected = send_from_bridge(site)
-    assert rejected.is_passing
+    assert rejected.is_transient
     assert "cannot be audited" in rejected.reason
     assert not site.route.seen
     assert site.disk.room == 10
@@ -82,7 +82,7 @@ def test_bridges_use_no_operator_slot_and_a_point_runs_one_command_at_a_time() -
         assert site.gatekeeper.levels()[2].limit == IN_PROGRESS_MAX
         assert "busy" in (await site.execute(site.command())).reason
         second = await site.gatekeeper.execute_automatic(parsed, site.route, issuer="bridge:c/d")
-        assert second.is_passing
+        assert second.is_transient
         assert "busy" in second.reason
         gate.set()
         assert (await running).outcome is Outcome.VERIFIED
@@ -95,7 +95,7 @@ def test_repeated_rejection_for_the_same_reason_is_audited_once() -> None:
     site = Site()
     site.offline = "no answer"
     for _ in range(5):
-        assert send_from_bridge(site).is_passing
+        assert send_from_bridge(site).is_transient
     site.offline = "another reason"
     send_from_bridge(site)
     site.offline = ""

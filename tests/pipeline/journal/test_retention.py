@@ -162,12 +162,12 @@ def test_low_disk_space_deletes_history_first_and_logs_it(caplog: pytest.LogCapt
     assert "deleting history before its retention period ends" in caplog.text
 
 
-@pytest.mark.parametrize("is_told", [True, False])
+@pytest.mark.parametrize("is_reported", [True, False])
 def test_suddenly_full_disk_gets_space_by_deleting_history(
-    is_told: bool, monkeypatch: pytest.MonkeyPatch
+    is_reported: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disk = FaultyFileSystem()
-    if not is_told:  # for example a quota: free space is reported but cannot be used
+    if not is_reported:  # for example a quota: free space is reported but cannot be used
         monkeypatch.setattr(disk, "free_bytes", lambda _directory: 1 << 40)
     bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     bench.run_for(300)

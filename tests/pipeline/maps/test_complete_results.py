@@ -142,7 +142,7 @@ def test_other_adt_events_are_passed_on_with_their_code(event: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("read", "said"),
+    ("read", "expected"),
     [
         ("fields: {a: {as: number}}", "found both at and body, or neither"),
         (
@@ -153,11 +153,11 @@ def test_other_adt_events_are_passed_on_with_their_code(event: str) -> None:
         ("any: [a], fields: {a: {body: '{.x}'}}", "which has body or unless"),
     ],
 )
-def test_an_invalid_field_is_reported_with_its_location(read: str, said: str, tmp_path: Path) -> None:
+def test_an_invalid_field_is_reported_with_its_location(read: str, expected: str, tmp_path: Path) -> None:
     file = tmp_path / "own.yaml"
     file.write_text(
         f"map: {{title: t, sources: []}}\nread: {{type: json, {read}}}\nwrite: [{{topic: x}}]\n"
         "cases: [{name: n, example: computed, given: {}, expect: {}}]\n"
     )
-    with pytest.raises(ConfigError, match=rf"own\.yaml:2:\d+: .*{said}"):
+    with pytest.raises(ConfigError, match=rf"own\.yaml:2:\d+: .*{expected}"):
         document_translator(load_document_map(file), gateway="gw", site="s")

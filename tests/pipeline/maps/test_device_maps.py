@@ -74,7 +74,7 @@ TYPE = '"hr:1020", type: '
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "expected"),
     [
         ("current-l2: 1.011", "current-l2: 1.012", "found current-l2 = 1.011, good, expected 1.012, good"),
         ("power: 98.661", "power: {value: null, quality: bad/invalid}", "98.661, good, expected None, bad"),
@@ -92,7 +92,7 @@ TYPE = '"hr:1020", type: '
     ],
 )  # fmt: skip
 def test_failing_case_is_reported_with_its_location(
-    before: str, after: str, said: str, tmp_path: Path
+    before: str, after: str, expected: str, tmp_path: Path
 ) -> None:
     text = KEBA.read_text()
     assert before in text
@@ -101,7 +101,7 @@ def test_failing_case_is_reported_with_its_location(
     done = CliRunner().invoke(cli, ["test-maps", str(file)])
     assert done.exit_code != 0
     output = done.output + (str(done.exception) if done.exception else "")
-    assert said in output
+    assert expected in output
     assert re.search(r"keba-p30\.yaml:\d+:\d+: ", output)
 
 
@@ -132,7 +132,7 @@ def test_cases_can_read_and_write_calculated_tags(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "expected"),
     [
         (
             '{text: "on"}',
@@ -142,11 +142,11 @@ def test_cases_can_read_and_write_calculated_tags(tmp_path: Path) -> None:
         ('{text: "on"}', "{text: 1}", "expected only text in quotes"),
     ],
 )
-def test_cases_with_text_are_reported_as_text(before: str, after: str, said: str, tmp_path: Path) -> None:
+def test_cases_with_text_are_reported_as_text(before: str, after: str, expected: str, tmp_path: Path) -> None:
     file = tmp_path / "plug.yaml"
     file.write_text((ROOT / "translation_maps/mqtt/tasmota-plug.yaml").read_text().replace(before, after))
     done = CliRunner().invoke(cli, ["test-maps", str(file)])
-    assert said in done.output + str(done.exception)
+    assert expected in done.output + str(done.exception)
 
 
 def test_commands_list_show_and_test_the_maps(tmp_path: Path) -> None:

@@ -45,7 +45,7 @@ def test_result_survives_a_round_trip_through_fhir() -> None:
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "expected_text"),
     [
         ("value:    {at: OBX-5,", "value:    {at: OBX-0,", ("found 'OBX-0', expected a field path such "
         "as PID-5.1")),
@@ -59,7 +59,9 @@ def test_result_survives_a_round_trip_through_fhir() -> None:
         ("refused: \"OBX-11", "refused: \"OBX-12", "- refused: OBX-12"),
     ],
 )  # fmt: skip
-def test_map_error_is_reported_with_its_location(before: str, after: str, said: str, tmp_path: Path) -> None:
+def test_map_error_is_reported_with_its_location(
+    before: str, after: str, expected_text: str, tmp_path: Path
+) -> None:
     text = ORU.read_text()
     assert before in text
     file = tmp_path / "own.yaml"
@@ -67,7 +69,7 @@ def test_map_error_is_reported_with_its_location(before: str, after: str, said: 
     done = CliRunner().invoke(cli, ["test-maps", str(file)])
     assert done.exit_code != 0
     output = done.output + (str(done.exception) if done.exception else "")
-    assert said in output
+    assert expected_text in output
     assert re.search(r"own\.yaml:\d+:\d+: ", output)
 
 

@@ -84,7 +84,7 @@ def test_case_that_matches_the_site_passes(case: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("case", "said"),
+    ("case", "expected"),
     [
         ("given: {pump/flow: 2}, expect: {a/pump/flow: {v: 121}}", ["a/pump/flow", "- v: 121", "+ v: 120"]),
         ("given: {pump/flow: 2}, expect: {}", ["a/pump/flow", "+ {"]),
@@ -103,16 +103,16 @@ def test_case_that_matches_the_site_passes(case: str, tmp_path: Path) -> None:
         ("SET: '601'}, written: {pump/flow: 10}", ["- pump/flow: 10", "+ refused: "]),
     ],
 )  # fmt: skip
-def test_failing_case_is_shown_as_a_diff(case: str, said: list[str], tmp_path: Path) -> None:
+def test_failing_case_is_shown_as_a_diff(case: str, expected: list[str], tmp_path: Path) -> None:
     done = run(tmp_path, case)
     assert done.exit_code == 1, done.output
     assert "own.yaml:2:5: x" in done.output
-    for part in said:
+    for part in expected:
         assert part in done.output
 
 
 @pytest.mark.parametrize(
-    ("case", "said"),
+    ("case", "expected"),
     [
         ("expect: {}", "found neither given nor message, expected exactly one of them"),
         (
@@ -125,11 +125,11 @@ def test_failing_case_is_shown_as_a_diff(case: str, said: list[str], tmp_path: P
         ("given: {a/b: 1}, expekt: {}", "unknown key 'expekt'"),
     ],
 )
-def test_invalid_case_is_rejected_with_its_location(case: str, said: str, tmp_path: Path) -> None:
+def test_invalid_case_is_rejected_with_its_location(case: str, expected: str, tmp_path: Path) -> None:
     done = run(tmp_path, case)
     assert done.exit_code != 0
     assert re.search(r"own\.yaml:2:\d+: ", str(done.exception))
-    assert said in str(done.exception)
+    assert expected in str(done.exception)
 
 
 def test_single_case_file_can_be_run_and_a_site_without_cases_is_an_error(tmp_path: Path) -> None:

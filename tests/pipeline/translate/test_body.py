@@ -181,7 +181,7 @@ RECURSIVE_SHAPES = {
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "expected_text"),
     [
         ({"a": "{name | nmber}"}, "no shape, table or conversion 'nmber'"),
         ({"a": "{na me}"}, "expected a field path such as"),
@@ -197,8 +197,8 @@ RECURSIVE_SHAPES = {
         (["{name}"], "expected an object"),
     ],
 )
-def test_invalid_body_is_rejected_at_compile_time(body: Any, said: str) -> None:
-    with pytest.raises(RuleError, match=said):
+def test_invalid_body_is_rejected_at_compile_time(body: Any, expected_text: str) -> None:
+    with pytest.raises(RuleError, match=expected_text):
         translate(body, shapes=RECURSIVE_SHAPES)
 
 

@@ -91,7 +91,7 @@ def test_end_time_is_clamped_to_now() -> None:
 
 
 @pytest.mark.parametrize(
-    ("query", "said"),
+    ("query", "expected_text"),
     [
         ("", "tag: found none, expected device/tag"),
         ("tag=pump", "tag: found 'pump', expected device/tag with one slash"),
@@ -109,10 +109,10 @@ def test_end_time_is_clamped_to_now() -> None:
         ("&".join(["tag=a/b"] * 101), "tag: found 101 patterns, expected at most 100"),
     ],
 )  # fmt: skip
-def test_invalid_query_is_rejected(query: str, said: str) -> None:
+def test_invalid_query_is_rejected(query: str, expected_text: str) -> None:
     with pytest.raises(HistoryQueryError) as caught:
         parse_query(query, NOW_NS)
-    assert said in str(caught.value)
+    assert expected_text in str(caught.value)
 
 
 def sample(value: object, quality: int = GOOD) -> Sample:

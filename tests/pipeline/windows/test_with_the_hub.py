@@ -90,7 +90,7 @@ def windows_of(
             sources=(source,),
             tags=(tag,),
             every=Every(unit="step", step_s=3600),
-            said="",
+            description="",
         )
         for source in sources
     ]

@@ -20,7 +20,7 @@ class Peer104:
     """Runs `c104_peer.py ROLE PORT` or another `program`, which reads commands and prints JSON lines."""
 
     def __init__(self, role: str, port: int, *more: str, program: Path = PEER) -> None:
-        self.said: Final[list[dict[str, Any]]] = []
+        self.reports: Final[list[dict[str, Any]]] = []
         self._process: Final = subprocess.Popen(
             [sys.executable, str(program), role, str(port), *more],
             stdin=subprocess.PIPE,
@@ -29,13 +29,13 @@ class Peer104:
         )
         self._listening: Final = threading.Thread(target=self._listen, daemon=True)
         self._listening.start()
-        until(lambda: bool(self.said), f"{program.stem} is ready")
+        until(lambda: bool(self.reports), f"{program.stem} is ready")
 
     def _listen(self) -> None:
         assert self._process.stdout is not None
         for line in self._process.stdout:
             if line.endswith(b"\n"):  # the kill may truncate the last line
-                self.said.append(json.loads(line))
+                self.reports.append(json.loads(line))
 
     def send_command(self, command: str) -> None:
         """Send a command."""
@@ -61,7 +61,9 @@ class StationOf104(Peer104):
 
     def commands(self, address: int) -> list[dict[str, Any]]:
         """Return the commands received at an address, in order."""
-        return [event for event in list(self.said) if event.get("address") == address and "command" in event]
+        return [
+            event for event in list(self.reports) if event.get("address") == address and "command" in event
+        ]
 
 
 class ControlCentre(Peer104):
@@ -72,12 +74,12 @@ class ControlCentre(Peer104):
 
     def order(self, command: str) -> bool:
         """Send a command and return whether it succeeded."""
-        start = len(self.said)
+        start = len(self.reports)
         self.send_command(command)
         results: list[dict[str, Any]] = []
 
         def is_done() -> bool:
-            results[:] = [event for event in self.said[start:] if event.get("order") == command]
+            results[:] = [event for event in self.reports[start:] if event.get("order") == command]
             return bool(results)
 
         until(is_done, f"c104 has done {command}")
@@ -87,6 +89,6 @@ class ControlCentre(Peer104):
         """Return the values received for an object, in order."""
         return [
             event
-            for event in list(self.said)
+            for event in list(self.reports)
             if event.get("address") == address and "value" in event and cause in (None, event["cause"])
         ]

@@ -23,11 +23,11 @@ class Dnp3Master(Peer104):
 
     def order(self, command: str) -> dict[str, Any]:
         """Send a command and return its result."""
-        start = len(self.said)
+        start = len(self.reports)
         self.send_command(command)
 
         def results() -> list[dict[str, Any]]:
-            return [event for event in self.said[start:] if event.get("done") == command]
+            return [event for event in self.reports[start:] if event.get("done") == command]
 
         return until(results, f"opendnp3 has done {command}")[0]
 
@@ -35,7 +35,7 @@ class Dnp3Master(Peer104):
         """Return the values received for a point, in order."""
         return [
             event["is_"]
-            for event in list(self.said)
+            for event in list(self.reports)
             if event.get("value") == kind
             and event["index"] == index
             and is_event in (None, event["is_event"])
@@ -43,8 +43,8 @@ class Dnp3Master(Peer104):
 
     def indicates(self, octet: int, bit: int) -> bool:
         """Return whether a bit of IIN1 or IIN2 was ever set."""
-        return any(event["iin"][octet - 1] >> bit & 1 for event in list(self.said) if "iin" in event)
+        return any(event["iin"][octet - 1] >> bit & 1 for event in list(self.reports) if "iin" in event)
 
     def has_done(self, task: str) -> bool:
         """Return whether an automatic task succeeded."""
-        return {"task": task, "result": "SUCCESS"} in list(self.said)
+        return {"task": task, "result": "SUCCESS"} in list(self.reports)

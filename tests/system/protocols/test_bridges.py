@@ -150,7 +150,7 @@ def test_lost_source_is_flagged_and_reconnected_target_gets_latest_value(
         "and it alone"
     )
     plant.stop()
-    until(lambda: board.setpoints.get((1, 10_000)) == 0, "the board is told that the speed is not known")
+    until(lambda: board.setpoints.get((1, 10_000)) == 0, "the board receives the value for an unknown speed")
     assert board_speed(board) == 40.0, "the board keeps its last value"
 
 

@@ -119,10 +119,12 @@ def check_forwarded_controls(gateway: Gateway, outstation: Peer104, master: Dnp3
 
     def operations() -> list[str]:
         return [
-            next(iter(entry)) for entry in outstation.said if 2 in (entry.get("select"), entry.get("operate"))
+            next(iter(entry))
+            for entry in outstation.reports
+            if 2 in (entry.get("select"), entry.get("operate"))
         ]
 
-    until(lambda: "operate" in operations(), "the bay has told it")
+    until(lambda: "operate" in operations(), "the bay has reported it")
     assert operations() == ["select", "operate"]
     steps = [
         (record.get("step", ""), record["outcome"])
@@ -138,13 +140,13 @@ def check_forwarded_controls(gateway: Gateway, outstation: Peer104, master: Dnp3
 
 def commands(outstation: Peer104, index: int) -> list[dict[str, Any]]:
     """Return the operations that an output received."""
-    return [entry for entry in list(outstation.said) if entry.get("operate") == index]
+    return [entry for entry in list(outstation.reports) if entry.get("operate") == index]
 
 
 def events(master: Dnp3Master, index: int) -> list[dict[str, Any]]:
     """Return the events of an analog input."""
     return [
         entry
-        for entry in list(master.said)
+        for entry in list(master.reports)
         if entry.get("value") == "Analog" and entry["index"] == index and entry["is_event"]
     ]

@@ -109,7 +109,7 @@ def test_opendnp3_starts_up_reads_every_kind_and_receives_events(
     plant.stop()
 
     def is_lost() -> bool:
-        flags = [entry["flags"] for entry in list(client.said) if entry.get("value") == "Analog"]
+        flags = [entry["flags"] for entry in list(client.reports) if entry.get("value") == "Analog"]
         return not flags[-1] & 1 and bool(flags[-1] & 4)
 
     until(is_lost, "the device is gone: not online, communication lost")
@@ -138,7 +138,9 @@ def test_opendnp3_controls_reach_the_device(plant: Plant, master: tuple[Gateway,
     assert {line["issuer"] for line in gateway.audit() if "issuer" in line} == {"scada:master"}
 
     def commands(kind: str) -> list[tuple[Any, str]]:
-        return [(entry["is_"], entry["status"]) for entry in list(client.said) if entry.get("value") == kind]
+        return [
+            (entry["is_"], entry["status"]) for entry in list(client.reports) if entry.get("value") == kind
+        ]
 
     until(lambda: len(commands("BinaryCommandEvent")) == 4, "each control is an event")
     assert commands("BinaryCommandEvent") == [
@@ -150,8 +152,8 @@ def test_opendnp3_controls_reach_the_device(plant: Plant, master: tuple[Gateway,
 def test_opendnp3_sets_a_deadband(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
     gateway, client = master
     client.send_command("deadband 0 2")
-    until(lambda: [entry for entry in client.said if entry.get("done") == "deadband"], "it is written")
-    assert [entry["summary"] for entry in client.said if entry.get("done") == "deadband"] == ["SUCCESS"]
+    until(lambda: [entry for entry in client.reports if entry.get("done") == "deadband"], "it is written")
+    assert [entry["summary"] for entry in client.reports if entry.get("done") == "deadband"] == ["SUCCESS"]
     for word, value in {0x4080: 4.0, 0x40C0: 6.0, 0x40E0: 7.0, 0x4120: 10.0}.items():
         plant.setpoints[1, 102] = word
         until(lambda value=value: gateway.points()["d1/level"]["value"] == value, "it is read")  # type: ignore[misc]  # bound now
@@ -164,13 +166,13 @@ def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Maste
     gateway, client = master
 
     def assign(command: str) -> None:
-        before = len(client.said)
+        before = len(client.reports)
         client.send_command(f"assign {command}")
         until(
-            lambda: [entry for entry in client.said[before:] if entry.get("task") == "USER_TASK"],
+            lambda: [entry for entry in client.reports[before:] if entry.get("task") == "USER_TASK"],
             "it is assigned",
         )
-        assert [entry["result"] for entry in client.said[before:] if entry.get("task") == "USER_TASK"] == [
+        assert [entry["result"] for entry in client.reports[before:] if entry.get("task") == "USER_TASK"] == [
             "SUCCESS"
         ]
 
@@ -178,10 +180,10 @@ def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Maste
     plant.setpoints[1, 106] = 78
     until(lambda: gateway.points()["d1/energy"]["value"] == 78, "it is read")
     plant.setpoints[1, 10_000] = 0
-    until(lambda: client.values("Binary", 0, is_event=True)[-1] is False, "states are told as before")
+    until(lambda: client.values("Binary", 0, is_event=True)[-1] is False, "states are reported as before")
     assign("20 1")
     plant.setpoints[1, 106] = 79
-    until(lambda: client.values("Counter", 0, is_event=True)[-1] == 79, "the counter is told again")
+    until(lambda: client.values("Counter", 0, is_event=True)[-1] == 79, "the counter is reported again")
     assert 78 not in client.values("Counter", 0, is_event=True)
 
 
@@ -202,15 +204,15 @@ def test_opendnp3_clears_a_counter_without_changing_the_device(
     until(lambda: client.values("Counter", 0, is_event=True)[-1] == 3, "since then")
     assert gateway.points()["d1/energy"]["value"] == 80
     gateway.kill()
-    client.said.clear()
+    client.reports.clear()
     gateway.start()
     until(lambda: gateway.points()["d1/energy"]["quality"] == "good", "it is read again")
     until(lambda: client.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up anew")
-    before = len(client.said)
+    before = len(client.reports)
     client.send_command("scan")
 
     def static() -> list[int]:
-        counters = [entry for entry in list(client.said)[before:] if entry.get("value") == "Counter"]
+        counters = [entry for entry in list(client.reports)[before:] if entry.get("value") == "Counter"]
         return [entry["is_"] for entry in counters if entry["flags"] & ONLINE and not entry["is_event"]]
 
     until(static, "it is there again")
@@ -234,7 +236,7 @@ def test_opendnp3_finds_several_outstations_behind_one_port(
         first, second = masters
         assert second.order("sbo crob 0 3")["points"] == [[0, "SUCCESS", "SUCCESS"]]
         assert plant.setpoints[1, 10_001] == 1
-        until(lambda: second.values("BinaryCommandEvent", 0) == [True], "it is told")
+        until(lambda: second.values("BinaryCommandEvent", 0) == [True], "it is reported")
         assert first.order("direct crob 0 3")["points"] == [[0, "SUCCESS", "NOT_SUPPORTED"]]
         plant.setpoints[1, 10_000] = 0
         until(lambda: first.values("Binary", 0, is_event=True)[-1] is False, "its own points")
@@ -292,7 +294,9 @@ def counting(plant: Plant, make_gateway: Callable[..., Gateway], scan: str, **ou
 
 def counts_of(client: Dnp3Master) -> list[int]:
     """Return the plant's counter value from each event, skipping reads that timed out."""
-    events = [entry for entry in list(client.said) if entry.get("value") == "Counter" and entry["index"] == 0]
+    events = [
+        entry for entry in list(client.reports) if entry.get("value") == "Counter" and entry["index"] == 0
+    ]
     return [entry["is_"] for entry in events if entry["is_event"] and entry["flags"] & ONLINE]
 
 

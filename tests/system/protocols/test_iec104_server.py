@@ -143,7 +143,7 @@ def test_c104_receives_every_type_spontaneously_and_by_interrogation(
             if TypeId[name] >= TypeId.M_SP_TB_1:
                 at = datetime.datetime.fromisoformat(value["recorded_at"]).replace(tzinfo=datetime.UTC)
                 assert abs((now - at).total_seconds()) < scaled_timeout(20)
-    client.said.clear()
+    client.reports.clear()
     assert client.order("interrogation")
     assert client.order("counters")
     for tag, names in TYPES.items():

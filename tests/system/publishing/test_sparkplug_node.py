@@ -33,11 +33,11 @@ REBIRTH: Final = {"name": "Node Control/Rebirth", "type": "Boolean", "value": Tr
 
 
 class Host:
-    """A host that subscribes to everything. `said` holds its interpretation of each message."""
+    """A host that subscribes to everything. `reports` holds its interpretation of each message."""
 
     def __init__(self, port: int, program: NodePeer, codec: NodePeer) -> None:
         self.mqtt: Final = PahoListener(port, "spBv1.0/#", name="host")
-        self.said: Final[list[dict[str, Any]]] = []
+        self.reports: Final[list[dict[str, Any]]] = []
         self._program = program
         self._codec = codec
         self._fed = 0
@@ -49,8 +49,8 @@ class Host:
         start, self._fed = self._fed, len(self.mqtt.heard)
         for topic, payload, _ in self.mqtt.heard[start : self._fed]:
             if not topic.startswith("spBv1.0/STATE/"):
-                self.said.append(self._program.send_request(f"{topic} {payload.hex()}"))
-        return self.said
+                self.reports.append(self._program.send_request(f"{topic} {payload.hex()}"))
+        return self.reports
 
     def kinds(self, since: int = 0, *, without: str = "") -> list[str]:
         """Return the message types from index `since` on, without consecutive duplicates."""
@@ -127,22 +127,22 @@ def test_10_000_metrics_have_no_gap_across_rebirth_and_kill(
         gateway = make_gateway(config)
         gateway.start()
         host.await_kind("DDATA", count=60)
-        mark = len(host.said)
+        mark = len(host.reports)
         host.command("north/NCMD/gw", REBIRTH)
         host.await_kind("NBIRTH", since=mark)
         host.await_kind("DDATA", since=mark, count=60)
         gateway.kill()
         host.await_kind("NDEATH")
         gateway.start()
-        host.await_kind("DDATA", since=len(host.said), count=60)
+        host.await_kind("DDATA", since=len(host.reports), count=60)
         assert gateway.stop()[0] == 0
         host.await_kind("NDEATH", count=2)
         assert host.faults == []
-        births = [message for message in host.said if message["kind"] == "NBIRTH"]
+        births = [message for message in host.reports if message["kind"] == "NBIRTH"]
         assert [message["bdSeq"] for message in births] == [0, 0, 1]
-        assert [message["bdSeq"] for message in host.said if message["kind"] == "NDEATH"] == [0, 1]
-        start = host.said.index(births[-1])
-        last = [message for message in host.said[start:] if message["kind"] == "DBIRTH"][:50]
+        assert [message["bdSeq"] for message in host.reports if message["kind"] == "NDEATH"] == [0, 1]
+        start = host.reports.index(births[-1])
+        last = [message for message in host.reports[start:] if message["kind"] == "DBIRTH"][:50]
         assert sum(len(message["values"]) for message in last) == 10_000
         names = {value["name"]: value["value"] for value in births[-1]["values"]}
         assert names["Gateway/Name"] == "gw"
@@ -161,10 +161,10 @@ def test_cuts_and_kills_lose_nothing_that_was_committed(
         gateway = make_gateway(site(plant, wire.port))
         gateway.start()
         for _ in range(2):
-            host.await_kind("DDATA", since=len(host.said), count=chance.randint(100, 250))
+            host.await_kind("DDATA", since=len(host.reports), count=chance.randint(100, 250))
             gateway.kill()
             gateway.start()
-        host.await_kind("DDATA", since=len(host.said), count=150)
+        host.await_kind("DDATA", since=len(host.reports), count=150)
         wire.cut_after = lambda: None
         # Repeated cuts can look like a forbidden device, which is rarely retried until a restart. Its records
         # must be sent while it responds, because those of a dead device wait for its next birth.
@@ -240,7 +240,7 @@ def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
         broker.restart()  # the killed broker sends no will, and the host announces itself again
         host.mqtt.await_subscription()
         host.mqtt.publish(STATE, {"online": True, "timestamp": 8}, retain=True)
-        after = len(host.said)
+        after = len(host.reports)
         host.await_kind("DDATA", since=after, count=20)
         until(
             lambda: not all(message["values"][0]["historical"] for message in host.data("d1", after)),
@@ -269,7 +269,7 @@ def test_node_selects_the_broker_with_the_primary_host(
         assert gateway.log.count("link is") == 3  # plant link up; uplink down once, then restored
         assert gateway.stop()[0] == 0
         assert host.faults == []
-        assert host.said[0]["bdSeq"] == 1  # one connection was abandoned
+        assert host.reports[0]["bdSeq"] == 1  # one connection was abandoned
 
 
 def test_host_writes_permitted_tags_and_sees_device_deaths_and_births(
@@ -305,23 +305,23 @@ def test_host_writes_permitted_tags_and_sees_device_deaths_and_births(
             ),
             "the count of failures in an NDATA",
         )
-        mark = len(host.said)
+        mark = len(host.reports)
         plant.stop()
         host.await_kind("DDEATH", since=mark)
-        assert {message["device"] for message in host.said[mark:] if message["kind"] == "DDEATH"} == {"d1"}
-        assert any(message["kind"] == "DDATA" and message["device"] == "sums" for message in host.said)
+        assert {message["device"] for message in host.reports[mark:] if message["kind"] == "DDEATH"} == {"d1"}
+        assert any(message["kind"] == "DDATA" and message["device"] == "sums" for message in host.reports)
         plant.start()
         host.await_kind("DBIRTH", since=mark)
-        host.await_kind("DDATA", since=len(host.said), count=5)
+        host.await_kind("DDATA", since=len(host.reports), count=5)
         del tags["pump"]
         config["publish"][0] |= {"nest": True, "rename": {"tag": {"valve": "outlet.valve"}}}
         gateway.configure(config)
         mark = len(host.follow())
         assert "configuration applied" in gateway.reload()
         host.await_kind("DBIRTH", since=mark)
-        birth = next(message for message in host.said[mark:] if message["kind"] == "DBIRTH")
+        birth = next(message for message in host.reports[mark:] if message["kind"] == "DBIRTH")
         assert {value["name"] for value in birth["values"]} == {*tags, "outlet/valve"} - {"valve"}
-        host.await_kind("DDATA", since=len(host.said), count=5)
+        host.await_kind("DDATA", since=len(host.reports), count=5)
         assert gateway.stop()[0] == 0
         assert host.faults == []
 

@@ -155,7 +155,7 @@ class UplinkRig:
             number=lambda: next(self.numbers),
             plant=self.plant,
             store=store,
-            on_command=lambda told, _message: self.commands.extend(told),
+            on_command=lambda parsed, _message: self.commands.extend(parsed),
             in_flight_max=in_flight_max,
             packet_bytes_max=PACKET_BYTES_MAX,
             pace=pace,

@@ -38,7 +38,7 @@ from gateway.cluster.consensus.strategy import (
 class _Peer(msgspec.Struct):
     """The leader's view of one member's progress."""
 
-    told: int = 0  # phase 1: the member has reported its accepted proposals up to this slot
+    reported_upto: int = 0  # phase 1: the member has reported its accepted proposals up to this slot
     committed: int = 0  # the member knows that all slots up to this one are decided
     held: int = 0  # every slot up to this one is accepted in this ballot or known to be decided
     ahead: set[int] = msgspec.field(default_factory=set)  # accepted slots that follow a gap after `held`
@@ -112,15 +112,15 @@ class Leader:
         """Handle a member's promise for this ballot, which holds all or part of its accepted proposals."""
         peer = self._peer(sender)
         peer.heard_ns = now_ns
-        if promise.first > self._first_unreported_slot(peer) or promise.upto <= peer.told:
+        if promise.first > self._first_unreported_slot(peer) or promise.upto <= peer.reported_upto:
             return  # an earlier part is missing, or this is a duplicate
         peer.record_progress((), max(promise.committed, peer.committed))
         for record in promise.accepted:
             if record.index >= self._next:
                 self._last_recovered_slot = max(self._last_recovered_slot, record.index)
                 self._keep_highest(record)
-        peer.told = promise.upto
-        if peer.told == ENDLESS:
+        peer.reported_upto = promise.upto
+        if peer.reported_upto == ENDLESS:
             self._followers.add(sender)
         else:
             self._prepare(sender, peer)
@@ -133,7 +133,7 @@ class Leader:
 
     def _first_unreported_slot(self, peer: _Peer) -> int:
         """Return the first undecided slot that the member has not yet reported on."""
-        return max(peer.told, self._slots.committed) + 1
+        return max(peer.reported_upto, self._slots.committed) + 1
 
     def _prepare(self, node: NodeId, peer: _Peer) -> None:
         self._agenda.send(node, Prepare(self.ballot, self._first_unreported_slot(peer), self._is_transfer))
@@ -148,7 +148,7 @@ class Leader:
         """
         if slot > self._slots.committed + self._settings.window:
             return False
-        reported = [node for node, peer in self._peers.items() if peer.told >= slot]
+        reported = [node for node, peer in self._peers.items() if peer.reported_upto >= slot]
         return quorum.is_quorum(self._memberships.at(slot), reported)
 
     @property

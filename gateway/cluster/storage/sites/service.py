@@ -77,7 +77,7 @@ class SitesService:
     ) -> None:
         """Create the service. `files` is the directory for this process's files."""
         self._settings: Final = settings
-        self._section: Final = SitesSection.model_validate(json.loads(settings.said))
+        self._section: Final = SitesSection.model_validate(json.loads(settings.section_json))
         self._engine: Final = engine
         self._copy: Final = copy
         self._objects: Final = objects

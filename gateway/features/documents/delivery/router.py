@@ -55,7 +55,7 @@ class QueueStatus(msgspec.Struct, frozen=True, kw_only=True):
     refused: int  # dead-lettered documents, kept until an operator resends them
     lost: int  # stored documents that are damaged or missing
     held: str | None  # the operator's hold reason, or None
-    trouble: str  # the delivery error; empty while delivery works
+    last_error: str  # the delivery error; empty while delivery works
     unconfirmed: int = 0  # waiting documents that were sent and await confirmation
     awaiting_confirmation: int = 0  # like `unconfirmed`, but excluding parallel sends in progress
     held_back: int = 0  # counted in both, but not sent yet: an earlier version of the object goes first
@@ -376,7 +376,7 @@ class DocumentService:
         try:
             await sender.run()
         except StorageError as error:
-            sender.trouble = str(error)
+            sender.last_error = str(error)
             _log.error("document delivery has stopped", extra={"destination": name, "reason": str(error)})
             await asyncio.Event().wait()
         finally:
@@ -454,7 +454,7 @@ class DocumentService:
                     refused=dead_letter_count,
                     lost=queue.lost,
                     held=queue.held,
-                    trouble="" if sender is None else sender.trouble or sender.unconfirmed_reason,
+                    last_error="" if sender is None else sender.last_error or sender.unconfirmed_reason,
                     unconfirmed=queue.unconfirmed,
                     awaiting_confirmation=0 if sender is None else sender.awaiting_confirmation,
                     held_back=0 if sender is None else sender.held_back,

@@ -99,7 +99,7 @@ class DocumentSender:
         self._trail: Final = trail or NoTrail()
         self._is_held_when_refused: Final = is_held_when_refused
         self._remaining_parts: Final = left
-        self.trouble = ""  # why the last attempt failed; empty while delivery works
+        self.last_error = ""  # why the last attempt failed; empty while delivery works
         self.unconfirmed_reason = ""  # why the last confirmation failed; empty while they succeed
         self.held_back = 0  # documents that are waiting for an earlier version and have not been sent
         self._confirmations: Final[dict[asyncio.Task[None], Delivery]] = {}
@@ -193,10 +193,10 @@ class DocumentSender:
                 await self._trail.sync()
                 break
             except StorageError as error:
-                self.trouble = failure = str(error)
+                self.last_error = failure = str(error)
             await asyncio.sleep(AUDIT_RETRY_S)
-        if self.trouble == failure:
-            self.trouble = ""
+        if self.last_error == failure:
+            self.last_error = ""
         del self._unaudited[delivery.stored.position]
 
     async def _run(self) -> None:
@@ -450,12 +450,12 @@ class DocumentSender:
             request.complete(delivery.stored)
 
     async def _pause(self, reason: str) -> None:
-        if not self.trouble:
+        if not self.last_error:
             _log.warning(
                 "cannot deliver documents; they remain queued",
                 extra={"destination": self._queue.name, "reason": reason},
             )
-        self.trouble = reason
+        self.last_error = reason
         self._retry_now.clear()
         if self._dead_letter_request is None:
             try:
@@ -467,9 +467,9 @@ class DocumentSender:
     def _on_recovery(self) -> None:
         if any(self._unfinished.values()):  # another failed document is still undelivered
             return
-        if self.trouble:
+        if self.last_error:
             _log.info("document delivery has resumed", extra={"destination": self._queue.name})
-        self.trouble = ""
+        self.last_error = ""
         self._backoff.reset()
 
 

@@ -97,7 +97,7 @@ async def run_relocations(
         for queue in [*store.queues.values()]:
             sender = service.senders.get(queue.name)
             is_stalled = (
-                sender is None or queue.held is not None or sender.trouble or sender.unconfirmed_reason
+                sender is None or queue.held is not None or sender.last_error or sender.unconfirmed_reason
             )
             if queue.relocating_upto is None and not (is_stalled and is_relocation_due(store, queue)):
                 continue

@@ -85,7 +85,7 @@ class Corrections:
 
     def repeat_values(self, columns: Iterable[int]) -> Iterator[Batch]:
         """Yield current values, dated with the time of their arrival."""
-        for batch in self._snapshot.told_again(columns):
+        for batch in self._snapshot.current_batches(columns):
             batch.kind, batch.source_time_ns = Kind.EVENT, None
             yield batch
 

@@ -23,7 +23,7 @@ _Results = dict[int, tuple[Value, Quality]]  # by column
 def notify_watchers(snapshot: Snapshot, late: Batch) -> None:
     """Pass older events to alarms and to the subscriptions of servers, without changing the image."""
     if snapshot.watchers:
-        for batch in (late, *snapshot.told_again(dict.fromkeys(columns_of(late)))):
+        for batch in (late, *snapshot.current_batches(dict.fromkeys(columns_of(late)))):
             batch.kind = Kind.EVENT
             for watch in snapshot.watchers:
                 watch(batch)

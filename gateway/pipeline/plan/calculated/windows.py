@@ -77,7 +77,7 @@ def compile_windows(
                     condition=condition,
                     so_far=group.key.so_far,
                     late_ns=group.key.late_ns or 0,
-                    said=_describe_window(group.key),
+                    description=_describe_window(group.key),
                     owner=points.identity(group.key.device),
                     keys=keys.of(group.key.device, group.alike.specs, resolved.tags),
                 )

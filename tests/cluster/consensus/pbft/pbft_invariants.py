@@ -63,7 +63,7 @@ class PbftInvariants(Invariants):
                 raise self.violation(f"member {node} left for view {self._left[node]}, and says {decoded}")
             if self._digests.setdefault(key, decoded.digest) != decoded.digest:
                 raise self.violation(
-                    f"member {node} says {decoded}, and said {self._digests[key].hex()} there"
+                    f"member {node} sends {decoded}, but sent {self._digests[key].hex()} there"
                 )
 
     def on_started(self, node: NodeId, snapshot: Snapshot | None) -> None:

@@ -65,7 +65,7 @@ def new_primary_omits_decided_request() -> PbftGroup:
     assert not council.done[3]
     council.drop_messages()
     council.pass_time(1100)
-    council.deliver_all(lambda *said: isinstance(said[2], Status))
+    council.deliver_all(lambda *delivery: isinstance(delivery[2], Status))
     changes = (
         council.view_change(2, 1),
         council.queued_from(3, ViewChange)[0],
@@ -299,12 +299,14 @@ def a_decision_above_the_last_slot_of_an_era_is_void() -> PbftGroup:
     def without_fifth_slot(_: NodeId, to: NodeId, message: Message) -> bool:
         return to != 3 or not isinstance(message, Commit) or message.slot != 5
 
-    council.deliver_all(lambda *said: without_fifth_slot(*said) and not isinstance(said[2], Checkpoint))
+    council.deliver_all(
+        lambda *delivery: without_fifth_slot(*delivery) and not isinstance(delivery[2], Checkpoint)
+    )
     void = council.cores[1]._era.slots.at(5)
     council.ask(1, b"y")
     council.deliver_all(without_fifth_slot)
     council.inject(4, 3, Commit(0, 5, void.digest))
-    council.deliver(lambda *said: isinstance(said[2], Commit) and said[2].view == 0)
+    council.deliver(lambda *delivery: isinstance(delivery[2], Commit) and delivery[2].view == 0)
     council.inject(4, 3, GotBatch(5, void.batches[void.digest]))
     check_executed_by_all(council, 5)
     return council

@@ -162,7 +162,7 @@ def test_backup_starts_view_change_when_a_request_times_out() -> None:
     council.pass_time(200)
     assert {status.wanted for status in council.queued_from(2, Status)} == {0, 1}
     assert not council.queued_from(2, ViewChange), "not alone: it would have no vote if the others went on"
-    council.deliver_all(lambda *said: isinstance(said[2], Status))
+    council.deliver_all(lambda *delivery: isinstance(delivery[2], Status))
     assert not council.queued_from(2, ViewChange)
     council.inject(3, 2, Status(0, True, 1, 1, 1))
     council.inject(4, 2, Status(0, True, 1, 1, 1))
@@ -249,7 +249,7 @@ def test_missed_checkpoint_message_is_resent() -> None:
     council = PbftGroup()
     for number in range(4):
         council.ask(1, b"%d" % number)
-        council.deliver_all(lambda *said: not isinstance(said[2], Checkpoint))
+        council.deliver_all(lambda *delivery: not isinstance(delivery[2], Checkpoint))
     council.drop_messages()
     council.inject(4, 1, Status(0, True, 0, 4))
     assert {
@@ -264,7 +264,7 @@ def test_votes_are_kept_until_a_quorum_has_the_checkpoint() -> None:
     council = PbftGroup()
     for number in range(4):
         council.ask(1, b"%d" % number)
-        council.deliver_all(lambda *said: not isinstance(said[2], Checkpoint))
+        council.deliver_all(lambda *delivery: not isinstance(delivery[2], Checkpoint))
     assert (council.cores[2]._era.stable_checkpoints.snapshot_index, council.disposable) == (4, {})
     council.deliver_all()
     assert council.disposable == dict.fromkeys(council.members.voters, 4)

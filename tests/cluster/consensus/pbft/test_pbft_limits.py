@@ -165,7 +165,7 @@ def test_primary_waits_for_a_checkpoint_when_the_window_is_full() -> None:
     council = PbftGroup()
     for number in range(9):
         council.ask(1, b"%d" % number)
-        council.deliver_all(lambda *said: not isinstance(said[2], Checkpoint))
+        council.deliver_all(lambda *delivery: not isinstance(delivery[2], Checkpoint))
     assert council.cores[1].audit().last == 8
     council.deliver_all()
     assert len(council.done[3]) == 9

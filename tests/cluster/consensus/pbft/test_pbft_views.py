@@ -59,11 +59,11 @@ def test_restart_during_a_view_causes_no_view_change(view: int, lost: type) -> N
     """The view's initial slots count as proposed, and the accepted and prepared ones are in the log."""
     council = PbftGroup()
     council.ask(1, b"x")
-    council.deliver_all(lambda *said: not isinstance(said[2], Commit | lost))
+    council.deliver_all(lambda *delivery: not isinstance(delivery[2], Commit | lost))
     council.drop_messages()
     if view:
         request_view(council, view)
-        council.deliver_all(lambda *said: isinstance(said[2], ViewChange | NewView))
+        council.deliver_all(lambda *delivery: isinstance(delivery[2], ViewChange | NewView))
         council.drop_messages()
     for node in council.members.voters:
         council.start(node)
@@ -81,7 +81,7 @@ def test_batch_prepared_by_one_member_survives_view_change_and_restart() -> None
     )
     council.drop_messages()
     request_view(council, 1)
-    council.deliver_all(lambda *said: isinstance(said[2], ViewChange | NewView))
+    council.deliver_all(lambda *delivery: isinstance(delivery[2], ViewChange | NewView))
     council.drop_messages()
     for node in council.members.voters:
         council.start(node)
@@ -94,7 +94,7 @@ def test_restarted_member_counts_its_own_vote() -> None:
     """That vote is needed when another member is down."""
     council = PbftGroup()
     council.ask(1, b"x")
-    council.deliver_all(lambda *said: isinstance(said[2], PrePrepare))
+    council.deliver_all(lambda *delivery: isinstance(delivery[2], PrePrepare))
     council.drop_messages()
     for node in (1, 2, 3):
         council.start(node)
@@ -271,7 +271,7 @@ def test_late_older_checkpoint_is_ignored() -> None:
         council.ask(1, b"%d" % number)
         council.deliver_all(lambda sender, _, message: (sender, type(message)) != (4, Checkpoint))
     assert council.cores[1].audit().durable == 8
-    council.deliver_all(lambda *said: getattr(said[2], "slot", 0) == 4)
+    council.deliver_all(lambda *delivery: getattr(delivery[2], "slot", 0) == 4)
     assert {core.audit().durable for core in council.cores.values()} == {8}
 
 
@@ -373,7 +373,7 @@ def test_primary_is_not_suspected_while_an_era_ends() -> None:
     """It accepts no new requests then, because members wait for a quorum to have the final state."""
     council = PbftGroup(5)
     council.request_membership((1, 2, 3, 4), 1, 2, 3, 4)
-    council.deliver_all(lambda *said: not isinstance(said[2], Checkpoint))
+    council.deliver_all(lambda *delivery: not isinstance(delivery[2], Checkpoint))
     council.ask(2, b"x")
     for _ in range(30):
         council.pass_time(100)

@@ -125,11 +125,11 @@ async def test_signing_keys_are_rotated_before_expiry_and_removed_after() -> Non
     assert (await member.keys.current()).id == first.id
     assert len(member.directory.keys()) == 1
     member.clock.advance(1)
-    member.engine.trouble = (
+    member.engine.failure = (
         "no member is reachable"  # a new key cannot be stored, so the old one stays in use
     )
     assert (await member.keys.current()).id == first.id
-    member.engine.trouble = ""
+    member.engine.failure = ""
     assert (await member.keys.current()).id == first.id
     assert member.issuer.key_set().count(b'"kid"') == 2  # the new key is published before it signs
     member.clock.advance(10)
@@ -175,7 +175,7 @@ async def test_invalid_request_is_rejected_with_a_reason(ask: tuple[Any, ...], c
 @in_loop
 async def test_unavailable_store_is_reported() -> None:
     member = Member()
-    member.engine.trouble = "no member is reachable"
+    member.engine.failure = "no member is reachable"
     code, problem = await member.request("GET")
     assert code == 503
     assert problem["detail"] == "the site's store is not responding: no member is reachable"

@@ -100,7 +100,7 @@ async def test_invalid_token_request_is_rejected_with_a_reason() -> None:
         await request_token(401, "invalid_client", data=GRANT, headers={"Authorization": "Bearer x"})
         await request_token(401, "invalid_client", data=GRANT)
         await request_token(413, "invalid_request", data=good | {"more": "x" * 20_000})
-        member.engine.trouble = "no member is reachable"
+        member.engine.failure = "no member is reachable"
         member.clock.advance(48 * 3600)
         assert "no member is reachable" in await request_token(503, "temporarily_unavailable", data=good)
         keys = (await client.get(KEYS_PATH)).json()["keys"]

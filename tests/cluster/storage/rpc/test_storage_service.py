@@ -259,7 +259,7 @@ def test_only_stale_reads_work_while_the_store_is_unavailable() -> None:
         async with serving() as rig:
             await rig.storage.Write(m.WriteRequest(write=write("k")))
             await rig.copy.catch_up()
-            rig.engine.trouble = "no majority"
+            rig.engine.failure = "no majority"
             old = m.ReadRequest(key="k", freshness=m.FRESHNESS_MAY_BE_OLD)
             assert (await rig.storage.Read(old)).entry.value == b"1"
             for call in (

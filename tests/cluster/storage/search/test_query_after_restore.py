@@ -36,9 +36,9 @@ def test_a_query_does_not_return_keys_of_the_replaced_store(
             await indexer.wait_for_revision((await engine.change(Put(b"lost", b"1"))).revision)
             assert not indexer.warning
             monkeypatch.setattr(EntryIndex, "sync", begin_slowly)
-            engine.store, engine.trouble = Store.decode(backup), "restoring"
+            engine.store, engine.failure = Store.decode(backup), "restoring"
             await until(lambda: indexer._copy.error == "restoring")
-            engine.trouble = ""
+            engine.failure = ""
             await until(is_rebuilding.is_set)
             query = asyncio.create_task(count(indexer))
             await asyncio.wait([query], timeout=0.1)

@@ -85,11 +85,11 @@ def test_line_split_across_reads_is_reassembled(port: Port) -> None:
 class Adapter:
     """Fake python-can bus that raises on corrupt frames, as python-can's serial interface does."""
 
-    def __init__(self, *said: can.Message | Exception | None) -> None:
-        self._said = iter(said)
+    def __init__(self, *incoming: can.Message | Exception | None) -> None:
+        self._incoming = iter(incoming)
 
     def recv(self, _timeout: float) -> can.Message | None:
-        item = next(self._said, None)
+        item = next(self._incoming, None)
         if isinstance(item, Exception):
             raise item
         return item

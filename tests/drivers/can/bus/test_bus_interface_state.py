@@ -79,7 +79,7 @@ def link(**keys: object) -> CanLink:
 
 
 @pytest.mark.parametrize(
-    ("keys", "state", "said"),
+    ("keys", "state", "expected"),
     [
         ({"bitrate": 500_000}, {}, ""),
         ({}, {"state": "error passive"}, ""),
@@ -116,7 +116,7 @@ def link(**keys: object) -> CanLink:
     ],
 )
 def test_interface_error_suggests_command_to_fix_it(
-    keys: dict[str, object], state: dict[str, object], said: str
+    keys: dict[str, object], state: dict[str, object], expected: str
 ) -> None:
     interface = InterfaceState(**{**{name: getattr(CAN0, name) for name in CAN0.__struct_fields__}, **state})
-    assert interface_problem(link(**keys), interface) == said
+    assert interface_problem(link(**keys), interface) == expected

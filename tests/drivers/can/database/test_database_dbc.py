@@ -75,7 +75,7 @@ def test_valid_file_is_parsed():
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "left_out", "said"),
+    ("old", "new", "left_out", "expected_text"),
     [
         (
             "BO_ 291 Engine",
@@ -111,11 +111,11 @@ def test_valid_file_is_parsed():
         ),
     ],
 )
-def test_invalid_part_is_skipped_and_the_rest_is_loaded(old, new, left_out, said):
+def test_invalid_part_is_skipped_and_the_rest_is_loaded(old, new, left_out, expected_text):
     database = read_dbc(edit_dbc(old, new), "engine.dbc")
     problem = next(candidate for candidate in database.problems if candidate.about)
     assert (problem.about, problem.is_warning) == (left_out, False)
-    assert str(problem).startswith(said)
+    assert str(problem).startswith(expected_text)
     assert "EEC1" in database.by_name
     message, _, signal = left_out.partition(".")
     if signal:
@@ -126,7 +126,7 @@ def test_invalid_part_is_skipped_and_the_rest_is_loaded(old, new, left_out, said
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "said"),
+    ("old", "new", "expected_text"),
     [
         ("16|8@1+ (1,-40)", "8|8@1+ (1,-40)", "engine.dbc:15: found Temperature, whose bits overlap Speed"),
         ("Engine: 8", "Engine: 2", "engine.dbc:15: found Temperature, which ends in byte 3"),
@@ -139,11 +139,11 @@ def test_invalid_part_is_skipped_and_the_rest_is_loaded(old, new, left_out, said
         ('BA_ "SPN" SG_', 'BA_ "SPN SG_', "engine.dbc:32: found"),
     ],
 )
-def test_harmless_problem_is_a_warning(old, new, said):
+def test_harmless_problem_is_a_warning(old, new, expected_text):
     database = read_dbc(edit_dbc(old, new), "engine.dbc")
     assert {len(message.signals) for message in database.messages} == {3, 1}
     assert all(problem.is_warning for problem in database.problems)
-    assert any(str(problem).startswith(said) for problem in database.problems), database.problems
+    assert any(str(problem).startswith(expected_text) for problem in database.problems), database.problems
 
 
 def test_nodes_may_be_listed_one_per_line():

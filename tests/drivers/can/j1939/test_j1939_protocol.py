@@ -423,7 +423,7 @@ def test_commands_wait_for_an_address() -> None:
     bench = Bench(NODE + COMMANDS)
     result = run(bench, "mode", 1)
     assert result.reason == "the gateway has not claimed an address on the bus yet"
-    assert result.is_passing
+    assert result.is_transient
 
 
 @pytest.mark.parametrize(
@@ -489,7 +489,7 @@ def test_frames_wait_while_transmit_queue_is_full() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected_text"),
     [
         (ENGINE.replace("EEC1.EngineSpeed", "EEC1.EngineSped"), "did you mean 'EngineSpeed'?"),
         (ENGINE.replace("EEC1.EngineSpeed", "EECX.EngineSpeed"), "found the message 'EECX', expected ERC1"),
@@ -499,8 +499,8 @@ def test_frames_wait_while_transmit_queue_is_full() -> None:
         (ENGINE.replace("    source: 0x00\n", ""), "source: 0x00, or name: engine@0x00"),
     ],
 )
-def test_configuration_errors_are_reported(text: str, said: str) -> None:
-    assert said in "\n".join(Bench(LINK + text).problems)
+def test_configuration_errors_are_reported(text: str, expected_text: str) -> None:
+    assert expected_text in "\n".join(Bench(LINK + text).problems)
 
 
 def test_device_cannot_use_gateway_address() -> None:

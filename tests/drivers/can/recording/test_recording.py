@@ -130,14 +130,15 @@ def test_invalid_line_is_reported(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("content", "said"), [(b"", "an empty file"), (b"a;b;c\n1;2;3\n", "'a;b;c'"), (b"\0" * 9999, "found")]
+    ("content", "expected_text"),
+    [(b"", "an empty file"), (b"a;b;c\n1;2;3\n", "'a;b;c'"), (b"\0" * 9999, "found")],
 )
-def test_other_files_are_rejected(content, said, tmp_path):
+def test_other_files_are_rejected(content, expected_text, tmp_path):
     path = tmp_path / "bus.log"
     path.write_bytes(content)
     with pytest.raises(GatewayError, match=r"expected a recording: asc, blf, trc or candump log") as raised:
         Recording(path, datetime.UTC)
-    assert said in str(raised.value)
+    assert expected_text in str(raised.value)
 
 
 def test_candump_console_output_is_parsed(tmp_path):

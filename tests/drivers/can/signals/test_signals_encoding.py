@@ -39,7 +39,7 @@ def test_unwritten_j1939_signals_are_sent_as_not_available():
 
 
 @pytest.mark.parametrize(
-    ("values", "said"),
+    ("values", "expected"),
     [
         ({"Speed": 3001}, "found 3001 for Speed, expected 0 to 3000 rpm, as defined in the database"),
         ({"Speed": float("nan")}, "expected a number"),
@@ -48,8 +48,8 @@ def test_unwritten_j1939_signals_are_sent_as_not_available():
         ({"Mode": "fast"}, "found 'fast' for Mode, expected off or auto"),
     ],
 )
-def test_invalid_values_are_rejected(values, said):
-    with pytest.raises(ValueError, match=said):
+def test_invalid_values_are_rejected(values, expected):
+    with pytest.raises(ValueError, match=expected):
         compose(PUMP, values, bytes(4))
 
 

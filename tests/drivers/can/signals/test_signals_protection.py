@@ -70,7 +70,7 @@ def test_truncated_frame_fails_with_length_error():
 
 
 @pytest.mark.parametrize(
-    ("keys", "said"),
+    ("keys", "expected"),
     [
         ({"data_id": 5}, "data_id without checksum"),
         ({"checksum": "Crc", "profile": "e2e-1"}, "e2e-1 without counter and data_id"),
@@ -78,5 +78,5 @@ def test_truncated_frame_fails_with_length_error():
         ({"checksum": "Crc", "data_id_mode": "low"}, "data_id_mode with sae-j1850"),
     ],
 )
-def test_inconsistent_keys_are_rejected(keys, said):
-    assert [problem.found for problem in MessageKeys.model_validate(keys).problems()] == [said]
+def test_inconsistent_keys_are_rejected(keys, expected):
+    assert [problem.found for problem in MessageKeys.model_validate(keys).problems()] == [expected]

@@ -178,7 +178,7 @@ def test_repeated_message_stops_after_its_duration(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "said"),
+    ("old", "new", "expected"),
     [
         (
             "Pump.Speed",
@@ -199,14 +199,14 @@ def test_repeated_message_stops_after_its_duration(tmp_path):
         ("at: Pages.Level", 'at: "0x123:60|16@1+"', "bits in byte 9, counting from 0, expected bytes 0 to 7"),
     ],
 )
-def test_tag_errors_are_reported_with_their_location(tmp_path, old, new, said):
+def test_tag_errors_are_reported_with_their_location(tmp_path, old, new, expected):
     text = TAGS.format(keys="", write="").replace(old, new, 1)
     try:
         problems = Rig(tmp_path, text, DATABASE).problems
     except ConfigError as error:  # detected by model validation
         problems = str(error).splitlines()
     assert len(problems) == 1
-    assert said in problems[0]
+    assert expected in problems[0]
     assert "gateway.yaml:" in problems[0]
 
 

@@ -32,7 +32,7 @@ def read_frames(path):
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         (("can", "replay", "LOG", "can77"), "no such interface can77"),
         (("can", "replay", "LOG", "ttyACM0", "--interface", "slcan"), "found slcan ttyACM0, where machines"),
@@ -51,11 +51,11 @@ def read_frames(path):
         (("can", "sniff", "/dev/ttyACM0"), "interface: slcan for a serial adapter"),
     ],
 )
-def test_invalid_invocations_report_an_error(words, said, tmp_path):
+def test_invalid_invocations_report_an_error(words, expected, tmp_path):
     log = written(tmp_path / "bus.log", FRAMES)
     done = gateway(*(log if arg == "LOG" else arg for arg in words))
     assert done.exit_code != 0
-    assert said in " ".join((done.output + str(done.exception or "")).split())
+    assert expected in " ".join((done.output + str(done.exception or "")).split())
 
 
 def test_recording_is_converted_to_another_format(tmp_path):

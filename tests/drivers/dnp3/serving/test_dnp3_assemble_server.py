@@ -53,11 +53,11 @@ LINKS = {
 }
 
 
-@pytest.mark.parametrize("said", FAULTS)
-def test_index_conflicts_and_type_mismatches_are_rejected(tmp_path: Path, said: str) -> None:
+@pytest.mark.parametrize("expected", FAULTS)
+def test_index_conflicts_and_type_mismatches_are_rejected(tmp_path: Path, expected: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compile_config(tmp_path, *FAULTS[said])
-    assert f"found {said}" in "\n".join(caught.value.errors)
+        compile_config(tmp_path, *FAULTS[expected])
+    assert f"found {expected}" in "\n".join(caught.value.errors)
 
 
 @pytest.mark.parametrize("more", LINKS)
@@ -159,14 +159,14 @@ OBJECTS = st.binary(max_size=64) | st.lists(HEADERS, max_size=6).map(b"".join)
 
 @given(st.lists(st.tuples(st.sampled_from(sorted(FUNCTIONS)), st.integers(0, 15), OBJECTS), max_size=6))
 @settings(max_examples=300, deadline=None)
-def test_any_request_is_answered_or_counted(said: list[tuple[int, int, bytes]]) -> None:
+def test_any_request_is_answered_or_counted(incoming: list[tuple[int, int, bytes]]) -> None:
     """The fake command service also asserts that every command has a value."""
     (master,) = SERVER.masters.values()
     session = master.session
     master.line = StubConnection()  # type: ignore[assignment]  # partial stub
     session.on_connect(0)
     try:
-        for function, sequence, octets in said:
+        for function, sequence, octets in incoming:
             request = bytes((0xC0 | sequence, function)) + octets
             for event in session.receive(request, 1):
                 master.handle_event(event)

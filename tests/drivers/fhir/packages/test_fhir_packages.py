@@ -145,7 +145,7 @@ def test_missing_parts_are_reported_and_the_rest_is_used(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize(
-    ("element", "said"),
+    ("element", "expected"),
     [
         (
             {"path": "Patient.name", "min": "1"},
@@ -162,7 +162,7 @@ def test_missing_parts_are_reported_and_the_rest_is_used(tmp_path: Path) -> None
     ],
 )
 def test_definition_with_wrong_value_types_is_not_used(
-    tmp_path: Path, element: dict[str, Any], said: str
+    tmp_path: Path, element: dict[str, Any], expected: str
 ) -> None:
     """Otherwise the error would only appear with the first resource."""
     (tmp_path / "a.json").write_text(json.dumps({**PROFILE, "differential": {"element": [element]}}))
@@ -170,7 +170,7 @@ def test_definition_with_wrong_value_types_is_not_used(
     assert loaded.definitions.type("http://x.org/p") is None
     (problem,) = loaded.problems
     assert problem.startswith("http://x.org/p is not a usable definition: StructureDefinition.")
-    assert said in problem
+    assert expected in problem
 
 
 @reaches("drivers.fhir.packages.files.UNPACKED_MAX")

@@ -336,7 +336,7 @@ def test_a_resource_in_xml_arrives_as_json_with_all_digits() -> None:
 
 
 @pytest.mark.parametrize(
-    ("said", "reason"),
+    ("stub_response", "reason"),
     [
         (StubResponse(503), "503"),
         (StubResponse(500, outcome("exception")), "exception"),
@@ -346,9 +346,9 @@ def test_a_resource_in_xml_arrives_as_json_with_all_digits() -> None:
         (CUT, "before the response"),
     ],
 )  # fmt: skip
-def test_transient_errors_are_retried(said: StubResponse, reason: str) -> None:
+def test_transient_errors_are_retried(stub_response: StubResponse, reason: str) -> None:
     async def work() -> None:
-        async with serving(lambda _: said) as server, destination(server.port) as client:
+        async with serving(lambda _: stub_response) as server, destination(server.port) as client:
             with pytest.raises(LinkError, match=reason):
                 await client.send(outgoing(observation(1)))
             assert len(server.asked) == 1

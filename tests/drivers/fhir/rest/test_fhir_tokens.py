@@ -204,7 +204,7 @@ def test_token_is_renewed_before_expiry_and_never_logged(
 
 
 @pytest.mark.parametrize(
-    ("said", "reason"),
+    ("stub_response", "reason"),
     [
         (
             StubResponse(401, {"error": "invalid_client", "error_description": "unknown"}),
@@ -217,14 +217,14 @@ def test_token_is_renewed_before_expiry_and_never_logged(
     ],
 )
 def test_token_errors_give_the_reason(
-    said: StubResponse, reason: str, authority: Authority, tmp_path: Path
+    stub_response: StubResponse, reason: str, authority: Authority, tmp_path: Path
 ) -> None:
     tls_setup, file = tls(authority), tmp_path / "secret"
     file.write_text("secret")
 
     async def work() -> None:
         async with (
-            serving(lambda _: said, tls=tls_setup["context"]) as server,
+            serving(lambda _: stub_response, tls=tls_setup["context"]) as server,
             destination(server.port, scheme="https", client="gw1", secret_file=str(file),
                         token_url=f"https://127.0.0.1:{server.port}/token", **tls_setup["keys"]) as client,
         ):  # fmt: skip

@@ -76,12 +76,12 @@ AT_TERMINALS = [
 ]
 
 
-@pytest.mark.parametrize("said", [*LINES, *AT_TERMINALS], ids=lambda said: said["did"])
-def test_each_line_is_a_valid_event(said: dict) -> None:
-    event = audit_event(line(1, said))
+@pytest.mark.parametrize("record", [*LINES, *AT_TERMINALS], ids=lambda record: record["did"])
+def test_each_line_is_a_valid_event(record: dict) -> None:
+    event = audit_event(line(1, record))
     findings = validate(json.dumps(event).encode()).findings
     assert not [finding for finding in findings if not finding.is_warning], findings
-    assert said.get("by", "").partition(" at ")[0] in {agent["name"] for agent in event["agent"]} | {""}
+    assert record.get("by", "").partition(" at ")[0] in {agent["name"] for agent in event["agent"]} | {""}
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 50])

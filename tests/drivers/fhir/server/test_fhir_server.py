@@ -57,7 +57,7 @@ def test_capability_statement_needs_no_token_and_is_valid(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(
-    ("bearer", "status", "said"),
+    ("bearer", "status", "expected"),
     [
         (None, 401, "the request has none"),
         ("a.b.c", 401, "not a signed token"),
@@ -77,13 +77,13 @@ def test_capability_statement_needs_no_token_and_is_valid(tmp_path: Path) -> Non
         ("system/*.*", 200, ""),
     ],
 )
-def test_read_authorisation(bearer: str | None, status: int, said: str, tmp_path: Path) -> None:
+def test_read_authorisation(bearer: str | None, status: int, expected: str, tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
             store_resources(site, PATIENT)
             response = await site.request("GET", "Patient/p1", bearer=bearer)
             assert response.status == status
-            assert said in response.body.decode()
+            assert expected in response.body.decode()
             assert ("www-authenticate" in response.headers) is (status != 200)
             assert is_valid(response)
             assert bool(site.intake.audit) is (status == 200)
@@ -177,7 +177,7 @@ def test_concurrent_conditional_creates_create_one_resource(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "body", "status", "said"),
+    ("method", "path", "body", "status", "expected"),
     [
         ("POST", "Device", {"resourceType": "Device"}, 405, "is read-only"),
         ("POST", "Patient", b"{", 400, "invalid JSON"),
@@ -204,14 +204,14 @@ def test_concurrent_conditional_creates_create_one_resource(tmp_path: Path) -> N
     ],
 )
 def test_every_error_has_an_operation_outcome(
-    method: str, path: str, body: object, status: int, said: str, tmp_path: Path
+    method: str, path: str, body: object, status: int, expected: str, tmp_path: Path
 ) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
             response = await site.request(method, path, body)
             assert response.status == status, response.body
             assert response.json["resourceType"] == "OperationOutcome"
-            assert said in response.body.decode()
+            assert expected in response.body.decode()
             assert is_valid(response), validate(response.body).findings
             assert not site.intake.documents
 

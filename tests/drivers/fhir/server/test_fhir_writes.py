@@ -100,7 +100,7 @@ def test_older_version_never_overwrites_a_newer_one(tmp_path: Path) -> None:
 def test_repeated_create_is_a_new_resource_unless_it_has_an_identifier(tmp_path: Path) -> None:
     async def work(writes: ResourceWrites, _store: FullStore, _intake: Intake) -> None:
         for resource in (RESULT, RESULT, NUMBERED, NUMBERED, {**NUMBERED, "status": "amended"}):
-            (await create(writes, resource)).told()
+            (await create(writes, resource)).on_sent()
         await create(writes, RESULT)  # this client never gets the response
         await create(writes, RESULT, by="other at 10.0.3.7")
 
@@ -182,7 +182,7 @@ def test_errors_do_not_reveal_the_database_path(tmp_path: Path, monkeypatch: pyt
                 assert response.status == 503
                 assert expected in response.body.decode()
                 assert str(tmp_path) not in response.body.decode()
-                await until(lambda text=str(error): site.server.trouble == text)
+                await until(lambda text=str(error): site.server.last_error == text)
 
     asyncio.run(work())
 

@@ -103,7 +103,7 @@ def test_numbers_keep_all_their_digits(number: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "said"),
+    ("data", "expected"),
     [
         (b"", "found an empty file"),
         (b'{"a": }', "found invalid JSON"),
@@ -118,10 +118,10 @@ def test_numbers_keep_all_their_digits(number: str) -> None:
         ('{"a": 1}'.encode("utf-16"), "found text in UTF-16"),
     ],
 )
-def test_unreadable_json_is_explained(data: bytes, said: str) -> None:
+def test_unreadable_json_is_explained(data: bytes, expected: str) -> None:
     with pytest.raises(UnreadableResourceError) as raised:
         read_json(data)
-    assert str(raised.value).startswith(said)
+    assert str(raised.value).startswith(expected)
 
 
 def test_strings_that_resemble_keys_are_not_keys() -> None:

@@ -48,7 +48,7 @@ def test_valid_resource_has_no_findings(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "value", "place", "said"),
+    ("path", "value", "place", "expected_text"),
     [
         # cardinality
         ("Patient.link[0].other", GONE, "Patient.link[0].other", "found nothing, expected other"),
@@ -111,9 +111,9 @@ def test_valid_resource_has_no_findings(name: str) -> None:
         ("Patient.text.div", "<p>Jane</p>", "Patient.text.div", "found"),
     ],
 )  # fmt: skip
-def test_each_error_is_reported_at_its_path(path: str, value: Any, place: str, said: str) -> None:
+def test_each_error_is_reported_at_its_path(path: str, value: Any, place: str, expected_text: str) -> None:
     errors = faults(with_value(path, value))
-    assert (errors[0][0], errors[0][1][: len(said)]) == (place, said)
+    assert (errors[0][0], errors[0][1][: len(expected_text)]) == (place, expected_text)
     # Enclosing elements may be invalid too, as may the clinic once nothing refers to it
     assert all(
         place.startswith(error_path) or error_path == "Patient.contained[0]"

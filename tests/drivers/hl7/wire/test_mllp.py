@@ -58,7 +58,7 @@ def test_non_mllp_peer_is_detected() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "said"),
+    ("data", "expected"),
     [
         (ONE, "unframed HL7 message"),
         (b"\r\n\xef\xbb\xbf" + ONE, "unframed HL7 message"),
@@ -69,8 +69,8 @@ def test_non_mllp_peer_is_detected() -> None:
         ),
     ],
 )
-def test_unframed_or_tls_peer_is_rejected_immediately(data: bytes, said: str) -> None:
-    with pytest.raises(RemoteProtocolError, match=said):
+def test_unframed_or_tls_peer_is_rejected_immediately(data: bytes, expected: str) -> None:
+    with pytest.raises(RemoteProtocolError, match=expected):
         session().receive(data, 0)
 
 

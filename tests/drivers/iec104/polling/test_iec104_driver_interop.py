@@ -164,8 +164,8 @@ def test_every_c104_type_is_published_and_commands_are_executed(tmp_path: Path) 
         async with plant(tmp_path) as (gateway, peer):
             await gateway.until(lambda: gateway.driver.devices["rtu"].state == "ok")
             await gateway.until(lambda: gateway.current_value("me-c") == (None, "bad/invalid+substituted"))
-            await peer.until(lambda: any("clock" in record for record in peer.said))
-            (clock_text,) = [record["clock"] for record in peer.said if "clock" in record]
+            await peer.until(lambda: any("clock" in record for record in peer.reports))
+            (clock_text,) = [record["clock"] for record in peer.reports if "clock" in record]
             ahead = datetime.datetime.now(datetime.UTC) - datetime.datetime.fromisoformat(
                 clock_text + "+00:00"
             )
@@ -192,7 +192,7 @@ def test_every_c104_type_is_published_and_commands_are_executed(tmp_path: Path) 
             assert reason.startswith("the station rejected the command")
             assert await gateway.command("careful", 2) == (Outcome.SENT, "")
             assert await gateway.command("level", 1.5) == (Outcome.SENT, "")
-            selects = [record["select"] for record in peer.said if record.get("address") == 2998]
+            selects = [record["select"] for record in peer.reports if record.get("address") == 2998]
             assert selects == [False]  # c104 confirms the select automatically and reports only the execute
 
     asyncio.run(body())

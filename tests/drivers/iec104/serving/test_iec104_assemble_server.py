@@ -57,11 +57,11 @@ FAULTS = {
 }
 
 
-@pytest.mark.parametrize("said", FAULTS)
-def test_address_conflicts_and_type_mismatches_are_rejected(tmp_path: Path, said: str) -> None:
+@pytest.mark.parametrize("expected_text", FAULTS)
+def test_address_conflicts_and_type_mismatches_are_rejected(tmp_path: Path, expected_text: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compile_config(tmp_path, *FAULTS[said])
-    assert f"found {said}" in "\n".join(caught.value.errors)
+        compile_config(tmp_path, *FAULTS[expected_text])
+    assert f"found {expected_text}" in "\n".join(caught.value.errors)
 
 
 def test_pattern_points_get_strided_addresses_and_each_group_a_buffer(tmp_path: Path) -> None:

@@ -31,16 +31,16 @@ def test_events_continue_during_file_transfer(tmp_path: Path) -> None:
         master.delay_s = lambda: 0.2
         events = 0
         while not fetch.is_done:
-            await master.until(lambda: master.told)
+            await master.until(lambda: master.inbox)
             events += len(spontaneous(master))
-            received, master.told = master.told, []
+            received, master.inbox = master.inbox, []
             for response in [response for asdu in received for response in fetch.handle(asdu)]:
                 master.send(response)
         assert fetch.data == bytes(range(256)) * 200
         assert events > 3
         master.delay_s = lambda: 0.001
         for name in (8, 9):
-            master.told.clear()
+            master.inbox.clear()
             await master.until(lambda: spontaneous(master))
             requested_ns = now_ns()
             master.send(FileReceiver(common_address=STATION, address=0, name=name).start())
@@ -74,7 +74,7 @@ def test_a_directory_has_the_files_that_can_be_fetched(tmp_path: Path) -> None:
         assert back.negative, "there is none"
 
     def entries(master: Master) -> list[Asdu]:
-        return [item for item in master.told if item.type_id == TypeId.F_DR_TA_1]
+        return [item for item in master.inbox if item.type_id == TypeId.F_DR_TA_1]
 
     run_with_server(tmp_path, work, exposed=exposed)
 
@@ -95,14 +95,14 @@ def test_query_log_returns_archive_files_in_time_range(tmp_path: Path) -> None:
             """Return the data, or None if the file is not ready."""
             start, end = (zone.write((1_771_000_000 + int(day * 86_400)) * 10**9) for day in days)
             fetch = FileReceiver(common_address=STATION, address=0, name=name)
-            master.told.clear()
+            master.inbox.clear()
             master.send(fetch.start((start, end)))
             async with asyncio.timeout(
                 scaled_timeout(60)
             ):  # events keep arriving even if the transfer stalls
                 while not fetch.is_done:
-                    await master.until(lambda: master.told)
-                    received, master.told = master.told, []
+                    await master.until(lambda: master.inbox)
+                    received, master.inbox = master.inbox, []
                     for asdu in received:
                         if asdu.type_id == TypeId.F_FR_NA_1 and asdu.column("frq")[0]:
                             return None
@@ -132,13 +132,13 @@ def test_uploaded_file_is_confirmed_once_stored(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         async def sent(name: int, data: bytes, *, announced: int | None = None) -> int:
             """Upload a file and return the final AFQ, or the FRQ if it was not called."""
-            master.told.clear()
+            master.inbox.clear()
             size = (len(data) if announced is None else announced).to_bytes(3, "little")
             offer = FileSender(data, segment_size=200)
             master.request(TypeId.F_FR_NA_1, name, size, 0, cause=Cause.FILE_TRANSFER)
             while True:
-                await master.until(lambda: any(item.cause == Cause.FILE_TRANSFER for item in master.told))
-                received, master.told = master.told, []
+                await master.until(lambda: any(item.cause == Cause.FILE_TRANSFER for item in master.inbox))
+                received, master.inbox = master.inbox, []
                 for request in [item for item in received if item.cause == Cause.FILE_TRANSFER]:
                     last = int(request.columns[2][0])
                     if request.type_id == TypeId.F_FR_NA_1 or (request.type_id, last) in ENDS:

@@ -223,7 +223,7 @@ def test_c104_is_interrogated_read_and_commanded() -> None:
         port = free_port()
         async with c104("server", port) as peer:
             peer.order("good")
-            await peer.until(lambda: {"good": True} in peer.said)
+            await peer.until(lambda: {"good": True} in peer.reports)
             code, output = await probe(port, *STATION, "interrogate")
             assert code == 0
             lines = [" ".join(line.split()) for line in output.splitlines()]

@@ -125,7 +125,7 @@ def station() -> tuple[Host, FakeCommandService, Requests]:
     operator = CommandHandler(
         command_service=commands, launch=launch, issuer="x", now_ns=clock.monotonic_ns, select_ns=10**9,
         returns={},
-        reply=lambda asdu, cause, **said: requests.reply(asdu, cause, **said),  # noqa: PLW0108 - made below
+        reply=lambda asdu, cause, **options: requests.reply(asdu, cause, **options),  # noqa: PLW0108 - made below
     )  # fmt: skip
     shelf = FileServer(
         plant.files,

@@ -132,7 +132,7 @@ class Slaves:
             self.station, units=(OURS, 18), mode=mode, timing=self.timing, **more
         )
         self.now = 10**12
-        self.said: list[tuple[int, bytes]] = []
+        self.transmitted: list[tuple[int, bytes]] = []
         self.taken: list[Indication] = []
 
     def receive(self, data: bytes) -> None:
@@ -156,10 +156,10 @@ class Slaves:
         self.now = end
 
     def flush(self) -> None:
-        self.said += [(self.now, frame) for frame in self.session.to_send(self.now)]
+        self.transmitted += [(self.now, frame) for frame in self.session.to_send(self.now)]
 
     def responses(self) -> list[bytes]:
-        return [frame for _, frame in self.said]
+        return [frame for _, frame in self.transmitted]
 
 
 def fuzz_line_server(data: bytes) -> None:

@@ -32,7 +32,7 @@ def test_response_follows_the_inter_frame_silence(slaves: Slaves) -> None:
     received_ns = slaves.now
     slaves.receive_frame(OURS, READ)
     slaves.wait(100 * MS)
-    assert slaves.said == [(received_ns + slaves.timing.silence_ns, slaves.mode.encode(OURS, ANSWER))]
+    assert slaves.transmitted == [(received_ns + slaves.timing.silence_ns, slaves.mode.encode(OURS, ANSWER))]
     assert slaves.taken == [Indication(OURS, 3, None)]
 
 
@@ -49,7 +49,7 @@ def test_traffic_of_other_units_is_ignored(slaves: Slaves) -> None:
         slaves.receive_frame(OTHER, body)
         slaves.wait(5 * MS)
     slaves.wait(100 * MS)
-    assert slaves.said == []
+    assert slaves.transmitted == []
     assert slaves.taken == []
     assert (slaves.session.counters.frames, slaves.station.messages) == (7, 7)
     assert slaves.session.counters.noise_bytes == 0
@@ -67,7 +67,7 @@ def test_request_directly_after_another_units_response_is_handled(slaves: Slaves
 def test_response_is_dropped_if_the_client_sent_another_request(slaves: Slaves) -> None:
     slaves.receive(slaves.mode.encode(OURS, READ) + slaves.mode.encode(OTHER, READ))
     slaves.wait(100 * MS)
-    assert slaves.said == []
+    assert slaves.transmitted == []
     assert slaves.session.counters.late == 1
 
 
@@ -80,7 +80,7 @@ def test_over_tcp_all_requests_of_a_segment_are_answered_in_order(slaves: Slaves
 def test_broadcast_is_executed_by_all_units_without_a_response(slaves: Slaves) -> None:
     slaves.receive_frame(0, WRITE)
     slaves.wait(100 * MS)
-    assert slaves.said == []
+    assert slaves.transmitted == []
     assert all(registers[10:12] == b"\xbe\xef" for registers in slaves.model.words.values())
     assert slaves.session.counters.broadcasts == 1
 
@@ -102,7 +102,7 @@ def test_corrupted_frame_is_counted_and_ignored(slaves: Slaves) -> None:
     bad[4] ^= 1
     slaves.receive(bytes(bad))
     slaves.wait(slaves.timing.patience_ns)
-    assert slaves.said == []
+    assert slaves.transmitted == []
     assert slaves.model.words[OURS][10:12] == b"\0\5"
     assert (slaves.session.counters.check_errors, slaves.station.damaged_frames) == (1, 1)
     slaves.receive_frame(OURS, READ)
@@ -114,7 +114,7 @@ def test_deferred_write_gets_its_response_when_completed(slaves: Slaves) -> None
     slaves.model.is_slow = True
     slaves.receive_frame(OURS, WRITE)
     slaves.wait(100 * MS)
-    assert slaves.said == []
+    assert slaves.transmitted == []
     assert slaves.session.conclude(("write", OURS, 5), None)
     slaves.flush()
     assert slaves.responses() == [slaves.mode.encode(OURS, WRITE)]
@@ -128,14 +128,14 @@ def test_late_outcome_of_a_deferred_write_is_not_sent(slaves: Slaves) -> None:
     slaves.receive_frame(OTHER, READ)
     assert not slaves.session.conclude(("write", OURS, 5), None)
     slaves.wait(100 * MS)
-    assert slaves.said == []
+    assert slaves.transmitted == []
 
 
 def test_over_tcp_later_responses_wait_for_a_pending_write(slaves: Slaves) -> None:
     slaves = Slaves(slaves.mode, timing=Timing.over_tcp())
     slaves.model.is_slow = True
     slaves.receive(slaves.mode.encode(OURS, WRITE) + slaves.mode.encode(OURS, READ))
-    assert slaves.said == []
+    assert slaves.transmitted == []
     slaves.session.conclude(("write", OURS, 5), ExceptionCode.SERVER_DEVICE_FAILURE)
     slaves.flush()
     assert slaves.responses() == [slaves.mode.encode(OURS, b"\x86\x04"), slaves.mode.encode(OURS, ANSWER)]
@@ -156,9 +156,9 @@ def test_the_own_echo_is_not_a_request(slaves: Slaves) -> None:
     slaves = Slaves(slaves.mode, has_echo=True)
     slaves.receive_frame(OURS, WRITE)
     slaves.wait(100 * MS)
-    slaves.receive(slaves.said[0][1])
+    slaves.receive(slaves.transmitted[0][1])
     slaves.wait(100 * MS)
-    assert len(slaves.said) == 1
+    assert len(slaves.transmitted) == 1
     assert slaves.session.counters.echoes == 1
 
 
@@ -166,9 +166,9 @@ def test_echo_is_detected_on_a_read(slaves: Slaves) -> None:
     for request in (READ, WRITE):
         slaves.receive_frame(OURS, request)
         slaves.wait(100 * MS)
-        slaves.receive(slaves.said[-1][1])
+        slaves.receive(slaves.transmitted[-1][1])
         slaves.wait(100 * MS)
-    assert len(slaves.said) == 2
+    assert len(slaves.transmitted) == 2
     assert slaves.session.counters.echoes == 2
 
 

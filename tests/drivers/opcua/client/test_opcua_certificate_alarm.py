@@ -17,8 +17,8 @@ from tests.drivers.opcua.reading_client import ReadingClient
 from tests.drivers.opcua.served import ServedSite
 
 
-@pytest.mark.parametrize(("days", "said"), [(91, ""), (89, " ends on "), (-1, " ended on ")])
-def test_server_alarm_stays_until_certificate_is_renewed(tmp_path: Path, days: int, said: str) -> None:
+@pytest.mark.parametrize(("days", "expected"), [(91, ""), (89, " ends on "), (-1, " ended on ")])
+def test_server_alarm_stays_until_certificate_is_renewed(tmp_path: Path, days: int, expected: str) -> None:
     site, alarms = ServedSite(tmp_path), Alarms()
     server: Any = site.server
     server.report_faults_to(alarms)
@@ -27,9 +27,9 @@ def test_server_alarm_stays_until_certificate_is_renewed(tmp_path: Path, days: i
         server._check_certificate_expiry()
         ((source, texts),) = alarms.sets.items()
         assert source == ("link mes", "certificate")
-        assert bool(texts) is bool(said)
-        assert all(said in text and "gateway opcua renew --link mes" in text for text in texts)
-        said = ""
+        assert bool(texts) is bool(expected)
+        assert all(expected in text and "gateway opcua renew --link mes" in text for text in texts)
+        expected = ""
 
 
 def test_the_alarm_needs_no_configuration(tmp_path: Path) -> None:

@@ -27,7 +27,7 @@ class LossyClient(Client):
             self.watch(self.subscription, column, size=1000, sampling_ms=chance.choice((0, 100)))
         self.under_way = 0
         self.next = 1
-        self.told = [[] for _ in range(POINTS)]
+        self.notified = [[] for _ in range(POINTS)]
         self.read = []  # messages to acknowledge
         self.lost = 0
         self.republished = 0
@@ -53,7 +53,7 @@ class LossyClient(Client):
         self.next += 1
         self.read.append((self.subscription.id, message.sequence))
         for handle, value in values_of(message):
-            self.told[handle].append(value.value.value)
+            self.notified[handle].append(value.value.value)
 
     def step(self) -> None:
         if self.connected and self.chance.random() < 0.05:
@@ -85,7 +85,7 @@ def test_every_value_arrives_once_and_in_order(seed):
     for step in range(300, 400):
         plant.advance_to(step * 30)
         client.step()
-    assert client.told == expected
+    assert client.notified == expected
     assert client.lost
     assert client.republished
 

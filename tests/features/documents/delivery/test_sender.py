@@ -46,9 +46,9 @@ def test_same_document_is_retried_after_a_lost_connection(caplog: pytest.LogCapt
 
         async def work(sender: DocumentSender) -> None:
             await asyncio.sleep(0.2)
-            assert sender.trouble == "lab: refused"
+            assert sender.last_error == "lab: refused"
             await asyncio.sleep(10)
-            assert sender.trouble == ""
+            assert sender.last_error == ""
 
         await while_sending(bench, peer, work)
         assert peer.received == [("1", False), ("1", True), ("1", True), ("2", False)]
@@ -134,10 +134,10 @@ def test_temporary_read_error_is_retried(monkeypatch: pytest.MonkeyPatch) -> Non
 
         async def work(sender: DocumentSender) -> None:
             await asyncio.sleep(0.2)
-            assert "Input/output error" in sender.trouble
+            assert "Input/output error" in sender.last_error
             monkeypatch.undo()
             await asyncio.sleep(10)
-            assert (sender.trouble, peer.received) == ("", [("1", False)])
+            assert (sender.last_error, peer.received) == ("", [("1", False)])
 
         await while_sending(bench, peer, work)
 

@@ -43,16 +43,16 @@ def test_failed_documents_are_retried_first_after_a_backoff(caplog: pytest.LogCa
         assert peer.received == ["1", "2", "3"]  # nothing new is sent until the second has completed
         peer.in_flight["2"].set_result(None)
         await asyncio.sleep(0.1)
-        assert sender.trouble == "closed"
+        assert sender.last_error == "closed"
         await asyncio.sleep(10)
         assert peer.received == ["1", "2", "3", "1", "3", "4"]
         peer.in_flight["4"].set_result(None)
         peer.in_flight["1"].set_result(None)
         await asyncio.sleep(1)
-        assert sender.trouble == "closed"
+        assert sender.last_error == "closed"
         peer.in_flight["3"].set_result(None)
         await asyncio.sleep(1)
-        assert sender.trouble == ""
+        assert sender.last_error == ""
 
     with caplog.at_level("INFO", logger="gateway.documents"):
         _, peer = sending("123456", work)

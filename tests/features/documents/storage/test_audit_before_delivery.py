@@ -76,9 +76,9 @@ def test_a_document_waits_for_the_audit_and_is_not_sent_twice(
         with monkeypatch.context() as patch:
             patch.setattr(site.trail._series, "append", fail)
             task = asyncio.create_task(site.service.deliver("lab", send, at_once=at_once))
-            status = await status_when(site, lambda queue: bool(queue.trouble) or not queue.waiting)
+            status = await status_when(site, lambda queue: bool(queue.last_error) or not queue.waiting)
             assert (status.waiting, status.delivered) == (1, 0)
-            assert status.trouble == "the audit file cannot be written"
+            assert status.last_error == "the audit file cannot be written"
         await status_when(site, lambda queue: is_stopped or not queue.waiting)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

@@ -546,7 +546,7 @@ def numbers_of(past: HistoryModel) -> list[float]:
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected_text"),
     [
         ({"from_ns": 5, "to_ns": 5}, "end of the time range must be after its start"),
         ({"from_ns": 0, "to_ns": 5, "limit": 0}, "limit: found 0"),
@@ -558,10 +558,10 @@ def numbers_of(past: HistoryModel) -> list[float]:
         ({"from_ns": 0, "to_ns": 5, "every_ns": 2, "after": "6"}, "after: found '6'"),
     ],
 )
-def test_invalid_query_is_rejected_with_a_reason(words: dict[str, int], said: str) -> None:
+def test_invalid_query_is_rejected_with_a_reason(words: dict[str, int], expected_text: str) -> None:
     past = HistoryModel()
     query = HistoryQuery(wanted=lambda _device, _tag: True, **words)  # type: ignore[arg-type]  # keywords
-    with pytest.raises(HistoryError, match=said):
+    with pytest.raises(HistoryError, match=expected_text):
         complete_page(past.historian().query(query, past.now))
 
 

@@ -126,7 +126,7 @@ def test_map_can_require_at_least_one_of_several_fields() -> None:
 
 
 @pytest.mark.parametrize(
-    ("one", "said"),
+    ("one", "expected_text"),
     [
         (message({"code": SECRET}), "results.code: expected one of A, B"),
         (message({"code": "A", "type": "number", "value": SECRET}), "results.value: expected a number"),
@@ -137,8 +137,8 @@ def test_map_can_require_at_least_one_of_several_fields() -> None:
         (Document.of("json", b'{"a":' * 5000), "found invalid JSON"),
     ],
 )
-def test_rejection_names_the_field_path_but_no_document_content(one: Document, said: str) -> None:
-    with pytest.raises(ValueError, match=said) as error:
+def test_rejection_names_the_field_path_but_no_document_content(one: Document, expected_text: str) -> None:
+    with pytest.raises(ValueError, match=expected_text) as error:
         translator().forward(one)
     assert SECRET not in str(error.value)
 
@@ -173,7 +173,7 @@ def setting(*sets: SetSpec) -> tuple[OutputSpec]:
 
 
 @pytest.mark.parametrize(
-    ("outputs", "changes", "said"),
+    ("outputs", "changes", "expected_text"),
     [
         ((), {"type": "hl7v3"}, "type: found documents of type 'hl7v3', expected json"),
         ((), {"fields": (FieldSpec(name="a", at="b..c"),)}, "fields.a: found 'b..c', expected a field path"),
@@ -185,10 +185,10 @@ def setting(*sets: SetSpec) -> tuple[OutputSpec]:
         (setting(SetSpec(at="x[0]", text="1"), SetSpec(at="x.y", text="1")), {}, "x as a list and"),
     ],
 )  # fmt: skip
-def test_invalid_map_is_rejected_with_its_location(outputs: Any, changes: Any, said: str) -> None:
+def test_invalid_map_is_rejected_with_its_location(outputs: Any, changes: Any, expected_text: str) -> None:
     with pytest.raises(RuleError) as error:
         translator(*outputs, **changes)
-    assert said in str(error.value)
+    assert expected_text in str(error.value)
 
 
 NAMES = st.from_regex(r"[a-z]{1,3}(\[[0-2]\])?(\.[a-z]{1,3}){0,2}", fullmatch=True)

@@ -28,7 +28,7 @@ class Stream(msgspec.Struct):
 
     place: int = 0
     confirmed: int | None = None  # the position that the other site has stored
-    told_s: float = 0.0
+    last_update_s: float = 0.0
     is_unsure: bool = False  # more keys before `place` may be missing
     must_compare: bool = False  # the other site's stored position does not reveal what it lacks
     full_messages: int = 0  # the number of messages that left changes waiting for lack of space

@@ -179,11 +179,11 @@ async def with_older_versions(plant) -> None:
     await plant["south"].engine.change(Put(version_key(b"recipes/2", 1), b""))
 
 
-@pytest.mark.parametrize("trouble", [only_here, cut_off, in_conflict, with_a_lease, with_older_versions])
-def test_last_copy_of_any_data_is_not_evicted(trouble) -> None:
+@pytest.mark.parametrize("scenario", [only_here, cut_off, in_conflict, with_a_lease, with_older_versions])
+def test_last_copy_of_any_data_is_not_evicted(scenario) -> None:
     async def story(plant) -> None:
         await fill(plant)
-        await trouble(plant)
+        await scenario(plant)
         await asyncio.sleep(5)
         await evict(plant["south"])
         assert user_keys(plant["south"]).keys() == RECIPES.keys()

@@ -325,9 +325,9 @@ def test_write_gets_a_new_origin_if_the_store_is_restored_under_a_running_gatewa
             await engine.change(addition(north, amount))
             await sleep(5)
         await north.crash()
-        north.engine.trouble = "stopped"
+        north.engine.failure = "stopped"
         await sleep(30)
-        north.engine.store, north.engine.trouble = Store.decode(backup), ""
+        north.engine.store, north.engine.failure = Store.decode(backup), ""
         try:
             await engine.change(addition(north, 5))
         except NoAnswer:

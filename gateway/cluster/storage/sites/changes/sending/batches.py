@@ -81,7 +81,7 @@ class BatchSelector(Ledger):
         upto = max(upto, stream.place)
         if not batch.entries and stream.confirmed is not None:
             stream.place = upto
-            is_update_due = asyncio.get_running_loop().time() - stream.told_s > IDLE_UPDATE_S
+            is_update_due = asyncio.get_running_loop().time() - stream.last_update_s > IDLE_UPDATE_S
             if upto == stream.confirmed or not is_update_due:
                 return batch
         batch.after, batch.upto = stream.confirmed, upto

@@ -252,7 +252,7 @@ class SiteSender(BatchSelector):
             await asyncio.sleep(RETRY_DELAY_S)
             return
         if changed.upto is not None:
-            stream.told_s = asyncio.get_running_loop().time()
+            stream.last_update_s = asyncio.get_running_loop().time()
         if self._is_accepted(stream, changed, response):
             duration_s = (self._clock.monotonic_ns() - started_ns) / NS_PER_S
             transfer = msgspec.structs.replace(transfer, duration_s=duration_s)
