@@ -52,7 +52,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "drivers.fhir.rest.destination.FhirDestination._free": "`connections` of the destination",
     "gateway.api.management.job.Job.lines": "LINES_MAX, the most recent lines",
     "gateway.api.management.gateway_link.GatewayLink._notes": "NOTES_MAX, one a minute for each application",
-    "drivers.fhir.rest.order_keys.LinkedNumbers._groups": "NUMBERS_MAX, a cache",
+    "drivers.fhir.rest.destination.LinkedNumbers._groups": "NUMBERS_MAX, a cache",
     "drivers.hl7.sent_ids.SentIds._ids": "IDS_MAX, a cache",
     "drivers.hl7.receiver.RecentControlIds._known": "RECENT_IDS_MAX, the oldest are discarded",
     "drivers.hl7.inbound.InboundConnection._waiting": "WAITING_MAX, then nothing more is read from "

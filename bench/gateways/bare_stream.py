@@ -17,7 +17,7 @@ from gateway.cluster.storage.generated.object_service_pb2 import (
     PutChunksRequest,
     PutChunksResponse,
 )
-from gateway.cluster.storage.generated.object_service_pb2_grpc import (
+from tests.support.grpc_stubs.object_service_pb2_grpc import (
     ObjectServiceServicer,
     add_ObjectServiceServicer_to_server,
 )

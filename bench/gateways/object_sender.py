@@ -17,9 +17,9 @@ import grpc
 
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRequest
-from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
 from gateway.cluster.storage.generated.object_service_pb2 import CommitRequest, PutChunksRequest
-from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
+from tests.support.grpc_stubs.application_service_pb2_grpc import ApplicationServiceStub
+from tests.support.grpc_stubs.object_service_pb2_grpc import ObjectServiceStub
 
 
 async def log_in(channel: grpc.aio.Channel, secret: str) -> tuple[tuple[str, str], ...]:

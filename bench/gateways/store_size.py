@@ -28,9 +28,9 @@ from bench.gateways.etcd import decode_fields, encode_varint
 from bench.harness.rig import RigError, Usage, usage_of
 from gateway.aio.host.loop import run
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
+from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 
 CALL_KEYS: Final = 100
 VALUE_BYTES: Final = 100

@@ -3,15 +3,20 @@
 See `core/contracts/explain_steps.py`.
 
 `data` is the whole message or, for a CANopen object, the object's value.
+
+`draw_bits`, `describe_bits`: draws and describes a signal's position in a frame, since big-endian bit numbers
+are easy to misread.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from drivers.can.assemble import LinkParts
 from drivers.can.canopen.address import ObjectAddress
 from drivers.can.cases import Device, start_dry_run, written_frames
+from drivers.can.database.checks import bit_mask
 from drivers.can.database.model import Message, Signal
 from drivers.can.driver import CanDriver
 from drivers.can.j1939.address import FaultAddress, IdentityAddress
@@ -19,7 +24,6 @@ from drivers.can.j1939.device import FAULTS
 from drivers.can.j1939.identification import PGN_OF
 from drivers.can.j1939.protocol import CompiledJ1939
 from drivers.can.models import CanTag
-from drivers.can.signals.drawing import describe_bits, draw_bits
 from drivers.can.signals.encoding import is_present
 from drivers.can.signals.multiplexing import multiplexers_above, raw_number
 from drivers.can.signals.plan import MessagePlan
@@ -33,6 +37,9 @@ from gateway.core.quality import BAD, NOT_YET_READ
 
 TIMES = "\N{MULTIPLICATION SIGN}"
 IS_SAMPLED = True  # see `Explainer`
+
+_OTHER: Final = "\N{MIDDLE DOT}"
+_HEAD: Final = "byte  7 6 5 4 3 2 1 0"
 
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
@@ -151,3 +158,26 @@ def _model(parts: LinkParts, device: str, tag: str) -> CanTag:
     model = next(spec for spec in parts.devices if spec.name == device).tags[tag].model
     assert isinstance(model, CanTag)
     return model
+
+
+def draw_bits(signal: Signal, data: bytes) -> str:
+    """Draw one line for each byte that the signal occupies, showing its bits and dots for all others."""
+    mask = bit_mask(signal)
+    lines = [_HEAD]
+    for number, octet in enumerate(data):
+        signal_bits = mask >> 8 * number & 0xFF
+        if signal_bits:
+            bits = [str(octet >> bit & 1) if signal_bits >> bit & 1 else _OTHER for bit in range(7, -1, -1)]
+            lines.append(f"{number:>4}  {' '.join(bits)}")
+    return "\n".join(lines)
+
+
+def describe_bits(signal: Signal) -> str:
+    """Describe a signal's layout: `16 bits, little-endian, unsigned: the lowest is bit 0 of byte 0`."""
+    order = "big-endian" if signal.is_big_endian else "little-endian"
+    kind = "floating-point" if signal.is_float else "signed" if signal.is_signed else "unsigned"
+    end = "highest" if signal.is_big_endian else "lowest"
+    position = f"the {end} is bit {signal.start & 7} of byte {signal.start >> 3}"
+    if signal.length == 1:
+        return f"bit {signal.start & 7} of byte {signal.start >> 3}"
+    return f"{signal.length} bits, {order}, {kind}: {position}"

@@ -12,7 +12,7 @@ from drivers.dicom.wire.terms import PROCEDURE_STEP
 from gateway.core.contracts.document_transport import ArchivedDocument
 from gateway.disk.database import open_database, transaction
 
-VERSION: Final = 2  # earlier versions have the same tables, but wrong entries: see `reindexing.py`
+VERSION: Final = 2  # earlier versions have the same tables, but wrong entries: see `index_updater.py`
 LEVELS: Final = {
     "PATIENT": ("PatientID", "IssuerOfPatientID"),
     "STUDY": ("StudyInstanceUID",),

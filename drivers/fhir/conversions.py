@@ -1,5 +1,9 @@
 """String conversions that maps can use for FHIR: {PV1-44 | instant}, {.1 | code}, identifier={PID-3 |
 search}.
+
+`TIME_KEYS`: conversions for maps that turn an observation time into a part of an identifier. The zone of a
+time may come from the message header or from the configuration, and both can differ between two versions of
+one result. An identifier therefore uses the local time as the sender wrote it.
 """
 
 from __future__ import annotations
@@ -11,9 +15,8 @@ from types import MappingProxyType
 from typing import Final
 
 from drivers.fhir.definitions.resource import ID
-from drivers.fhir.results.time_keys import TIME_KEYS
 from gateway.core.documents.document import ABSENT, Absent, Conversion, Leaf
-from gateway.pipeline.translate.steps import percent_encoded
+from gateway.pipeline.translate.steps import ZERO_TIME, percent_encoded
 
 _INSTANT: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)", re.ASCII)
 _CLOCK: Final = re.compile(r"([01]\d|2[0-3]):?([0-5]\d)(?::?([0-5]\d)(\.\d+)?)?(?:[+-]\d{4})?", re.ASCII)
@@ -26,6 +29,36 @@ _UUID: Final = re.compile(r"[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}",
 _SEARCH_UNESCAPED: Final = frozenset("/:@")
 _SEARCH_SPECIAL: Final = re.compile(r"([\\,$|])")
 _BLOCK: Final = 12 << 15  # a multiple of 3 and 4; one call for a whole attachment would block the event loop
+
+_LOCAL: Final = re.compile(r"(\d{1,14})(?:\.(\d*?)0*)?(?:[+-]\d{4})?", re.ASCII)
+_AT_NIGHT: Final = re.compile(r"[\d-]+T0[0-3]:[\d:.]+(Z|[+-]\d\d:\d\d)", re.ASCII)
+_DATE_DIGITS: Final = 8
+_ALL_DIGITS: Final = 14
+
+
+def _local_digits(text: str) -> str | Absent:
+    """Normalise an HL7 v2 time and drop its zone, so that 0750 and 075000.0 are equal.
+
+    All zeros means no time.
+    """
+    if ZERO_TIME.fullmatch(text):
+        return ABSENT
+    match = _LOCAL.fullmatch(text)
+    if match is None:
+        return text
+    digits = match[1].ljust(_ALL_DIGITS, "0") if len(match[1]) > _DATE_DIGITS else match[1]
+    return f"{digits}.{match[2]}" if match[2] else digits
+
+
+def _night_offset(text: str) -> str | Absent:
+    """Return the offset of a FHIR dateTime in the hours that occur twice when clocks are set back."""
+    match = _AT_NIGHT.fullmatch(text)
+    return match[1] if match else ABSENT
+
+
+TIME_KEYS: Final[Mapping[str, Conversion]] = MappingProxyType(
+    {"local-digits": _local_digits, "night-offset": _night_offset}
+)
 
 
 def _code(text: str) -> Leaf | Absent:

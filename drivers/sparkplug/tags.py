@@ -1,13 +1,17 @@
-"""The tags of one configured device: turns resolved metrics into batches, and keeps the device's status."""
+"""The tags of one configured device: turns resolved metrics into batches, and keeps the device's status.
+
+`split_samples`: divides a message that has several samples of a metric into readings, in which no tag
+repeats.
+"""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from drivers.sparkplug.births import Entry
 from drivers.sparkplug.link_plan import DevicePlan
-from drivers.sparkplug.samples import split_samples
 from drivers.sparkplug.values import TIME_MAX_MS, read_tag, suggest_tag
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause
@@ -24,6 +28,8 @@ DOUBTFUL: Final = q.UNCERTAIN | q.STALE
 _CONTROLS: Final = ("bdSeq", "Node Control/", "Device Control/")
 
 Resolved = Sequence[tuple[Entry, Metric]]
+
+Row: TypeAlias = tuple[Any, ...]  # column, value, quality, time
 
 
 class Readings(NamedTuple):
@@ -184,3 +190,20 @@ class DeviceTags:
     def _begin(self, cause: Cause) -> None:
         self._is_open = True
         self.batcher.begin(cause, received_ns=self._clock.wall_ns(), monotonic_ns=self._clock.monotonic_ns())
+
+
+def split_samples(rows: list[Row]) -> list[list[Row]]:
+    """Return the readings of a message. The samples of each tag keep their order.
+
+    If all tags have equally many samples, their positions pair them. Otherwise their timestamps do.
+    """
+    if len({row[0] for row in rows}) == len(rows):
+        return [rows] if rows else []
+    is_regular = len(set(Counter(row[0] for row in rows).values())) == 1
+    last: dict[int, tuple[int, int]] = {}  # by column: the time of its reading, and the number at that time
+    readings: dict[tuple[int, int], list[Row]] = {}
+    for row in rows:
+        time_ns, (last_ns, number) = 0 if is_regular else row[3] or 0, last.get(row[0], (-1, 0))
+        key = last[row[0]] = (time_ns, 0) if time_ns > last_ns else (last_ns, number + 1)
+        readings.setdefault(key, []).append(row)
+    return [readings[key] for key in sorted(readings)]

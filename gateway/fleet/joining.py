@@ -31,7 +31,7 @@ from gateway.fleet.trust.verify import require_tuf, reset_trust
 # These files are in `Locations.updates`, which only root can write, because a token selects the root of
 # trust.
 ENROLMENT_TOKEN: Final = "enrolment.token"  # noqa: S105 - a file name, not a secret
-ENROLMENT_KEYS: Final = "enrolment.key"  # see `gateway.fleet.pairing.pending`
+ENROLMENT_KEYS: Final = "enrolment.key"  # see `gateway.fleet.pairing.enrolment`
 
 
 class GatewayKeys(msgspec.Struct, frozen=True, kw_only=True):
@@ -171,7 +171,7 @@ def check_can_join(locations: Locations) -> None:
     with _as_fleet_error("cannot join the fleet"):
         if not locations.state.is_dir():
             raise FleetError(
-                f"found no folder {locations.state}, expected the gateway's state directory: start the "
+                f"found no directory {locations.state}, expected the gateway's state directory: start the "
                 "gateway once, or specify the directory with --state"
             )
         with GatewayUser.from_state_dir(locations.state).acting():

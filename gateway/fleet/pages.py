@@ -1,4 +1,7 @@
-"""The console pages for the fleet that this gateway serves, and for this gateway's own updates."""
+"""The console pages for the fleet that this gateway serves, and for this gateway's own updates.
+
+`show_fleet_tokens`: the console page for the enrolment tokens of the fleet that this gateway serves.
+"""
 
 from __future__ import annotations
 
@@ -10,10 +13,19 @@ import msgspec
 from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, SystemEntry
 from gateway.core.formatting import duration, size
-from gateway.fleet.token_pages import show_fleet_tokens
 
 GATEWAYS_SHOWN: Final = 100
 AUDIT_LINES_SHOWN: Final = 500
+
+
+async def show_fleet_tokens(request: PageRequest) -> dict[str, Any]:
+    """Return the tokens, newest first, or why the fleet server does not list them."""
+    try:
+        return {"tokens": (await request.read("/fleet/tokens"))[::-1], "error": ""}
+    except ApiError as rejection:
+        if rejection.problem.status not in {404, 409, 503}:
+            raise
+        return {"tokens": [], "error": rejection.problem.detail}
 
 
 async def show_fleet(page_request: PageRequest) -> dict[str, Any]:

@@ -61,15 +61,16 @@ import sys
 
 import grpc
 from gateway.cluster.storage.generated import application_service_pb2 as a, storage_service_pb2 as s
-from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 
 with grpc.insecure_channel("127.0.0.1:7410") as channel:
     asked = a.GetTokenRequest(id="mes", secret=sys.argv[1])
-    token = ApplicationServiceStub(channel).GetToken(asked, timeout=20, wait_for_ready=True).token
+    get_token = channel.unary_unary("/edgegateway.v1.ApplicationService/GetToken")
+    response = get_token(asked.SerializeToString(), timeout=20, wait_for_ready=True)
+    token = a.GetTokenResponse.FromString(response).token
     rights = (("authorization", f"Bearer {token}"),)
     write = s.WriteRequest(write=s.Write(key="recipe", value=b"42"))
-    StorageServiceStub(channel).Write(write, metadata=rights, timeout=20)
+    send = channel.unary_unary("/edgegateway.v1.StorageService/Write")
+    send(write.SerializeToString(), metadata=rights, timeout=20)
 """
 
 

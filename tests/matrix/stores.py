@@ -21,7 +21,6 @@ from grpc_health.v1.health_pb2_grpc import HealthStub
 
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.storage.generated import storage_service_pb2 as m
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.member_rig import cache_gateway
 from tests.cluster.members import STABLE_ELECTION, Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
@@ -31,6 +30,7 @@ from tests.kit.simulate.simulator import gateway as command
 from tests.matrix.fault_proxy import FaultProxy
 from tests.matrix.rows import Fault
 from tests.support.certificates import Authority
+from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, Background, until

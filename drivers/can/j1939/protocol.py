@@ -1,13 +1,18 @@
-"""Compiles the J1939 configuration of one bus: its devices and the frame filters they need."""
+"""Compiles the J1939 configuration of one bus: its devices and the frame filters they need.
+
+`default_name`: the gateway's default J1939 NAME.
+"""
 
 from __future__ import annotations
 
+import hashlib
+import socket
 from collections.abc import Collection, Sequence
+from pathlib import Path
 from typing import Final
 
 from drivers.can.database.model import Database
 from drivers.can.j1939.bus import J1939Bus
-from drivers.can.j1939.default_name import default_name
 from drivers.can.j1939.plans import plan_devices
 from drivers.can.models import CanLink
 from drivers.can.protocol import ProtocolDevice, ProtocolHost
@@ -27,6 +32,7 @@ from drivers.can.wire.j1939.identifier import (
     has_destination,
     join,
 )
+from drivers.can.wire.j1939.name import compose
 from gateway.config.site import LinkSpec
 from gateway.core.errors import Problem
 
@@ -34,6 +40,10 @@ FILTERS_MAX: Final = 256
 """The maximum number of frame filters; with more, all frames are received. Linux allows 512 per socket."""
 _DEVICE_PGNS: Final = (*transport.PGNS, DM1, DM2, SOFTWARE, COMPONENT, VEHICLE)
 _NODE_PGNS: Final = (*transport.PGNS, REQUEST, ACKNOWLEDGEMENT)
+
+OFF_VEHICLE_GATEWAY: Final = 28  # J1939-81 function code, valid in every industry group
+NO_MANUFACTURER: Final = 0
+_MACHINE: Final = Path("/etc/machine-id")
 
 
 class CompiledJ1939:
@@ -98,3 +108,18 @@ def _filter(pgn: int, source: int | None) -> tuple[int, int]:
     """Return an (identifier, mask) filter for a PGN that matches any priority and any destination."""
     mask = EXTENDED | ((0x3FF00 if has_destination(pgn) else 0x3FFFF) << 8) | (0 if source is None else 0xFF)
     return join(pgn, source=source or 0, destination=0, priority=0) & mask, mask
+
+
+def default_name(link: str) -> int:
+    """Return a default NAME that is stable across restarts and specific to this machine and link."""
+    try:
+        machine = _MACHINE.read_text(encoding="ascii", errors="replace").strip()
+    except OSError:
+        machine = socket.gethostname()
+    digest = hashlib.sha256(f"{machine} {link}".encode()).digest()
+    return compose(
+        identity=int.from_bytes(digest[:4], "big") & 0x1FFFFF,
+        manufacturer=NO_MANUFACTURER,
+        function=OFF_VEHICLE_GATEWAY,
+        arbitrary_address=1,
+    )

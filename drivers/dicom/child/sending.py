@@ -1,11 +1,16 @@
-"""Sends objects to one archive, reusing the association while more objects follow."""
+"""Sends objects to one archive, reusing the association while more objects follow.
+
+`reporting_progress`: notices that work on one object advances, so that a large object does not look like a
+stall.
+"""
 
 from __future__ import annotations
 
 import shutil
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -24,11 +29,12 @@ from drivers.dicom.child.commitments import read_report, request_commitment
 from drivers.dicom.child.conversion import ConversionError, write_converted
 from drivers.dicom.child.decompressor import DecoderEndedError, DecompressionError, Decompressor
 from drivers.dicom.child.negotiation import CONTEXTS_MAX, UNCOMPRESSED, Context, choose_syntax, proposals
-from drivers.dicom.child.progress import reporting_progress
 from drivers.dicom.child.responses import describe_response
 from drivers.dicom.child.steps import send_step
 from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, Upload, WaitingAE, uploading
 from drivers.dicom.wire.terms import COMMITMENT, PROCEDURE_STEP, VERIFICATION, is_accepted
+
+PROGRESS_INTERVAL_S: Final = 2.0
 
 
 class Sending:
@@ -255,3 +261,23 @@ def _pad_to_even_length(path: Path) -> None:
             copy.replace(path)
         finally:
             copy.unlink(missing_ok=True)
+
+
+@contextmanager
+def reporting_progress(measure: Callable[[], object], report: Callable[[], None]) -> Iterator[None]:
+    """While the block runs, call `report` after each interval in which the result of `measure` changed."""
+    ended = threading.Event()
+
+    def watch() -> None:
+        previous = None
+        while not ended.wait(PROGRESS_INTERVAL_S):
+            with suppress(OSError):  # a file was just deleted, or the endpoint was stopped
+                if (current := measure()) != previous:
+                    previous = current
+                    report()
+
+    threading.Thread(target=watch, daemon=True).start()
+    try:
+        yield
+    finally:
+        ended.set()

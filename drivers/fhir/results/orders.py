@@ -1,4 +1,8 @@
-"""Finds the stored services of an order by its placer and filler numbers. See fhir-identity.md."""
+"""Finds the stored services of an order by its placer and filler numbers. See fhir-identity.md.
+
+`compare_procedure`, `with_procedure_numbers`: tells apart imaging procedures that have the same order numbers
+and service.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +22,7 @@ from drivers.fhir.results.identity import (
     identifier_tokens,
     identifier_value,
     is_legacy,
+    objects,
     path_of,
     targets,
     time_of,
@@ -34,13 +39,15 @@ from drivers.fhir.results.numbers import (
     value_tokens,
     with_stored_authorities,
 )
-from drivers.fhir.results.procedures import compare_procedure, with_procedure_numbers
-from drivers.fhir.updates.instructions import Entry
+from drivers.fhir.updates.instructions import Entry, update_instructions
 from gateway.core.documents.clinical_identity import DoubtfulMatchError, Match, select_match
 
 MOVED: Final = "the server has this {} under another patient: correct PID-3, or move it back"
 OPEN: Final = frozenset({"active", "on-hold"})
 _ENDED: Final = frozenset({"revoked", "completed", WITHDRAWN})
+
+# By instruction. The accession number comes first, because some senders generate a UID for each message.
+_SYSTEMS: Final = {"accession": "urn:edge-gateway:accession", "study": "urn:edge-gateway:study"}
 
 
 def is_numbered(order: Group) -> bool:
@@ -297,3 +304,28 @@ def _applies_to_all_fillers(order: Group) -> bool:
 
 def _unique(entry: Entry) -> str:
     return identifier_value(entry["resource"], UNIQUE)
+
+
+def compare_procedure(entry: Entry, stored: Resource) -> bool | None:
+    """Return whether both have the same accession number, or else study; None if that is unknown."""
+    for number in _numbers(entry):
+        if other := identifier_value(stored, number["system"]):
+            return other == number["value"]
+    return None
+
+
+def with_procedure_numbers(entry: Entry) -> Resource:
+    """Return the entry's resource with the identifiers that `compare_procedure` reads."""
+    added = _numbers(entry)
+    identifiers = [item for item in objects(entry["resource"].get("identifier")) if item not in added]
+    return {**entry["resource"], "identifier": [*identifiers, *added]}
+
+
+def _numbers(entry: Entry) -> Sequence[dict[str, str]]:
+    """Return identifiers in named groups, so that an update replaces the stored ones."""
+    instructions = update_instructions(entry)
+    return [
+        {"id": f"group-{name}.1", "system": system, "value": value}
+        for name, system in _SYSTEMS.items()
+        for value in instructions.get(name, ())
+    ]

@@ -1,4 +1,4 @@
 """The commands `gateway probe snmp` and `gateway simulate snmp`.
 
-Start with `commands`. `agent` is the simulated agent, and `simulate` gives it the values of a configuration.
+Start with `commands`. `simulate` has the simulated agent, which serves the values of a configuration.
 """

@@ -1,12 +1,18 @@
-"""Assembly of the storage platform's services from their components."""
+"""Assembly of the storage platform's services from their components.
+
+`remove_guards`: removal of leftover locks for other sites once the configuration no longer has any other
+sites.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import logging
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from starlette.routing import BaseRoute
@@ -14,6 +20,8 @@ from starlette.routing import BaseRoute
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import Reply, SitesSettings, StorageSettings, WireRequest
+from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
+from gateway.cluster.keyvalue.write_requests import COMMANDS
 from gateway.cluster.storage.applications.access import ApplicationAccess
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
@@ -21,7 +29,6 @@ from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.engines.choice import OpenEngine
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.http.token_endpoint import TokenEndpoint
-from gateway.cluster.storage.leftover_guards import remove_guards
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
 from gateway.cluster.storage.rpc.calls import CallAuthoriser, RpcService
 from gateway.cluster.storage.rpc.gateway_service import GatewayService
@@ -29,12 +36,21 @@ from gateway.cluster.storage.rpc.query_service import QueryService
 from gateway.cluster.storage.rpc.storage_service import StorageService
 from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.tag_feed import TagFeed
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Check, Delete, Transaction
 from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation
 from gateway.disk.filesystem import RealFileSystem
 
-if TYPE_CHECKING:  # only loaded if there are other sites
+if TYPE_CHECKING:
     from gateway.cluster.storage.sites.service import SitesService
+
+_log = logging.getLogger("gateway.storage")
+
+AGENT: Final = b"\x00sites/agent"  # held by a member while its configuration lists other sites
+PROMISES: Final = b"\x00sites/agreement/promises/"  # the reasons why individual keys are locked
+RETRY_S: Final = 30.0
 
 
 class Platform(msgspec.Struct, frozen=True, kw_only=True):
@@ -169,3 +185,17 @@ def _sites(
     )
     platform.supervisor.spawn("other sites", sites.run)
     return sites
+
+
+async def remove_guards(engine: Engine, copy: StoreCopy) -> None:
+    """Remove all guards, retrying until none is left. Wait while a member is still the site's agent."""
+    await copy.wait_for_revision(0)
+    while copy.get(COMMANDS) is not None or any(True for _ in copy.range(GUARDS, GUARDS_END)):
+        deletions = Delete(GUARDS, GUARDS_END), Delete(PROMISES, end_of(PROMISES)), Delete(COMMANDS)
+        remove = Transaction((Check(AGENT, revision=0),), deletions)
+        try:
+            if (await engine.change(remove)).is_done:
+                _log.info("unlocked the keys reserved for other sites: none are configured")
+        except GatewayError as error:
+            _log.info("keys remain locked for other sites", extra={"reason": str(error)})
+        await asyncio.sleep(RETRY_S)

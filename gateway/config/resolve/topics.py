@@ -1,15 +1,18 @@
-"""Validates the topics of all sections, and checks that no topic has conflicting uses on the same broker."""
+"""Validates the topics of all sections, and checks that no topic has conflicting uses on the same broker.
+
+`TagTopics`, `TopicClaims`: records the first use of each topic on a broker, without a string for every tag of
+a large site.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final, Generic, NamedTuple, TypeVar
 
 from gateway.config.faults import Collector, locate
 from gateway.config.parsing.scalars import choice, clip, did_you_mean, format_choices, format_value
 from gateway.config.parsing.tree import FilePosition, Node
-from gateway.config.resolve.topic_claims import TagTopics, TopicClaims
 from gateway.config.site import UplinkSpec
 
 CLOUD_TOPICS: Final = ("$aws/", "$iothub/")
@@ -19,6 +22,62 @@ $.
 _BRACES: Final = re.compile(r"\{([^{}]*)\}|([{}])")
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
 _NOT_IN_TOPICS: Final = re.compile(r"[+#/\0]")
+
+Use = TypeVar("Use")
+
+
+class TagTopics(NamedTuple, Generic[Use]):
+    """The topics of several tags that differ only in the tag's name, which contains no slash."""
+
+    around_tag: Sequence[str]  # the fixed strings around each occurrence of the name; at least two
+    tags: Sequence[str]
+    use_of: Callable[[str], Use]
+
+
+class TopicClaims(Generic[Use]):
+    """The topics in use on one broker.
+
+    Two topics can be equal only if they have the same number of levels and the same parent levels. So
+    `TagTopics` stay unexpanded for as long as nothing else is claimed below their fixed parent levels.
+    """
+
+    def __init__(self) -> None:
+        self._uses: Final[dict[str, Use]] = {}
+        # Both are keyed by the number of slashes in the topic, and by parent levels such as "site/pump/".
+        self._occupied: Final[set[tuple[int, str]]] = set()  # includes the parents of each entry
+        self._unexpanded: Final[dict[tuple[int, str], TagTopics[Use]]] = {}
+
+    def claim(self, topic: str, use: Use) -> Use:
+        """Record a use of a topic, and return its first use."""
+        self._occupy(topic.count("/"), _parent(topic))
+        return self._uses.setdefault(topic, use)
+
+    def claim_all(self, topics: TagTopics[Use]) -> bool:
+        """Record all topics and return True if none can be in use. Otherwise record none of them."""
+        slashes, parent = sum(text.count("/") for text in topics.around_tag), _parent(topics.around_tag[0])
+        if parent:
+            self._occupy(slashes, _parent(parent[:-1]))
+        if (slashes, parent) in self._occupied or (slashes, parent) in self._unexpanded:
+            return False
+        self._unexpanded[slashes, parent] = topics
+        return True
+
+    def _occupy(self, slashes: int, parent: str) -> None:
+        """Mark `parent` and the levels above it as occupied, and expand the topics recorded for them."""
+        expanded: list[TagTopics[Use]] = []
+        while (slashes, parent) not in self._occupied:
+            self._occupied.add((slashes, parent))
+            if (topics := self._unexpanded.pop((slashes, parent), None)) is not None:
+                expanded.append(topics)
+            parent = _parent(parent[:-1])
+        for topics in expanded:
+            for tag in topics.tags:
+                self.claim(tag.join(topics.around_tag), topics.use_of(tag))
+
+
+def _parent(topic: str) -> str:
+    """Return a topic up to and including its last slash."""
+    return topic[: topic.rfind("/") + 1]
 
 
 class TopicUse(NamedTuple):

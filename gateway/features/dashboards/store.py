@@ -1,6 +1,9 @@
 """Stores each dashboard or trend view as a readable JSON file of its own.
 
 Each request reads the files, so one that was copied in, repaired or damaged takes effect immediately.
+
+`with_names`, `with_identities`: converts between the identities in the files of dashboards and trend views,
+and the current names.
 """
 
 from __future__ import annotations
@@ -10,9 +13,10 @@ import itertools
 import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from gateway.core.errors import StorageError
 from gateway.core.identity import Identities
@@ -20,8 +24,7 @@ from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.format_marks import check_file
 from gateway.disk.written_formats import is_on_probation, version_to_write
-from gateway.features.dashboards.identities import with_identities, with_names
-from gateway.features.dashboards.model import Saved, is_same_name
+from gateway.features.dashboards.model import Dashboard, Saved, TrendView, is_same_name
 
 Item = TypeVar("Item", bound=Saved)
 
@@ -32,6 +35,9 @@ DISCARDED: Final = ".damaged"
 # Limit (Dashboards): Size of the file of one dashboard or trend view.
 # Beyond: The file is reported as damaged.
 FILE_BYTES_MAX: Final = 1 << 20
+
+# Marks an identity whose name now belongs to another tag or device, which the widget must not show or write.
+_REMOVED: Final = ".removed"
 
 
 class Stored(NamedTuple, Generic[Item]):
@@ -186,3 +192,33 @@ def file_text(item: Saved) -> bytes:
 
 def _version(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:16]
+
+
+def with_names(item: Item, identities: Identities) -> Item:
+    """Return a stored item with the current names of its tags and devices."""
+    return _convert(item, lambda identity: identities.name_of(identity) or identity + _REMOVED)
+
+
+def with_identities(item: Item, identities: Identities) -> Item:
+    """Return an item as it is stored. This reverses `with_names`."""
+
+    def identity_of(name: str) -> str:
+        stem = name.removesuffix(_REMOVED)
+        return stem if stem != name and identities.name_of(stem) is None else identities.of(name)
+
+    return _convert(item, identity_of)
+
+
+def _convert(item: Item, convert: Callable[[str], str]) -> Item:
+    def tags(names: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(map(convert, names)))
+
+    changes: dict[str, Any] = {}
+    if isinstance(item, TrendView):
+        changes["tags"] = tags(item.tags)
+    elif isinstance(item, Dashboard):
+        changes["widgets"] = tuple(
+            replace(widget, tags=tags(widget.tags), device=widget.device and convert(widget.device))
+            for widget in item.widgets
+        )
+    return replace(item, **changes)

@@ -1,8 +1,12 @@
-"""Applies the maps of routes: decides which documents they apply to, and produces the parts that are sent."""
+"""Applies the maps of routes: decides which documents they apply to, and produces the parts that are sent.
+
+`SourceZones`: the time zones of document sources, and the warning about timestamps without a zone.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -12,7 +16,7 @@ import msgspec
 from gateway.aio.tasks.cancellation import CancelledAfterStoring
 from gateway.aio.tasks.threads import Worker
 from gateway.config.document_edits import EditStep
-from gateway.config.document_models import DocumentsSpec
+from gateway.config.document_models import DocumentsSpec, EndpointSpec, SourceModel
 from gateway.core.contracts.document_transport import (
     ConfirmationFollows,
     OutgoingDocument,
@@ -23,7 +27,6 @@ from gateway.core.documents.patients import AssignedPatients
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.records import StoredDocument, id_text
 from gateway.features.documents.route_edits import RouteEdits
-from gateway.features.documents.source_zones import SourceZones
 from gateway.features.documents.translation import (
     OutputPart,
     Translation,
@@ -37,8 +40,11 @@ from gateway.pipeline.edit.consistency import may_write
 from gateway.pipeline.plan.documents import document_translator
 from gateway.pipeline.translate.documents.document import DocumentTranslator
 from gateway.pipeline.translate.documents.document_spec import DocumentSpec
+from gateway.pipeline.translate.documents.document_zone import SourceZone
 
 _NO_ROUTES: Final = DocumentsSpec(keep_ns=0, max_bytes=0, sources={}, destinations={}, routes=())
+
+_log = logging.getLogger("gateway.documents")
 
 
 class DocumentTranslations:
@@ -338,3 +344,28 @@ class PartialDelivery:
     def left(self) -> tuple[int, ...]:
         """The keys of the parts that have not been delivered."""
         return tuple(sorted({*self._waiting, *self._rejected}))
+
+
+class SourceZones:
+    """The zones of one configuration. Each warning is logged once per source and kept for the status."""
+
+    def __init__(self, sources: Mapping[str, EndpointSpec[SourceModel]]) -> None:
+        self._names: Final = {name: source.model.time_zone for name, source in sources.items()}
+        # The map thread replaces these tuples while the event loop reads them.
+        self._warnings: Final[dict[str, tuple[str, ...]]] = {}
+
+    def for_source(self, source: str) -> SourceZone:
+        """Return the zone of a source. A source that was removed from the configuration has none."""
+        return SourceZone(self._names.get(source), partial(self._warn, source))
+
+    def warning(self, source: str) -> str:
+        """Return why timestamps from a source have no time zone, or an empty string if all had one."""
+        return "; ".join(self._warnings.get(source, ()))
+
+    def _warn(self, source: str, reason: str) -> None:
+        reasons = self._warnings.get(source, ())
+        if reason not in reasons:
+            self._warnings[source] = (*reasons, reason)
+            _log.warning(
+                "documents: source %s: %s; formats that require a zone get only the date", source, reason
+            )

@@ -2,7 +2,7 @@
 
 The file is written after the records that it accounts for are in the journal, and before their messages are
 acknowledged. So after a crash, each message has its record or is delivered again. A saved record may
-already be in the journal; `recovery` finds those.
+already be in the journal; `service` finds those.
 """
 
 from __future__ import annotations

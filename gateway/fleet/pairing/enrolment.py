@@ -1,4 +1,8 @@
-"""The gateway's side of pairing with an enrolment token. All functions block."""
+"""The gateway's side of pairing with an enrolment token. All functions block.
+
+`load_pending`, `store_pending`: stores an enrolment that has had no response yet, so that a retry repeats the
+same request.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +21,23 @@ from msgspec.structs import replace
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
 from gateway.aio.tasks.backoff import Backoff
 from gateway.core.encoding.decoding import DECODE_ERRORS
+from gateway.disk.atomic_file import replace_file
+from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.identity import Identity, Member
-from gateway.fleet.joining import check_can_join, join, read_authority, read_identity
+from gateway.fleet.joining import (
+    ENROLMENT_KEYS,
+    GatewayKeys,
+    check_can_join,
+    join,
+    keys_for_joining,
+    read_authority,
+    read_identity,
+)
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.connection import create_connection, describe_error
 from gateway.fleet.pairing.exchange import Admission
-from gateway.fleet.pairing.names import check_template, expand_name
-from gateway.fleet.pairing.pending import load_pending, store_pending
+from gateway.fleet.pairing.names import check_template, expand_name, hashed_machine_id
 from gateway.fleet.pairing.tls import fleet_context
 from gateway.fleet.pairing.token import ENROLMENT_PATH, EnrolmentRequest, EnrolmentToken
 
@@ -142,3 +155,36 @@ def _parse_response(url: str, status: int, body: bytes) -> Admission:
         return msgspec.json.decode(body, type=Admission)
     except DECODE_ERRORS as error:
         raise FleetError(f"{url} sent an invalid response: {error}") from None
+
+
+class PendingEnrolment(msgspec.Struct, frozen=True, kw_only=True):
+    """The keys and name of an unfinished enrolment.
+
+    `names` maps a template to the name that the server may already have admitted.
+    """
+
+    machine: str
+    keys: GatewayKeys
+    names: dict[str, str] = {}
+
+
+def load_pending(locations: Locations) -> PendingEnrolment:
+    """Return the stored enrolment, or a new one. A cloned disk gets different keys. Raises `FleetError`."""
+    path, machine = locations.updates / ENROLMENT_KEYS, hashed_machine_id()
+    try:
+        with contextlib.suppress(FileNotFoundError, *DECODE_ERRORS):  # corrupt keys are useless
+            pending = msgspec.json.decode(path.read_bytes(), type=PendingEnrolment)
+            if pending.machine == machine and read_identity(locations) is None:
+                return pending
+    except OSError as error:
+        raise FleetError(f"cannot read {path}: {error.strerror}") from error
+    return PendingEnrolment(machine=machine, keys=keys_for_joining(locations))
+
+
+def store_pending(locations: Locations, pending: PendingEnrolment) -> None:
+    """Store the enrolment durably. Joining or leaving a fleet removes it. Raises `FleetError`."""
+    path = locations.updates / ENROLMENT_KEYS
+    try:
+        replace_file(RealFileSystem(), path, msgspec.json.encode(pending), mode=0o600)
+    except OSError as error:
+        raise FleetError(f"cannot write {path}: {error.strerror}") from error

@@ -1,5 +1,7 @@
 """Builds the human-readable view of the fleet: what each gateway runs, and what each roll-out
 is waiting for.
+
+`attention_reasons`: the reasons why a gateway of the fleet needs attention.
 """
 
 from __future__ import annotations
@@ -13,9 +15,9 @@ from msgspec.structs import replace
 
 from gateway.core.formatting import duration, format_count
 from gateway.fleet.identity import Member
-from gateway.fleet.recipients import EXTEND_ADVICE, awaits_configuration
-from gateway.fleet.report import FAILURES, Report, Update
-from gateway.fleet.server.attention import attention_reasons
+from gateway.fleet.recipients import EXTEND_ADVICE, awaits_configuration, means_not_included
+from gateway.fleet.report import FAILURES, NO_DISK_SPACE, Report, Update
+from gateway.fleet.server.clones import describe
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.progress import ClockReading, RolloutProgress, stage_size
 from gateway.fleet.server.recalls import started_rollouts
@@ -30,6 +32,7 @@ from gateway.fleet.server.views import (
     UpdateView,
     VersionCount,
 )
+from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND
 
 SILENT_S: Final = 2 * 3600  # a gateway that has not reported for this long is shown as silent
 FAILURES_SHOWN: Final = 20
@@ -296,3 +299,41 @@ def _waiting_reason(state: FleetState, progress: RolloutProgress, report: Report
     if not state.has_place(progress, report.gateway):
         return "waiting for the next stage"
     return state.start_blocker(report) or "starts at its next report"
+
+
+def attention_reasons(gateway: GatewayView, now_ms: int, *, is_overdue: bool) -> Iterator[str]:
+    """Yield a line for each reason why a gateway needs attention.
+
+    Reasons from an outdated report are marked.
+    """
+    if gateway.is_shut_out:
+        return
+    if gateway.is_silent or is_overdue:
+        last_report_ms = gateway.heard_ms
+        yield (
+            "it has never reported"
+            if last_report_ms is None
+            else f"no report for {duration((now_ms - last_report_ms) / 1000)}"
+        )
+    if gateway.clones:
+        yield describe(gateway.clones)
+    if gateway.condition is not None:
+        prefix = "at its last report: " if gateway.is_outdated else ""
+        yield from (prefix + problem for problem in gateway.condition.problems().values())
+    if gateway.condition is None or not gateway.condition.drift:
+        drifted = (part for part in gateway.installed if part.is_drifted)
+        yield from (f"it no longer runs {part.kind} {part.name} {part.version}" for part in drifted)
+    yield from (copy.text for copy in gateway.saved_copies if not copy.is_original)
+    yield from (update.summary for update in gateway.updates if _needs_operator(update))
+    if gateway.trouble:
+        yield gateway.trouble
+
+
+def _needs_operator(update: UpdateView) -> bool:
+    """Return whether an update has failed, or waits for something that does not resolve automatically."""
+    return (
+        update.phase in FAILURES
+        or update.is_overdue
+        or means_not_included(update.reason)
+        or update.reason.startswith((NO_DISK_SPACE, CLOCK_IS_BEHIND))
+    )

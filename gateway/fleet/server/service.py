@@ -1,4 +1,7 @@
-"""The running fleet server, which lives as long as it holds its records and its settings are unchanged."""
+"""The running fleet server, which lives as long as it holds its records and its settings are unchanged.
+
+`submit_report`: the fleet server's `hand-in` action, which accepts a report that arrived on a stick.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +11,9 @@ import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
+import msgspec
 from msgspec.structs import replace
 
 from gateway.aio.tasks.supervisor import Supervisor
@@ -30,7 +34,6 @@ from gateway.fleet.server.authority import Authority
 from gateway.fleet.server.coordinator import Coordinator
 from gateway.fleet.server.enrolling.enrolments import Enrolments
 from gateway.fleet.server.enrolling.pairings import Invitation, Pairings
-from gateway.fleet.server.handing_in import submit_report
 from gateway.fleet.server.https import HttpsServer, Limits
 from gateway.fleet.server.publications import Publications
 from gateway.fleet.server.repository_files import RepositoryFiles
@@ -39,13 +42,22 @@ from gateway.fleet.server.server_view import ServerView
 from gateway.fleet.server.storage.records import ExclusiveRecordStore
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ServerSettings
+from gateway.fleet.stick.reports import is_fingerprint_of, open_report
 
-if TYPE_CHECKING:  # grpcio is imported only if a stream is configured
+if TYPE_CHECKING:
     from gateway.fleet.server.announcement_stream import AnnouncementServer
 
 _log = logging.getLogger("gateway.fleet")
 
 CERTIFICATE_CHECK_S: Final = 3600.0
+
+Outcome = Literal[
+    "taken",
+    "admitted",  # and the report was accepted
+    "old",  # the server already has this report, or a newer one
+    "unknown",  # no gateway has this name: an operator must confirm its fingerprint
+    "other_key",  # the gateway with this name has a different key: needs confirmation too
+]
 
 
 class FleetServer:
@@ -312,3 +324,33 @@ def _getter_action(getter: Callable[[], object]) -> Action:
         return getter()
 
     return act
+
+
+async def submit_report(coordinator: Coordinator, request: LocalRequest, now_ms: int) -> Outcome:
+    """Verify and record a report from a stick. Raises `FleetError`.
+
+    Arguments: `report` is the text of the report file. The optional `fingerprint` admits the gateway.
+    """
+    signed = open_report(request.argument("report").encode())
+    name = signed.member.gateway
+    member = coordinator.member(name)
+    keys = signed.member.signing_key, signed.member.encryption_key
+    is_known = member is not None and (member.signing_key, member.encryption_key) == keys
+    if not is_known:
+        if "fingerprint" not in request.arguments:
+            return "unknown" if member is None else "other_key"
+        if not is_fingerprint_of(signed.member, request.argument("fingerprint")):
+            raise FleetError(
+                f"{name} was not admitted: the fingerprint of its report differs from the one you specified"
+            )
+        check_admission(signed.member, coordinator.members(), may_replace=True)
+        await coordinator.admit(
+            msgspec.structs.replace(
+                signed.member, admitted_ms=now_ms, admitted_by=request.by, is_shut_out=False
+            )
+        )
+    serials = [report.serial for report in coordinator.reports() if report.gateway == name]
+    await coordinator.check_in(name, signed.report, by_stick=True)
+    if serials and signed.report.serial <= serials[0]:
+        return "old"
+    return "taken" if is_known else "admitted"

@@ -1,8 +1,13 @@
-"""Reads each written tag until the device shows the write, and marks earlier readings as outdated."""
+"""Reads each written tag until the device shows the write, and marks earlier readings as outdated.
+
+`ReadRequests`: combines the reads that follow writes, so that a burst of commands costs a device few
+requests.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Final, TypeAlias
@@ -16,13 +21,17 @@ from gateway.core.ports import CommandTarget
 from gateway.core.snapshot import Reading, Snapshot
 from gateway.core.values.conversion import is_current
 from gateway.core.values.written_values import is_same_value
-from gateway.pipeline.commands.read_requests import INTERVAL_S, ReadRequests
 from gateway.pipeline.flow.image import Image
 
 _NOT_EXECUTED: Final = frozenset({Outcome.REJECTED, Outcome.EXPIRED})
 _PAUSE_SHARE_MAX: Final = 0.25  # of `within`: the pauses between reads double up to this
 
 _Key: TypeAlias = tuple[str, str]  # device and tag
+
+_log = logging.getLogger("gateway")
+
+GATHER_S: Final = 0.02  # lets the response and the sender's next command go first
+INTERVAL_S: Final = 0.1  # minimum time between two requests to a device
 
 
 class _Write:
@@ -252,3 +261,34 @@ class WriteTracker:
 def _is_newer(reading: Reading, earlier: Reading | None) -> bool:
     # Only `received_ns` is kept for each value of a scan that repeats some. It can step back with the clock.
     return earlier is None or (reading.received_ns, reading.value) != (earlier.received_ns, earlier.value)
+
+
+class ReadRequests:
+    """The tags that wait to be read, by device. Each tag is listed at most once."""
+
+    def __init__(self, read_tags: Callable[[str, Collection[str]], None]) -> None:
+        self._read_tags: Final = read_tags
+        self._due: Final[dict[str, set[str]]] = {}  # a device is listed while its timer runs
+
+    def add(self, device: str, tag: str) -> None:
+        """Read a tag with the device's next request."""
+        if device not in self._due:
+            self._start_timer(device, GATHER_S)
+        self._due[device].add(tag)
+
+    def discard(self, device: str, tag: str) -> None:
+        """Cancel the read of a tag, unless the driver already has the request."""
+        if device in self._due:
+            self._due[device].discard(tag)
+
+    def _start_timer(self, device: str, delay_s: float) -> None:
+        self._due[device] = set()
+        asyncio.get_running_loop().call_later(delay_s, self._request, device)
+
+    def _request(self, device: str) -> None:
+        if tags := self._due.pop(device):
+            self._start_timer(device, INTERVAL_S)
+            try:
+                self._read_tags(device, sorted(tags))
+            except Exception:  # noqa: BLE001 - an error in one driver must not stop the gateway
+                _log.exception("driver failed to read after a write", extra={"device": device})

@@ -1,18 +1,26 @@
-"""Compiles a configuration without network or device I/O, and detects what has changed."""
+"""Compiles a configuration without network or device I/O, and detects what has changed.
+
+`supplied_layouts`: builds the layouts of the devices whose values a feature supplies.
+
+`note_layouts`: journal layouts for data other than tags: server notes and feature events.
+"""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
 from gateway.config.load import ConfigErrors
+from gateway.config.model import uid_of
+from gateway.config.models import ServerLink
 from gateway.config.parsing.bounded_read import digest_of_file
 from gateway.config.parsing.sources import Sources
 from gateway.config.plugins.packages import PluginError
 from gateway.config.resolve.devices import scan_names
+from gateway.config.server_events import event_point, server_events
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.tags.device_tags import summary_of
 from gateway.core.driver import (
@@ -24,7 +32,8 @@ from gateway.core.driver import (
     ScheduledLink,
 )
 from gateway.core.errors import Problem
-from gateway.core.point import Layout, TemplatePoints
+from gateway.core.identity import Uids
+from gateway.core.point import Layout, Point, TemplatePoints
 from gateway.pipeline.bridges.route import BridgePlan
 from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.rules import check_commands
@@ -41,7 +50,6 @@ from gateway.pipeline.plan.calculated.virtual import compile_virtual
 from gateway.pipeline.plan.disabled import DisabledLink, disabled_layouts
 from gateway.pipeline.plan.history_rule import history_copies, history_streams
 from gateway.pipeline.plan.loops import check_loops
-from gateway.pipeline.plan.notes import note_layouts
 from gateway.pipeline.plan.partial_layouts import partial_layouts
 from gateway.pipeline.plan.planners import PlanInput, Planners
 from gateway.pipeline.plan.plugins import load_link_compiler, load_server_compiler
@@ -54,10 +62,9 @@ from gateway.pipeline.plan.presentation import (
 )
 from gateway.pipeline.plan.rules import check_rules
 from gateway.pipeline.plan.source_filters import limit_source_filters
-from gateway.pipeline.plan.supplied import supplied_layouts
 from gateway.pipeline.plan.uplink_plugins import compile_uplink
 
-if TYPE_CHECKING:  # not imported at run time unless the site has windows
+if TYPE_CHECKING:
     from gateway.pipeline.plan.calculated.window_groups import GroupedWindowTags
     from gateway.pipeline.windows.plan import WindowPlan
 
@@ -354,3 +361,38 @@ def _digests(site: Site) -> tuple[str, ...]:
     tokens = [caller.model.token_file for caller in site.callers.values()]
     services = [str(site.directory / file) for item in site.feature_sections.values() for file in item.files]
     return tuple(map(digest_of_file, [*links, *devices, *tokens, *services]))
+
+
+def supplied_layouts(site: Site, previous: Iterable[Layout]) -> Iterator[Layout]:
+    """Yield one layout for each supplied device, reusing unchanged ones from `previous`."""
+    before = {layout.device: layout for layout in previous if layout.device in site.supplied_devices}
+    for name in site.supplied_devices:
+        device, known = site.devices[name], before.get(name)
+        points = tuple([tag.point for tag in device.tags.values()])
+        if known is not None and (known.points, known.attributes) == (points, device.attributes):
+            yield known
+        else:
+            yield Layout(device=name, scan="", points=points, attributes=device.attributes)
+
+
+def note_layouts(site: Site, previous: Iterable[Layout]) -> Iterator[Layout]:
+    """Yield the layouts for notes and events, reusing unchanged ones from `previous`."""
+    before = {layout.points: layout for layout in previous}
+    points_by_device: dict[str, list[Point]] = {}
+    for server_note in server_events(site.expose):
+        points_by_device.setdefault(server_note.point.device, []).append(server_note.point)
+    for device, points in points_by_device.items():
+        yield before.get(tuple(points)) or Layout(device=device, scan="", points=points)
+    for link in site.links.values():
+        model = link.model
+        if site.journal.history is not None and isinstance(model, ServerLink) and model.records_events:
+            point, uids = (
+                event_point(link.name),
+                Uids(event_point(uid_of(model)).device if uid_of(model) else ""),
+            )
+            layout = before.get((point,))
+            if layout is None or layout.uids != uids:
+                layout = Layout(device=point.device, scan="", points=[point], uids=uids)
+            yield layout
+    for point in dict.fromkeys(rule.point for rule in site.events):
+        yield before.get((point,)) or Layout(device=point.device, scan="", points=[point])

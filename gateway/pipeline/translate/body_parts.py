@@ -1,14 +1,18 @@
-"""The compiled parts of document bodies, and helpers that generate their strings and UUIDs. See `body.py`."""
+"""The compiled parts of document bodies, and helpers that generate their strings and UUIDs. See `body.py`.
+
+`is_later`: compare two times of a document, for the `$later` condition of map bodies.
+"""
 
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from gateway.core.documents.document import ABSENT, Absent, Leaf
 from gateway.pipeline.translate.steps import Step, to_text
-from gateway.pipeline.translate.time_order import is_later
 
 # RFC 4122, appendix C: object identifiers
 _NAMESPACE: Final = bytes.fromhex("6ba7b8129dad11d180b400c04fd430c8")
@@ -18,6 +22,11 @@ WEIGHT_CONSTANT, WEIGHT_POINTER, WEIGHT_CONTENT = range(3)
 SAME is constant, POINTER only refers to a node of the document, and FOUND carries its content. An object or
 list is written only if one of its highest-weight parts is present.
 """
+
+_TIME: Final = re.compile(
+    r"(\d{4})(?:-?(\d\d)(?:-?(\d\d)(?:T?(\d\d)(?::?(\d\d)(?::?(\d\d)(?:\.\d+)?)?)?)?)?)?(Z|[+-]\d\d:?\d\d)?",
+    re.ASCII,
+)
 
 
 class Scope(NamedTuple):
@@ -159,3 +168,28 @@ def render_joined(parts: Sequence[CompiledPart], scope: Scope, between: str) -> 
         if value is not ABSENT:
             texts += map(to_text, value if part.is_many else [value])
     return between.join(texts) if texts else ABSENT
+
+
+def is_later(first: str, second: str) -> bool:
+    """Return whether both are times, in ISO 8601 or as YYYYMMDDHHMMSS, and the first is later.
+
+    Unless both have an hour and a zone, only the parts of the date that both have are compared.
+    """
+    match, other = _TIME.fullmatch(first), _TIME.fullmatch(second)
+    if match is None or other is None:
+        return False
+    instant, other_instant = _instant(match), _instant(other)
+    if instant and other_instant:
+        return instant > other_instant
+    common = [number for number in (1, 2, 3) if match[number] and other[number]]
+    return [match[number] for number in common] > [other[number] for number in common]
+
+
+def _instant(time: re.Match[str]) -> datetime | None:
+    year, month, day, hour, minute, second, zone = time.groups()
+    if not hour or not zone:
+        return None
+    try:
+        return datetime.fromisoformat(f"{year}-{month}-{day}T{hour}:{minute or '00'}:{second or '00'}{zone}")
+    except ValueError:  # a leap second, for example; the dates are compared instead
+        return None

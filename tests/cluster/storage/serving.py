@@ -15,12 +15,12 @@ from gateway.aio.clock import SystemClock
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.errors import fault_from_trailers
 from gateway.cluster.storage.generated.error_pb2 import Fault
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.rpc.storage_service import StorageService
 from gateway.cluster.storage.server import RpcServer
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
+from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 from tests.support.timeouts import scaled_timeout
 
 

@@ -14,8 +14,8 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import grpc
 
 from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRequest
-from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
 from tests.kit.simulate.simulator import gateway as say
+from tests.support.grpc_stubs.application_service_pb2_grpc import ApplicationServiceStub
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, STOP_S, until

@@ -21,7 +21,7 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.http import message_pack
 from gateway.cluster.storage.http import server as http_server
-from gateway.cluster.storage.http.message_size import exceeds
+from gateway.cluster.storage.http.message_pack import exceeds
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.limits import ANONYMOUS_BYTES_MAX, LIST_ITEMS_MAX, MESSAGE_BYTES_MAX
 from gateway.cluster.storage.rpc.storage_service import StorageService

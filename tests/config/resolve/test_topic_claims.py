@@ -2,7 +2,7 @@
 
 import random
 
-from gateway.config.resolve.topic_claims import TagTopics, TopicClaims
+from gateway.config.resolve.topics import TagTopics, TopicClaims
 
 
 def test_claims_agree_with_a_table_of_all_topics():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from gateway.console.request_rate import ADDRESSES_MAX, BURST, PER_S, RequestRate
+from gateway.console.middleware import ADDRESSES_MAX, BURST, PER_S, RequestRate
 from tests.console.console_in_memory import Gateway, console, send_request
 from tests.support.virtual_time import run
 

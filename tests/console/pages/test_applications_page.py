@@ -11,13 +11,13 @@ import pytest
 
 from gateway.api.users.store import UserStore
 from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRequest
-from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
 from gateway.cluster.storage.generated.storage_service_pb2 import ReadRequest, WriteRequest
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
 from tests.console.console_process import PASSWORD, USERS, Console
 from tests.console.page_rig import FIND, SCRIPT
+from tests.support.grpc_stubs.application_service_pb2_grpc import ApplicationServiceStub
+from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import no_tracebacks

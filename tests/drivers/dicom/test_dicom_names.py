@@ -13,7 +13,7 @@ from pydicom.filereader import dcmread
 
 from drivers.dicom.child.chinese import handle_gb2312_escapes
 from drivers.dicom.index import ObjectIndex
-from drivers.dicom.reindexing import redecode
+from drivers.dicom.index_updater import redecode
 from drivers.dicom.wire.character_sets import initial_codec
 from drivers.dicom.wire.dataset import DataSet, read
 from drivers.dicom.wire.names import is_name_match

@@ -179,7 +179,7 @@ def test_invalid_steps_are_found_without_a_message(steps):
         edit(b"", *steps)
 
 
-@reaches("drivers.hl7.editing.parts.ORDERS_MAX", "gateway.pipeline.edit.actions.PENDING_SIZE_MAX")
+@reaches("drivers.hl7.editing.segments.ORDERS_MAX", "gateway.pipeline.edit.actions.PENDING_SIZE_MAX")
 def test_limits(monkeypatch):
     with pytest.raises(ValueError, match="1001 orders"):
         parts("OBR " * 1001, SPLIT)

@@ -10,7 +10,7 @@ from gateway.fleet.agent import decisions, observed
 from gateway.fleet.agent.situation import Situation
 from gateway.fleet.errors import FleetError
 from gateway.fleet.installer import joint_check, steps
-from gateway.fleet.server import attention
+from gateway.fleet.server import overview
 from gateway.fleet.server.storage.rollout_records import RolloutRecord
 from tests.fleet.model.campaign import run_seed
 from tests.support.seeds import seeds
@@ -50,7 +50,7 @@ FAULTS = {
     "report": (observed, "_differs", lambda *_: False, "wrong report", 0),
     "prerequisite": (joint_check, "UpdatePostponedError", FleetError, "waiting counted as failing", 0),
     "pair": (decisions, "_companions", lambda *_: (), "not converged", 0),
-    "attention": (attention, "_needs_operator", lambda _: False, "no attention", 0),
+    "attention": (overview, "_needs_operator", lambda _: False, "no attention", 0),
 }
 
 

@@ -13,7 +13,7 @@ from drivers.dicom.documents import KIND as DICOM
 from drivers.hl7.documents import KIND as HL7
 from gateway.config.document_models import EndpointSpec, SourceModel
 from gateway.core.documents.document import Document
-from gateway.features.documents.source_zones import SourceZones
+from gateway.features.documents.route_translations import SourceZones
 from gateway.pipeline.translate.documents.document_zone import SourceZone
 from tests.pipeline.maps.hl7_input import translate_hl7, translator
 

@@ -1,4 +1,4 @@
 """Simulated Modbus devices, with injected faults.
 
-Start with `station`.
+Start with `serve`.
 """

@@ -1,30 +1,50 @@
-"""Build the simulated units of a configuration, with one data model per link."""
+"""Build the simulated units of a configuration, with one data model per link.
+
+`value_limits`: the limits that a field's registers impose on a simulated value.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from fractions import Fraction
 from typing import Final
 
 import msgspec
 
 from drivers.modbus.address import Address
 from drivers.modbus.config import ModbusDevice
-from drivers.modbus.field import DataType, Field
+from drivers.modbus.encode import raw_span
+from drivers.modbus.field import DataType, Family, Field
 from drivers.modbus.scale import ScalePower
 from drivers.modbus.tag import ModbusTag
-from drivers.modbus.tools.simulator.limits import value_limits
 from drivers.modbus.tools.simulator.registers import Item, Registers
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.config.site import DeviceSpec, TagSpec
+from gateway.core.encoding.text_codec import is_wide
 from gateway.core.errors import ConfigError
 from gateway.core.point import Point, Value, ValueType
-from gateway.core.values.scale import Scale
-from gateway.kit.simulate.simulated_values import ValueGenerator, generator_for
+from gateway.core.values.scale import Scale, ScaleTable
+from gateway.kit.simulate.simulated_values import (
+    FLOAT_MAX,
+    ValueGenerator,
+    ValueLimits,
+    ValueShape,
+    generator_for,
+)
 
 _POWERS: Final = (-2, -1, 0, 1, 2, 3)  # powers of ten that SunSpec devices typically use
 # times, in seconds, at which a motion is sampled to choose its scale
 _PROBES: Final = (0.0, 17.0, 61.0, 113.0)
+
+_SHAPES: Final = {
+    Family.STRING: ValueShape.TEXT,
+    Family.TIME: ValueShape.TIME,
+    Family.BOOL: ValueShape.SWITCH,
+    Family.BITS: ValueShape.BITS,
+}
+_FLOAT16_MAX: Final = 60_000.0
+_BITS_MAX: Final = 63  # maximum bits of a simulated number
 
 
 class Units:
@@ -199,3 +219,37 @@ def _power(point: Point, field: Field, *, seed: int) -> int:
 def _scale_factor_item(device: str, table: Table, register: int, power: int) -> Item:
     point = Point(device=device, tag=f"power of ten at {register}", type=ValueType.INT)
     return Item(point, table, Field(type=DataType.INT16, start=register), _constant(power))
+
+
+def value_limits(field: Field) -> ValueLimits:
+    """Return the shape of a field's values and, for numbers, the range of engineering values that its
+    registers can hold.
+    """
+    shape = _SHAPES.get(field.type.family, ValueShape.NUMBER)
+    if shape is ValueShape.TEXT:
+        has_wide = is_wide(field.charset)
+        return ValueLimits(shape=shape, characters=field.length * (1 if has_wide else 2))
+    if shape is ValueShape.TIME:
+        return ValueLimits(shape=shape, zone="Z" if field.type is DataType.UNIX32 else "")
+    if field.type.is_float:
+        limit = _FLOAT16_MAX if field.type is DataType.FLOAT16 else FLOAT_MAX
+        return ValueLimits(low=-limit, high=limit)
+    raw = raw_span(field)
+    ends = [float(_engineering(field, raw_limit)) for raw_limit in raw]
+    return ValueLimits(
+        shape=shape,
+        low=min(ends),
+        high=max(ends),
+        is_whole=field.scale is None or field.scale.is_integral,
+        is_float=False,
+        bits=min(raw[1].bit_length(), _BITS_MAX),
+    )
+
+
+def _engineering(field: Field, raw: int) -> Fraction | float:
+    match field.scale:
+        case Scale(numerator=numerator, shift=shift, denominator=denominator):
+            return Fraction(raw * numerator + shift, denominator)
+        case ScaleTable() as table:
+            return table.value(raw)
+    return raw

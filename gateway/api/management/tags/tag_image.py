@@ -1,24 +1,33 @@
 """The console's cache of the latest value of every tag, as received from the gateway.
 
 Pages and live connections are served from this cache.
+
+`number_text`: rounds numbers for the console's pages. `valueText` in texts.js applies the same rule to live
+values.
 """
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
+from decimal import ROUND_HALF_UP, Context, Decimal
 from operator import attrgetter
 from typing import Final
 
 import msgspec
 
-from gateway.api.management.tags.number_text import number_text
 from gateway.api.management.tags.recent_values import RecentValues
 from gateway.api.management.wire import Catalogue, ChangedGroup, Changes, GroupInfo, PlainValue, TagInfo
 from gateway.core.encoding.float32 import shortest_floats
 from gateway.core.quality import BAD, NOT_YET_READ, describe, is_bad, is_good
 
 STALE_MS: Final = 2000  # a group that has not been read for longer than this is shown as stale, with its age
+
+SIGNIFICANT: Final = 4
+_SMALL: Final = 1e-4  # smaller numbers are written with an exponent
+_LARGE: Final = 1e15  # larger numbers are not rounded
+_CONTEXT: Final = Context(prec=50, rounding=ROUND_HALF_UP)  # as JavaScript rounds
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -274,3 +283,34 @@ def format_value(tag: TagInfo, value: PlainValue) -> str:
         text = f"{value:.{tag.decimals}f}"
         return text if float(text) or not value else f"{value:.2g}"  # only zero is shown as zero
     return str(value)
+
+
+def number_text(value: float, decimals: int | None = None, *, is_exact: bool = False) -> str:
+    """Format a number with `decimals`, or else with up to four significant digits and at least one decimal.
+
+    Without `decimals`, `is_exact` keeps all digits. Only zero is shown as zero.
+    """
+    if not math.isfinite(value):
+        return str(value)
+    shortest = Decimal(repr(value)).normalize()
+    if abs(value) >= _LARGE:
+        return format(shortest, "f" if abs(value) < 1e21 else "e")
+    if decimals is not None:
+        text = _fixed(value, decimals)
+        return text if float(text) or not value else _significant(value, 2)
+    digits, exponent = len(shortest.as_tuple().digits), shortest.adjusted()
+    if 0 < abs(value) < _SMALL:
+        return _significant(value, digits if is_exact else min(digits, SIGNIFICANT))
+    needed, allowed = max(0, digits - 1 - exponent), max(1, SIGNIFICANT - 1 - exponent)
+    return f"{shortest:f}" if is_exact and needed > allowed else _fixed(value, min(needed, allowed))
+
+
+def _fixed(value: float, decimals: int) -> str:
+    return f"{_CONTEXT.quantize(Decimal(value or 0), Decimal(1).scaleb(-decimals)):f}"
+
+
+def _significant(value: float, count: int) -> str:
+    rounded = Context(prec=count, rounding=ROUND_HALF_UP).create_decimal(value)
+    return (
+        f"{rounded:.{count - 1}e}" if abs(value) < _SMALL else f"{rounded:.{count - 1 - rounded.adjusted()}f}"
+    )

@@ -1,4 +1,11 @@
-"""The `/applications` and `/sites` routes, which are forwarded to the storage service."""
+"""The `/applications` and `/sites` routes, which are forwarded to the storage service.
+
+`LeaderRoutes`: routes that show which site leads which keys, and manage the writes that a former leader set
+aside.
+
+`VerificationRoutes`: the routes that verify that all sites hold the same keys and content. The storage
+service does the work.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +15,13 @@ from urllib.parse import parse_qs
 import msgspec
 
 from gateway.api.handlers import not_served
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.ports import Ports
 from gateway.api.request import ApiError, Listener, ProblemDetails, Request, Response
 from gateway.api.route import Fallback, Route
-from gateway.cluster.storage.api.applications import ApplicationRoutes
-from gateway.cluster.storage.api.leader_routes import LeaderRoutes
-from gateway.cluster.storage.api.verification_routes import VerificationRoutes
+from gateway.cluster.storage.api.agreement import LeadsView, SetAsideChange, SetAsideOutcome
+from gateway.cluster.storage.api.applications import ApplicationRoutes, AskStorage
+from gateway.cluster.storage.api.verification import PATH, Verification, VerifyOptions
 from gateway.core.role import Role
 
 _ON_SOCKET: Final = {
@@ -22,6 +30,9 @@ _ON_SOCKET: Final = {
     "/sites": ("GET",),
     "/sites/{rest*}": ("GET", "POST"),
 }
+
+LEADS: Final = "/sites/leads"
+SET_ASIDE: Final = "/sites/set-aside"
 
 
 class _Storage(Protocol):
@@ -86,3 +97,89 @@ def socket_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         Fallback("/v1/applications", explain),
         Fallback("/v1/sites", explain),
     )
+
+
+class LeaderRoutes:
+    """The `/sites/leads` and `/sites/set-aside` routes. The site's agent handles both."""
+
+    def __init__(self, forward: AskStorage, log: AccessLog) -> None:
+        self._forward: Final = forward
+        self._log: Final = log
+
+    def routes(self) -> tuple[Route, ...]:
+        """Return the routes."""
+        return (
+            Route(
+                method="GET",
+                path=LEADS,
+                role=Role.ENGINEER,
+                handle=self._list,
+                summary="List which site leads which keys, and the writes that are set aside at this site.",
+                gives=LeadsView,
+            ),
+            Route(
+                method="POST",
+                path=SET_ASIDE,
+                role=Role.ENGINEER,
+                handle=self._resolve_set_aside,
+                summary="Recover or dismiss the set-aside writes of one key, or of all keys.",
+                body=SetAsideChange,
+                gives=SetAsideOutcome,
+            ),
+        )
+
+    async def _list(self, request: Request) -> Response:
+        return await self._forward("GET", LEADS, b"", request.caller.issuer)
+
+    async def _resolve_set_aside(self, request: Request) -> Response:
+        change, caller = request.json(SetAsideChange), request.caller
+        action, target = f"{change.do}-write", change.key or "all keys"
+        await self._log.change(caller, action, target)
+        response = await self._forward("POST", SET_ASIDE, msgspec.json.encode(change), caller.issuer)
+        if response.code >= 400:
+            await self._log.record(
+                caller.issuer, caller.peer, action, whom=target, why_not=f"refused: {response.code}"
+            )
+        return response
+
+
+class VerificationRoutes:
+    """The `/sites/verify` routes."""
+
+    def __init__(self, forward: AskStorage, log: AccessLog) -> None:
+        self._forward: Final = forward
+        self._log: Final = log
+
+    def routes(self) -> tuple[Route, ...]:
+        """Return the routes."""
+        return (
+            Route(
+                method="POST",
+                path=PATH,
+                role=Role.ENGINEER,
+                handle=self._start,
+                summary="Compare the keys and content of all sites, and optionally copy what is missing.",
+                body=VerifyOptions,
+                gives=Verification,
+            ),
+            Route(
+                method="GET",
+                path=PATH + "/{id}",
+                role=Role.ENGINEER,
+                handle=self._poll,
+                summary="Get the result of a verification. Repeat the request while its verdict is "
+                "`running`.",
+                gives=Verification,
+            ),
+        )
+
+    async def _start(self, request: Request) -> Response:
+        options = request.json(VerifyOptions)
+        if options.repair:
+            await self._log.change(request.caller, "repair-sites", options.keys)
+        return await self._forward("POST", PATH, msgspec.json.encode(options), request.caller.issuer)
+
+    async def _poll(self, request: Request) -> Response:
+        return await self._forward(
+            "GET", PATH, msgspec.json.encode(request.variables["id"]), request.caller.issuer
+        )

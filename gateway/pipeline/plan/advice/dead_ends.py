@@ -1,15 +1,27 @@
-"""Warnings about valid configurations in which data never arrives."""
+"""Warnings about valid configurations in which data never arrives.
+
+`unqueued_bools`: recommends `queue` for bools whose senders do not learn that a command was rejected as busy.
+
+`unserved_types`: warnings about exposed tags whose type a server cannot carry.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
+from gateway.config.resolve.selection import declared_tags
+from gateway.config.site import CommandRule, ExposedPoint, Site
 from gateway.core.errors import Problem
-from gateway.pipeline.plan.advice.command_advice import unqueued_bools
+from gateway.core.formatting import first_few
+from gateway.core.matching.command_topics import is_direct_method
+from gateway.core.point import ValueType
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.planners import Planners
-from gateway.pipeline.plan.unserved_types import unserved_types
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
+from gateway.pipeline.translate.match import Match
+
+_NAMES_SHOWN: Final = 3
 
 
 @runtime_checkable
@@ -52,3 +64,64 @@ def dead_ends(compiled: Compiled) -> Iterator[Problem]:
     planners = Planners(site)
     yield from planners.warnings(compiled.plans)
     yield from dict.fromkeys([*compiled.failures, *planners.failures])
+
+
+def unqueued_bools(compiled: Compiled) -> Iterator[Problem]:
+    """Yield a warning for each command rule without responses that covers plain bools without `queue`."""
+    site = compiled.site
+    rules = [rule for rule in site.commands if not _is_answered(site, rule)]
+    if not rules:
+        return
+    indexed = IndexedLayouts(compiled.layouts)
+    for rule in rules:
+        match = Match(tuple(rule.model.match), tuple(rule.model.where.items()))
+        points = (layout.points[column] for layout, columns in indexed.select(match) for column in columns)
+        names = []
+        for point in points:
+            if point.writable and (device := site.devices.get(point.device)) is not None:
+                tag = device.tags[point.tag].model
+                if tag.write is not None and not tag.write.has_queue and tag.is_plain_bool:
+                    names.append(point.name)
+        if names:
+            listed = ", ".join(names[:3]) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
+            found = (
+                f'{listed} without queue: "off" is rejected while "on" is in progress, and the sender gets '
+                "no response"
+            )
+            yield Problem(rule.path, found, "write: {queue: every} on each bool")
+
+
+def _is_answered(site: Site, rule: CommandRule) -> bool:
+    """Return whether senders learn the outcome. Home Assistant does not read a rule's responses."""
+    model = rule.model
+    if not model.has_one_topic and model.rule.ttl_ns is None:
+        published = (other.model for other in site.publish if other.uplink == rule.uplink)
+        if any(other.home_assistant for other in published):
+            return False
+    return bool(model.reply) or is_direct_method(model.topic)
+
+
+def unserved_types(site: Site) -> Iterator[Problem]:
+    """Yield a warning for the tags that each `expose` rule leaves out, and for those that can overflow."""
+    for rule in site.expose:
+        if rule.omitted:
+            names = first_few(list(dict.fromkeys(rule.omitted)), _NAMES_SHOWN)
+            is_native = any(exposed.model.supports_native for exposed in rule.points)
+            fix = "native: true on each array" if is_native else "a tag for each element"
+            found = f"arrays or structures that {rule.link} leaves out: {names}"
+            yield Problem(rule.path, found, f"{fix}, or a pattern that does not match them")
+        if unsigned := [exposed.point.name for exposed in rule.points if _is_narrowed(site, exposed)]:
+            names = first_few(unsigned, _NAMES_SHOWN)
+            found = f"unsigned 64-bit integers that {rule.link} serves as bad from 2^63: {names}"
+            yield Problem(rule.path, found, "native: true on each of these tags")
+
+
+def _is_narrowed(site: Site, exposed: ExposedPoint) -> bool:
+    """Return whether an unsigned 64-bit tag is served as the server's default, signed integer."""
+    point, model = exposed.declared, exposed.model
+    if point.type is not ValueType.INT or point.native_type or not model.supports_native:
+        return False
+    device = site.devices.get(exposed.device)
+    if device is None or model.wire_form(point.type) is not None:
+        return False
+    return declared_tags(device)[point.tag].model.point_native_type() is not None

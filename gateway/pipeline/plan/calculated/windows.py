@@ -1,4 +1,7 @@
-"""Compiles window tags (aggregates over time): resolves their inputs and conditions."""
+"""Compiles window tags (aggregates over time): resolves their inputs and conditions.
+
+`derived_sources`: finds the calculated window inputs that can also be computed for stored events.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +20,10 @@ from gateway.core.errors import Problem
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.expressions import TagExpression
 from gateway.pipeline.flow.image import stale_after_ns
 from gateway.pipeline.plan.calculated.signatures import Signatures
 from gateway.pipeline.plan.calculated.summed_meters import summed_meters
-from gateway.pipeline.plan.calculated.window_arguments import derived_sources
 from gateway.pipeline.plan.calculated.window_groups import (
     GroupedWindowTags,
     SpanSettings,
@@ -31,6 +34,7 @@ from gateway.pipeline.plan.calculated.window_identity import Definitions, Window
 from gateway.pipeline.plan.calculated.window_order import WindowOrder
 from gateway.pipeline.plan.history_rule import journaled_columns, recorded_each_scan
 from gateway.pipeline.windows.plan import READING_FUNCTIONS, ValuePosition, WindowGroup, WindowPlan, WindowTag
+from gateway.pipeline.windows.stored_arguments import Derived
 
 _TYPES: Final = {  # allowed input types by window function; the default is numbers
     "count": set(ValueType),
@@ -321,3 +325,29 @@ def _cycles(grouped: Sequence[GroupedWindowTags], needs: Mapping[str, Sequence[s
                 if name not in seen:
                     seen.add(name)
                     waiting += needs.get(name, ())
+
+
+def derived_sources(
+    groups: Iterable[WindowGroup], virtual: VirtualPlan, layouts: LayoutIndex
+) -> dict[Layout, list[Derived]]:
+    """Return the derivable window inputs, keyed by the layout of the tag they are calculated from."""
+    points = {point.shown.point.name: point for point in virtual.points}
+    calculated = set(virtual.layouts)
+    used = dict.fromkeys(
+        (group.sources[tag.source], tag.column)
+        for group in groups
+        if not calculated.isdisjoint(group.sources)
+        for tag in group.tags
+    )
+    derived: dict[Layout, list[Derived]] = {}
+    for layout, column in used:
+        name, steps = layout.points[column].name, list[TagExpression]()
+        while (point := points.get(name)) is not None and len(steps) < len(points):
+            if point.is_stateful or point.redundant is not None or len(point.inputs) != 1:
+                break
+            name = point.inputs[0].tag
+            steps.insert(0, point.shown)
+        origin = layouts.find_point(name)
+        if steps and point is None and origin is not None and not origin[0].is_of_spans:
+            derived.setdefault(origin[0], []).append(Derived(origin[1], tuple(steps), layout, column))
+    return derived

@@ -1,4 +1,8 @@
-"""The operations that make a configuration match an imported table."""
+"""The operations that make a configuration match an imported table.
+
+`with_defaults_of`: keeps the meaning of a tag that moves to a device with other `defaults`, such as another
+word order.
+"""
 
 from __future__ import annotations
 
@@ -7,16 +11,15 @@ from typing import Any, Final
 from gateway.config.editing.document import EditError, Path, is_same
 from gateway.config.editing.inherited import inherited_tag
 from gateway.config.editing.operations import Operation
-from gateway.config.editing.short_forms import Settings, merged, updated
+from gateway.config.editing.short_forms import Settings, long_form, merged, override_for, updated
 from gateway.config.editing.style import format_inline
 from gateway.config.model import UID
 from gateway.config.parsing.scalars import clip, did_you_mean
 from gateway.config.tags.repeat import NUMBER
-from gateway.config.tags.virtual import VIRTUAL_KEYS
+from gateway.config.tags.virtual import INHERITED_VIRTUAL_KEYS, VIRTUAL_KEYS
 from gateway.core.errors import ConfigError
 from gateway.core.formatting import first_few
 from gateway.pipeline.plan.tables import tag_cells
-from gateway.pipeline.plan.tables.copied_defaults import with_defaults_of
 from gateway.pipeline.plan.tables.device_columns import DeviceColumns
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT
 from gateway.pipeline.plan.tables.site_tags import FIRST_COLUMNS, Tags, TagTables
@@ -306,3 +309,19 @@ def _uses_commas(rows: list[tuple[str, Row]], columns: list[int]) -> bool:
 
 def _shown(tag: dict[str, Any], key: str, if_missing: str) -> str:
     return clip(format_inline(tag[key]), _SHOWN_CHARACTERS) if key in tag else if_missing
+
+
+def with_defaults_of(source: Settings, target: Settings, tag: Settings) -> Settings:
+    """Return what a tag must write under the defaults `target` to mean what it does under `source`."""
+    if "expr" in tag and "at" not in tag:
+        source, target = (
+            {key: value for key, value in defaults.items() if key in INHERITED_VIRTUAL_KEYS}
+            for defaults in (source, target)
+        )
+    settings = {
+        # an edit would combine a short form with the rest of the inherited long form
+        key: (isinstance(target.get(key), dict) and long_form((key,), value)) or value
+        for key, value in merged(source, tag).items()
+    }
+    written: Settings = override_for(target, tag, settings)
+    return {key: written[key] for key in (*tag, *written) if key in written}

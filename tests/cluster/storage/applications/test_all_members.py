@@ -10,9 +10,9 @@ import grpc
 import pytest
 
 from gateway.cluster.storage.generated import storage_service_pb2 as m
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import STABLE_ELECTION, Members
 from tests.cluster.storage.storage_process import Metadata, Storage
+from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
 

@@ -11,16 +11,16 @@ from typing import Any
 import grpc
 import pytest
 
-from gateway.cluster.storage.applications.application_service import ApplicationService
+from gateway.cluster.storage.applications.access import ApplicationService
 from gateway.cluster.storage.errors import fault_from_trailers
 from gateway.cluster.storage.generated import application_service_pb2 as applications
 from gateway.cluster.storage.generated import storage_service_pb2 as storage
-from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
 from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED, REASON_FULL
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from gateway.cluster.storage.server import RpcServer
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
+from tests.support.grpc_stubs.application_service_pb2_grpc import ApplicationServiceStub
+from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 from tests.support.timeouts import within
 
 TIMEOUT_S = 60

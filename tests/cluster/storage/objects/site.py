@@ -21,8 +21,6 @@ from gateway.cluster.storage.generated.object_service_pb2 import (
     DownloadRequest,
     PutChunksRequest,
 )
-from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from gateway.cluster.storage.objects.members import MemberRecord
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
 from gateway.cluster.storage.rpc.query_service import QueryService
@@ -31,6 +29,8 @@ from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.server import RpcServer
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
+from tests.support.grpc_stubs.object_service_pb2_grpc import ObjectServiceStub
+from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 from tests.support.timeouts import scaled_timeout
 
 

@@ -11,11 +11,11 @@ import grpc
 import pytest
 
 from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRequest
-from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
 from gateway.cluster.storage.generated.object_service_pb2 import CommitRequest, PutChunksRequest
-from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
+from tests.support.grpc_stubs.application_service_pb2_grpc import ApplicationServiceStub
+from tests.support.grpc_stubs.object_service_pb2_grpc import ObjectServiceStub
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
 

@@ -17,7 +17,7 @@ from gateway.cluster.storage.generated.object_service_pb2 import (
     DownloadRequest,
     PutChunksRequest,
 )
-from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
+from tests.support.grpc_stubs.object_service_pb2_grpc import ObjectServiceStub
 
 Metadata = tuple[tuple[str, str], ...]
 # so that a new connection does not inherit an earlier one's backoff

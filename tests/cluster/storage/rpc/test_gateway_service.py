@@ -15,10 +15,10 @@ from google.protobuf.duration_pb2 import Duration
 
 from gateway.cluster.storage.errors import fault_from_trailers
 from gateway.cluster.storage.generated import gateway_service_pb2 as m
-from gateway.cluster.storage.generated.gateway_service_pb2_grpc import GatewayServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
 from tests.console.console_process import config
+from tests.support.grpc_stubs.gateway_service_pb2_grpc import GatewayServiceStub
 from tests.support.timeouts import scaled_timeout
 from tests.system.plant import Plant
 from tests.system.waiting import Background, until

@@ -12,8 +12,7 @@ import pytest
 from pynetdicom import AE, _config, dimse_messages, evt
 from pynetdicom.sop_class import CTImageStorage
 
-from drivers.dicom.child import progress
-from drivers.dicom.child.sending import Sending
+from drivers.dicom.child.sending import Sending, reporting_progress
 from tests.drivers.dicom.peers import enlarge, images
 from tests.support.timeouts import scaled_timeout
 
@@ -104,7 +103,7 @@ def test_archive_that_stops_reading_times_out(large):
 
 @pytest.mark.integration
 def test_a_slow_transfer_reports_progress(large, monkeypatch):
-    monkeypatch.setattr(progress, "INTERVAL_S", 0.001)
+    monkeypatch.setattr("drivers.dicom.child.sending.PROGRESS_INTERVAL_S", 0.001)
     notices = []
     with sending_to_archive(lambda _: None, timeout_s=scaled_timeout(30), notify=notices.append) as sending:
         assert sending.send(large).get("status") == 0
@@ -112,7 +111,7 @@ def test_a_slow_transfer_reports_progress(large, monkeypatch):
 
 
 def test_progress_is_reported_only_for_a_change(monkeypatch):
-    monkeypatch.setattr(progress, "INTERVAL_S", 0.001)
+    monkeypatch.setattr("drivers.dicom.child.sending.PROGRESS_INTERVAL_S", 0.001)
     sizes, reports, measured = [2, 2, 2, 1, 1], [], threading.Event()
 
     def measure():
@@ -120,6 +119,6 @@ def test_progress_is_reported_only_for_a_change(monkeypatch):
             measured.set()
         return sizes.pop() if sizes else 2
 
-    with progress.reporting_progress(measure, lambda: reports.append(len(sizes))):
+    with reporting_progress(measure, lambda: reports.append(len(sizes))):
         assert measured.wait(scaled_timeout(10))
     assert reports == [4, 2]

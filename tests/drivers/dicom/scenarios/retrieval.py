@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from drivers.dicom.reindexing import READER
+from drivers.dicom.index_updater import READER
 from gateway.features.documents.cli.log import log_lines
 from tests.drivers.dicom.peers import (
     ARCHIVE,

@@ -4,6 +4,8 @@ servers.
 Many column titles are recognised (`column_titles.py`), including those of Kepware's tag export. Based on
 kepware.com/Products/feature-csvimportexport.htm, toolboxopc.com/html/csvimportexport.html, and the register
 lists published by vendors of inverters, meters and drives.
+
+`read_workbook`: read a workbook as sheets of a register list.
 """
 
 from __future__ import annotations
@@ -12,14 +14,18 @@ import msgspec
 
 from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from drivers.modbus.tools.importing.table.header import find_headers, no_header_message
+from drivers.modbus.tools.importing.table.numbers import DecimalMark
 from drivers.modbus.tools.importing.table.options import Options
 from drivers.modbus.tools.importing.table.reader import TableReader
+from drivers.modbus.tools.importing.table.sheet import ROWS_MAX, Sheet, decimal_mark
 from drivers.modbus.tools.importing.table.text_file import read_text
 from drivers.modbus.tools.importing.table.types import parse_type
-from drivers.modbus.tools.importing.table.workbook import is_workbook, read_workbook
 from gateway.config.draft import Draft
 from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
+from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
+
+__all__ = ["is_workbook", "read_workbook"]
 
 
 def read(data: bytes, file: str, **raw_options: str) -> Draft:
@@ -51,3 +57,19 @@ def read(data: bytes, file: str, **raw_options: str) -> Draft:
         for header in headers:
             TableReader(sheet, header, builder, options).convert()
     return builder.close()
+
+
+def read_workbook(data: bytes, file: str, sheet_name: str | None) -> list[Sheet]:
+    """Read all sheets, or only the named one. Raises `ConfigError` if the file is unreadable or too large."""
+    result = read_sheets(data, file, sheet_name, rows_max=ROWS_MAX)
+    several = len(result.names) > 1
+    return [
+        Sheet(
+            f"{file} ({name})" if several else file,
+            rows,
+            name=name,
+            is_workbook=True,
+            mark=decimal_mark(rows, DecimalMark.UNKNOWN),
+        )
+        for name, rows in result.sheets
+    ]

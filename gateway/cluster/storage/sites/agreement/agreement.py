@@ -1,12 +1,14 @@
 """The site agent's component for agreement between sites: all-or-none writes, waiting writes
 and leadership.
+
+`rpo_warnings`: warn before another site's lag exceeds the recovery point objective (`rpo`) of a rule.
 """
 
 from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from gateway.cluster.keyvalue.evicted_copies import EVICTED, PREFIXES, PREFIXES_END
@@ -36,7 +38,6 @@ from gateway.cluster.storage.sites.agreement.messages import AskStates, DecideWr
 from gateway.cluster.storage.sites.agreement.participant import Participant
 from gateway.cluster.storage.sites.agreement.promises_endpoint import PromisesEndpoint
 from gateway.cluster.storage.sites.agreement.records import Changes, changed_keys, operation_keys
-from gateway.cluster.storage.sites.agreement.recovery_point import rpo_warnings
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.agreement.set_aside_writes import SetAsideWrites
 from gateway.cluster.storage.sites.agreement.waiting import WaitingWrites
@@ -47,12 +48,15 @@ from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.ports import AgentResponse, Handler, SiteLines, SiteRequest
 from gateway.cluster.storage.sites.store_steps import retry_until_response
 from gateway.cluster.wire.commands import Delete, Put
-from gateway.core.clock import Clock
+from gateway.config.values import duration_text
+from gateway.core.clock import NS_PER_S, Clock
 
 # after the agent starts, writes wait this long for other sites instead of being rejected
 STARTUP_WAIT_S: Final = 8.0
 COMPARISON_WAIT_S: Final = 8.0  # how long a write waits while the leader compares its keys with other sites
 POLL_INTERVAL_S: Final = 0.1
+
+WARN_AT: Final = 0.5  # fraction of the `rpo` at which the warning starts
 
 
 class Agreement:
@@ -244,3 +248,16 @@ class Agreement:
             changes.append(Delete(COMMANDS) if self.leads.commanding is None else Put(COMMANDS, b""))
         if changes:
             await self._store.change(sorted(changes, key=lambda change: change.key))
+
+
+def rpo_warnings(rules: Sequence[SiteRule], lags: Iterable[tuple[str, str, float]]) -> Iterator[str]:
+    """Yield a warning for each lag that approaches its `rpo`.
+
+    `lags` holds (rule match, site, lag in seconds).
+    """
+    allowed = {rule.match: rule.rpo_ns for rule in rules if rule.rpo_ns}
+    for match, site, lag_s in lags:
+        rpo_ns = allowed.get(match)
+        if rpo_ns and lag_s * NS_PER_S > WARN_AT * rpo_ns:
+            since, most = duration_text(int(lag_s) * NS_PER_S), duration_text(rpo_ns)
+            yield f"{match}: {site} is {since} behind, and the rpo is {most}"

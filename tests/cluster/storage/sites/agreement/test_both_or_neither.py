@@ -12,7 +12,7 @@ from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
 from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest
-from gateway.cluster.storage.leftover_guards import AGENT, remove_guards
+from gateway.cluster.storage.platform import AGENT, remove_guards
 from gateway.cluster.storage.sites.agreement.records import PROMISES
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.wire.changes import end_of

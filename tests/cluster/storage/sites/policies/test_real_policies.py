@@ -16,10 +16,10 @@ from gateway.cluster.keyvalue.evicted_copies import NEEDLESS
 from gateway.cluster.keyvalue.paused_rules import PAUSED
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from gateway.cluster.storage.generated.object_service_pb2 import DownloadRequest
-from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
-from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.storage.objects.uploads import Content, Uploader
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
+from tests.support.grpc_stubs.object_service_pb2_grpc import ObjectServiceStub
+from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 from tests.support.peers import mosquitto
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, until

@@ -1,0 +1,1 @@
+"""Made from proto/ by script/generate-stubs."""
