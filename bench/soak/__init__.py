@@ -1,0 +1,1 @@
+"""The soak test: the whole plant in real time, with outages and reloads. Start with `run`."""

@@ -1,0 +1,62 @@
+"""Decides whether the resources that a soak test sampled have levelled off.
+
+The first third of the run is warm-up. The median of the last third is compared with that of the middle third,
+so the peaks during outages and the sawtooth of retention do not count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from statistics import median
+from typing import Final, NamedTuple
+
+Sample = Mapping[str, Mapping[str, float]]  # resource → process or directory → amount
+
+MEMORY: Final = "memory, MB"
+THREADS: Final = "threads"
+OPEN_FILES: Final = "open files"
+DISK: Final = "disk, kB"
+AUDIT: Final = "audit logs, kB"  # only reported: their fixed size limits take weeks to reach
+SAMPLES_MIN: Final = 30
+# Allowed growth, as (share, amount). One thread or file lost in each cycle adds six per third, and a
+# directory that grows steadily from nothing adds 67 %.
+TOLERANCES: Final = {MEMORY: (0.01, 0), THREADS: (0, 1), OPEN_FILES: (0, 2), DISK: (0.1, 4)}
+
+
+class Trend(NamedTuple):
+    """The medians of one resource in each third of the run."""
+
+    resource: str
+    owner: str
+    first: float
+    middle: float
+    last: float
+
+    @property
+    def is_growing(self) -> bool:
+        """Whether the resource grew by more than its tolerance after the warm-up."""
+        if self.resource == AUDIT:
+            return False
+        share, amount = TOLERANCES[self.resource]
+        return self.last > self.middle * (1 + share) + amount
+
+    def describe(self) -> str:
+        """Return a line of the report."""
+        verdict = "not judged" if self.resource == AUDIT else "GROWS" if self.is_growing else "level"
+        medians = f"{self.first:10,.1f}{self.middle:10,.1f}{self.last:10,.1f}"
+        return f"{self.resource:<16}{self.owner:<20}{medians}  {verdict}"
+
+
+def find_trends(samples: Sequence[Sample]) -> list[Trend]:
+    """Return the trend of each resource. Raises `ValueError` if there are too few samples."""
+    if len(samples) < SAMPLES_MIN:
+        raise ValueError(f"found {len(samples)} samples, expected at least {SAMPLES_MIN}")
+    size = len(samples) // 3
+    thirds = samples[:size], samples[size:-size], samples[-size:]
+    series = {(resource, owner) for sample in samples for resource in sample for owner in sample[resource]}
+    return [
+        Trend(
+            resource, owner, *(median(sample[resource].get(owner, 0) for sample in part) for part in thirds)
+        )
+        for resource, owner in sorted(series)
+    ]
