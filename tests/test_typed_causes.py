@@ -10,7 +10,9 @@ import pytest
 import gateway
 
 ROOT = Path(gateway.__file__).parent.parent
-MESSAGE = r"(?:reason|refusal|rejection(?:\.lower\(\))?|trouble|last_error|problem|found|error|error\[1\]|str\(error\))"
+MESSAGE = (
+    r"(?:reason|refusal|rejection(?:\.lower\(\))?|trouble|problem|found|\w*error|error\[1\]|str\(error\))"
+)
 COLLECTION = re.compile(r"by_reason|(?:\w*|device\.|self\.\w*)found")  # named like messages
 CANDIDATE = re.compile(
     rf"{MESSAGE}(?:\.(?:starts|ends)with| [=!]= )|(?: in |match\(|search\()[\w.]*{MESSAGE}(?!\w)"

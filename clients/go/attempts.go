@@ -62,7 +62,7 @@ func (retries *attempts) limitWait(wait time.Duration) time.Duration {
 }
 
 // responseTimeout starts the wait for a response and returns its length. The length doubles after each timeout,
-// because the network link may be slow.
+// because the network may be slow.
 func (retries *attempts) responseTimeout(first time.Duration) time.Duration {
 	return retries.startWait(min(retries.limitWait(first<<retries.timeouts)+retries.work, retries.remaining()))
 }

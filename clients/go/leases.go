@@ -143,7 +143,7 @@ func (lease *Lease) markLost(reason string) {
 	}
 }
 
-// renewLoop starts renewals when they are due. Earlier ones keep running, because the network link may be slow.
+// renewLoop starts renewals when they are due. Earlier ones keep running, because the network may be slow.
 func (lease *Lease) renewLoop(ctx context.Context) {
 	site, results := lease.client.site, make(chan renewal)
 	lease.lock.Lock()

@@ -197,7 +197,7 @@ class BacnetWrite(Write):
     form_hints: ClassVar[FormHints] = FormHints(common=("priority",))
 
     priority: Annotated[_Priority, AfterValidator(_priority)] = Field(
-        16, description="Command priority, from 3 (highest) to 16. The reserved 1, 2 and 6 are refused."
+        16, description="Command priority, from 3 (highest) to 16. The reserved 1, 2 and 6 are rejected."
     )
     when_held: Literal["reject", "store"] = Field(
         "reject",

@@ -41,7 +41,7 @@ writing:
   a read after a write to a subscribed object: {status: done, proof: *lines}
   a higher priority that holds the value is named: {status: done, proof: *writing}
   a write without a response is reported as unknown, and not retried: {status: done, proof: *writing}
-  priorities 1, 2 and 6 are refused: {status: done, proof: *config}
+  priorities 1, 2 and 6 are rejected: {status: done, proof: *config}
 
 tools:
   a simulator that bacpypes3 and rusty-bacnet read and write: {status: done, proof: [tests/drivers/bacnet/tools/test_bacnet_simulator.py]}

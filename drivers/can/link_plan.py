@@ -46,7 +46,7 @@ class LinkPlan(msgspec.Struct, frozen=True):
     def reports(self) -> str:
         """Return a description of the bus traffic for the planning report."""
         points, devices = sum(map(len, self.layouts)), len(self.devices)
-        tags = format_count(points, "point")
+        tags = format_count(points, "tag")
         return f"{tags} of {format_count(devices, 'device')}, which send unsolicited"
 
     @property

@@ -77,7 +77,7 @@ class Dnp3Exposure(Exposure):
 
     outstation: Name | Literal[""] = Field(
         "",
-        description="Name of the entry in the link's `outstations` that serves the points. Default: the "
+        description="Name of the entry in the link's `outstations` that serves the tags. Default: the "
         "outstation at `local`.",
     )
     files: dict[
@@ -168,7 +168,7 @@ class Dnp3Exposed(Exposed):
     event_deadband: float = Field(
         0.0,
         ge=0,
-        description="Minimum change since the last event that generates a new one, in the point's unit. The "
+        description="Minimum change since the last event that generates a new one, in the tag's unit. The "
         "tag's own deadband also applies. Masters can read it as group 34.",
     )
     events: Literal["all", "last"] = Field(
@@ -178,7 +178,7 @@ class Dnp3Exposed(Exposed):
     )
     scale: float = Field(
         1.0,
-        description="Value of one count on the wire, in the point's unit: with 0.1, 21.5 is sent as 215.",
+        description="Value of one count on the wire, in the tag's unit: with 0.1, 21.5 is sent as 215.",
     )
     select: bool = Field(
         False,

@@ -101,7 +101,7 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
         default_factory=dict,
         max_length=OUTSTATIONS_MAX - 1,
         description="Additional outstations on the same link, by name, with their addresses: `{bay-2: 11}`. "
-        "`expose` assigns their points. All masters may poll them.",
+        "`expose` assigns their tags. All masters may poll them.",
     )
     self_address: bool = Field(
         False, description="Whether to respond to requests sent to the self-address 65532."

@@ -21,7 +21,7 @@ fhirpath: # used for invariants
   subsumes, elementDefinition, slice: {status: exempt, why: "no R4 invariant uses them. A user's invariant that uses them is reported as not checked"}
 
 packages: # profiles, value sets and code systems
-  .tgz, .zip, folders and single definitions; endless archives, path traversal and invalid JSON are rejected: {status: done, proof: [tests/drivers/fhir/packages/test_fhir_packages.py]}
+  .tgz, .zip, directories and single definitions; endless archives, path traversal and invalid JSON are rejected: {status: done, proof: [tests/drivers/fhir/packages/test_fhir_packages.py]}
   generated snapshots match the official ones of US Core and R4: {status: done, proof: [tests/drivers/fhir/packages/test_fhir_snapshots.py]}
 
 validation: # gateway validate, JSON and XML

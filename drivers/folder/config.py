@@ -17,21 +17,21 @@ from gateway.config.values import Duration, fault
 def _absolute(value: object) -> object:
     if isinstance(value, str) and value.startswith("/") and "\0" not in value:
         return os.path.normpath(value)
-    raise fault(format_value(value), "an absolute folder path, such as /srv/hl7/in")
+    raise fault(format_value(value), "an absolute directory path, such as /srv/hl7/in")
 
 
 Folder = Annotated[str, BeforeValidator(_absolute)]
 
 
 class FolderSource(SourceModel):
-    """A source that turns the files in a folder into documents."""
+    """A source that turns the files in a directory into documents."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="Folder", common=("path", "match", "type"), labels={"path": "Folder", "match": "File names"}
+        title="Folder", common=("path", "match", "type"), labels={"path": "Directory", "match": "File names"}
     )
 
     driver: Literal["folder"] = Field(description="The source's driver.")
-    path: Folder = Field(description="The folder to read. Subfolders are not read.")
+    path: Folder = Field(description="The directory to read. Subdirectories are not read.")
     match: Texts = Field(
         ("*",),
         description="File name pattern such as `*.hl7`, or a list of patterns. `*` matches any text, and a "
@@ -58,15 +58,15 @@ class FolderSource(SourceModel):
 
 
 class FolderDestination(DestinationModel):
-    """A destination that writes documents as files in a folder."""
+    """A destination that writes documents as files in a directory."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="Folder", common=("path", "suffix"), labels={"path": "Folder"}
+        title="Folder", common=("path", "suffix"), labels={"path": "Directory"}
     )
 
     driver: Literal["folder"] = Field(description="The destination's driver.")
     path: Folder = Field(
-        description="The folder to write to. It must exist, because a missing folder may mean that a disk is "
+        description="The directory to write to. It must exist, because a missing one may mean that a disk is "
         "not mounted."
     )
     suffix: str | None = Field(

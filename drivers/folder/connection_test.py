@@ -14,7 +14,7 @@ from gateway.core.errors import LinkError
 
 
 async def _test(test: ConnectionTest) -> None:
-    test.steps.begin("Folder")
+    test.steps.begin("Directory")
     path, is_source = Path(test.model.path), isinstance(test.model, FolderSource)
     await asyncio.to_thread(_check, path, is_source=is_source)  # a network share may hang
     test.steps.passed(f"the gateway may {'read and remove' if is_source else 'create'} files in {path}")
@@ -23,7 +23,7 @@ async def _test(test: ConnectionTest) -> None:
 def _check(path: Path, *, is_source: bool) -> None:
     try:
         if not stat.S_ISDIR(path.stat().st_mode):
-            raise LinkError(f"{path} is not a folder")
+            raise LinkError(f"{path} is not a directory")
         is_read_only = os.statvfs(path).f_flag & os.ST_RDONLY
     except FileNotFoundError:
         raise LinkError(f"{path} does not exist: create it, or mount its disk") from None

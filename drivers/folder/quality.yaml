@@ -6,7 +6,7 @@ source:
   only complete files are read, each once, oldest first: {status: done, proof: &source [tests/drivers/folder/test_folder_source.py]}
   a crash at any point neither loses nor duplicates a file: {status: done, proof: [tests/system/documents/test_documents.py, tests/drivers/folder/test_folder_source.py]}
   files that are not documents of the configured type are quarantined: {status: done, proof: *source}
-  missing, full or unresponsive folders: {status: done, proof: *source}
+  missing, full or unresponsive directories: {status: done, proof: *source}
   several documents in one file: {status: done, proof: [tests/features/documents/delivery/test_split_files.py]}
   subfolders: {status: todo, why: "the driver reads one folder and ignores its subfolders"}
   a real network share: {status: todo, why: "tested with a simulated folder that hangs, not with an SMB or NFS server"}

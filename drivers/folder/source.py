@@ -29,8 +29,8 @@ RETRY_S: Final = 5.0
 SCAN_TIMEOUT_S: Final = 30.0  # a network folder that takes longer is reported as not responding
 CHUNK_BYTES: Final = 1 << 20
 UNFINISHED: Final = (".tmp", ".part", ".filepart")
-# Limit (Documents): Attempts to open a file in a source folder.
-# Beyond: The file is moved to the subfolder `refused`, and the next one is processed.
+# Limit (Documents): Attempts to open a file in a source directory.
+# Beyond: The file is moved to the subdirectory `refused`, and the next one is processed.
 OPEN_ATTEMPTS_MAX: Final = 3
 NAME_BYTES_MAX: Final = 255
 _ERRORS_OF_ONE_FILE: Final = frozenset({errno.EACCES, errno.EPERM, errno.ENOENT, errno.EISDIR, errno.ELOOP})
@@ -89,9 +89,11 @@ class FolderSource:
 
     def _set_error(self, error: str) -> None:
         if error and not self.last_error:
-            _log.warning("cannot read documents from a folder: files remain there", extra={"reason": error})
+            _log.warning(
+                "cannot read documents from a directory: files remain there", extra={"reason": error}
+            )
         elif self.last_error and not error:
-            _log.info("reading documents from the folder has resumed", extra={"folder": str(self._path)})
+            _log.info("reading documents from the directory has resumed", extra={"folder": str(self._path)})
         self.last_error = error
 
     async def _accept(self, intake: DocumentIntake, path: Path) -> None:
@@ -122,7 +124,7 @@ class FolderSource:
         self._not_accepted.discard(path)
         await self._thread.run(partial(self._move_to_rejected, path))
         _log.warning(
-            "a file was rejected and moved to a subfolder",
+            "a file was rejected and moved to a subdirectory",
             extra={"folder": str(self._path / REJECTED_DIR), "reason": reason},
         )
 

@@ -209,7 +209,7 @@ def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
     assert isinstance(model, Iec104Exposed)
     actual = f"{exposed.point.name}, a {kind.value}, as {model.type}"
     if kind in _TEXTS:
-        yield Problem((*exposed.path, "type"), actual, "a numeric or state point: no ASDU type carries text")
+        yield Problem((*exposed.path, "type"), actual, "a numeric or state tag: no ASDU type carries text")
     elif kind is ValueType.FLOAT and model.type.family.name == "counter":
         if "scale" not in model.model_fields_set:
             yield Problem((*exposed.path, "type"), actual, "scale: with the value of one count, or float")

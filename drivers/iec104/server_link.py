@@ -101,13 +101,13 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
         "10s",
         validate_default=True,
         alias="cyclic",
-        description="Transmission interval of points with `send: cyclic`.",
+        description="Transmission interval of tags with `send: cyclic`.",
     )
     background_ns: Annotated[int, Duration("1s", "7d")] = Field(
         "10m",
         validate_default=True,
         alias="background",
-        description="Interval at which points with `send: background` are resent.",
+        description="Interval at which tags with `send: background` are resent.",
     )
     select_timeout_ns: Annotated[int, Duration("1s", "30s")] = Field(
         "20s",
@@ -212,7 +212,7 @@ class Iec104Exposure(Exposure):
     )
 
     common_address: int = Field(
-        ge=1, le=COMMON_ADDRESS_MAX, description="Common address of ASDUs for these points, 1 to 65534."
+        ge=1, le=COMMON_ADDRESS_MAX, description="Common address of ASDUs for these tags, 1 to 65534."
     )
     files: dict[
         Annotated[int, Field(ge=1, le=0xFFFF)], Annotated[str, Field(pattern="^/", max_length=4096)]
@@ -265,10 +265,10 @@ class Iec104Exposed(Information, Exposed):
     )
     scale: float = Field(
         1.0,
-        description="Value of one wire unit in the point's unit: 0.1 sends 21.5 as 215.",
+        description="Value of one wire unit in the tag's unit: 0.1 sends 21.5 as 215.",
     )
     command_at: ObjectAddress | None = Field(
-        None, description="Address of the command object, if it differs from the point's. Requires `write`."
+        None, description="Address of the command object, if it differs from the tag's. Requires `write`."
     )
     select: bool = Field(
         False,

@@ -57,7 +57,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
     def shows(self) -> str:
         """Return a one-line, human-readable summary of the exposed points."""
         return ", ".join(
-            f"unit {unit} with {sum(map(len, served.maps.values()))} points"
+            f"unit {unit} with {sum(map(len, served.maps.values()))} tags"
             for unit, served in sorted(self.units.items())
         )
 

@@ -164,10 +164,10 @@ class ModbusExposure(Exposure):
         choices={"gaps": {"refuse": "respond with exception 2", "zero": "read as zero"}},
     )
 
-    unit: int = Field(ge=0, le=255, description="Unit identifier under which the points are exposed.")
+    unit: int = Field(ge=0, le=255, description="Unit identifier under which the tags are exposed.")
     gaps: Literal["refuse", "zero"] = Field(
         "refuse",
-        description="Response for unused addresses between points: refuse (exception 2), or zero, for "
+        description="Response for unused addresses between tags: refuse (exception 2), or zero, for "
         "clients that read whole blocks.",
     )
 
@@ -280,7 +280,7 @@ class ModbusExposed(Coding, Exposed):
             expected = "a coil or whole registers: every write of the register would send this command"
             yield Problem(("command_only",), f"command_only for {self.part_text}", expected)
         if self.command_only and self.quality is not None:
-            yield Problem(("quality",), "quality with command_only", "no quality: the point shows no value")
+            yield Problem(("quality",), "quality with command_only", "no quality: the tag shows no value")
         if self.bad == "hold" and self.quality is None:
             yield Problem(
                 ("bad",), "hold without quality", "quality: a register that shows when the value is held"

@@ -94,7 +94,7 @@ class MqttBrowser:
         nodes = [self._topic_node(message, is_open=total <= _OPEN_TOPICS_MAX) for message in shown]
         notices = [self._observed.notice, self._skipped]
         if refused := subscriber.subscriptions.refused:
-            notices.append(f"The broker refused the subscription to {', '.join(refused)}.")
+            notices.append(f"The broker rejected the subscription to {', '.join(refused)}.")
         if not recent:
             notices.append(f"Connected. Waiting for a message on {' or '.join(self._filters()[:2])}.")
         return BrowsePage(nodes=nodes, total=total, notice=" ".join(filter(None, notices)))

@@ -75,7 +75,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
         """Return a one-line, human-readable summary of the exposed points."""
         points, count = self.nodes.points.count, len(self.nodes.points.devices)
         devices = format_count(count, "device")
-        return f"{points} points of {devices}, as nsu={self.application_uri};s=device/tag"
+        return f"{points} tags of {devices}, as nsu={self.application_uri};s=device/tag"
 
     @property
     def fault_devices(self) -> tuple[str, ...]:
@@ -135,7 +135,7 @@ def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
     kind, requested_type = exposed.point.type, getattr(exposed.model, "type", "")
     actual = f"{exposed.point.name}, a {kind.value}, as {requested_type}"
     if kind not in {ValueType.INT, ValueType.FLOAT}:
-        yield Problem((*exposed.path, "type"), actual, "no type: it can only be set for numeric points")
+        yield Problem((*exposed.path, "type"), actual, "no type: it can only be set for numeric tags")
     elif kind is ValueType.FLOAT and not requested_type.startswith("float"):
         yield Problem((*exposed.path, "type"), actual, "float32 or float64 for a floating-point value")
 

@@ -40,7 +40,7 @@ class OpcUaServerLink(ServerLink):
         labels={
             "security": "Security modes",
             "anonymous": "Anonymous clients",
-            "certificates": "Certificate folder",
+            "certificates": "Certificate directory",
         },
         help={"anonymous": ""},
         choices={
@@ -82,12 +82,12 @@ class OpcUaServerLink(ServerLink):
     anonymous: Literal["refuse", "viewer", "operator"] = Field(
         "refuse",
         description="Access for anonymous clients. refuse: no access; viewer: read only; operator: may also "
-        "write points with `write: true`.",
+        "write tags with `write: true`.",
     )
     certificates: Text | None = Field(
         None,
         min_length=1,
-        description="Folder for the server's certificate, which is created at the first start, and for "
+        description="Directory for the server's certificate, which is created at the first start, and for "
         "client certificates (`trusted`, `rejected`). Default: `opcua/LINK` in the state directory.",
     )
     uri: Text | None = Field(
@@ -178,4 +178,4 @@ class OpcUaExposed(Exposed):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.stride:
-            yield Problem(("stride",), "stride", "no stride: OPC UA points have names, not addresses")
+            yield Problem(("stride",), "stride", "no stride: OPC UA tags have names, not addresses")

@@ -134,7 +134,7 @@ class FirmwareKeys(Model):
     """Settings that allow commands to update the board's firmware."""
 
     folder: Annotated[str, PlainValidator(_absolute), WithJsonSchema({"type": "string"})] = Field(
-        description="Folder on the gateway that contains the images (`*.bin`), signed with imgtool."
+        description="Directory on the gateway that contains the images (`*.bin`), signed with imgtool."
     )
     vendor: Text | None = Field(
         None, description="Accept only images for this vendor, as set with imgtool's `--vid`."

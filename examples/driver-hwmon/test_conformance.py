@@ -13,7 +13,7 @@ CHANNELS = {LEVEL: "fan1", FLOW: "fan2", "huge": "fan3", "text": "fan4"}
 
 
 class Sensors(Adapter):
-    """A sensor chip, simulated by a folder like the kernel's."""
+    """A sensor chip, simulated by a directory like the kernel's."""
 
     stale_after_s = 7
     timeout_fails_device = True

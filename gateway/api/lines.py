@@ -1,4 +1,4 @@
-"""`GET /v1/uplinks`: the state of each uplink's network link, now and over the last day."""
+"""`GET /v1/uplinks`: the state of each uplink's line, now and over the last day."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ PATH: Final = "/v1/uplinks"
 
 
 class LineSource(Protocol):
-    """The uplink service, as the source of network link states."""
+    """The uplink service, as the source of line states."""
 
     def line_list(self) -> LineList:
-        """Return the state of each uplink's network link."""
+        """Return the state of each uplink's line."""
         ...
 
 
@@ -50,7 +50,7 @@ def network_link_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/uplinks",
             role=Role.VIEWER,
             handle=show,
-            summary="Get the network link state of each uplink, now and over the last day.",
+            summary="Get the line state of each uplink, now and over the last day.",
             served=Listener.V1,
             gives=LineList,
         ),

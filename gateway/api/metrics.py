@@ -195,7 +195,7 @@ def _link_families(links: tuple[LinkStatus, ...]) -> Iterator[Family]:
 def _server_families(servers: tuple[ServerStatus, ...]) -> Iterator[Family]:
     yield _states("gateway_server_state", "1 for the server's current state", "server", servers)
     for field, kind, text in (
-        ("points", "gauge", "Points that clients can read"),
+        ("points", "gauge", "Tags that clients can read"),
         ("requests_total", "counter", "Requests received"),
         ("backlog", "gauge", "Approximate number of event records that clients have not confirmed"),
     ):
@@ -227,7 +227,7 @@ def _uplink_families(uplinks: tuple[UplinkStatus, ...]) -> Iterator[Family]:
     )
     yield Family(
         name="gateway_uplink_line_state",
-        help="1 for the network link's current state: good, limited, bad, offline",
+        help="1 for the line's current state: good, limited, bad, offline",
         kind="gauge",
         samples=tuple(
             Sample(uplink.line == state, (("uplink", uplink.name), ("state", state)))
@@ -237,7 +237,7 @@ def _uplink_families(uplinks: tuple[UplinkStatus, ...]) -> Iterator[Family]:
     )
     yield Family(
         name="gateway_uplink_line_bytes_per_second",
-        help="Capacity of the network link, or a lower bound for it; absent until measured",
+        help="Capacity of the line, or a lower bound for it; absent until measured",
         kind="gauge",
         samples=tuple(
             Sample(uplink.line_bytes_per_s, (("uplink", uplink.name),))

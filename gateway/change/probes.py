@@ -97,7 +97,7 @@ def check_target(target: ProbeTarget) -> None:
     """
     if target.folder:
         if not Path(target.folder).is_dir() or not os.access(target.folder, os.W_OK | os.X_OK):
-            raise OSError(f"{target.folder} is not a folder that the gateway can write to")
+            raise OSError(f"{target.folder} is not a directory that the gateway can write to")
         return
     try:
         with _connect(target) as connection:

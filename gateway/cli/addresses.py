@@ -62,7 +62,7 @@ def pin(previous: Path | None, config: Path | None, state: Path | None, *, is_dr
         write_pins(workspace, pins)
         return []
 
-    summary = f"Pinned {format_count(sum(map(len, pins.values())), 'point')}."
+    summary = f"Pinned {format_count(sum(map(len, pins.values())), 'tag')}."
     _save(edit, edit.propose(write), summary, is_dry_run=is_dry_run)
 
 

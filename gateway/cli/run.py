@@ -87,7 +87,7 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
         set_watchdog(START_S)
         startup = prepare_start(state_dir)
     for kind in missing_drivers():
-        logging.getLogger("gateway").warning("a driver's folder is missing", extra={"driver": kind})
+        logging.getLogger("gateway").warning("a driver's directory is missing", extra={"driver": kind})
 
     gateway: Gateway | None = None
 

@@ -43,7 +43,7 @@ def _change_options(command: Command) -> Command:
 def uplinks(context: click.Context, as_json: bool, url: str) -> None:  # noqa: FBT001 - a click flag
     """Show the throughput of each uplink.
 
-    Lists the capacity of each network link and the rate of new values, with a plot of the last day.
+    Lists the capacity of each line and the rate of new values, with a plot of the last day.
     """
     if context.invoked_subcommand is None:
         show_uplinks(url, as_json=as_json)
@@ -125,7 +125,7 @@ def _budget(budget: BudgetStatus | None) -> str:
 
 
 def plot_send_rate(view: LineView, *, width: int, is_unicode: bool) -> Iterator[str]:
-    """Yield a plot of the send rate over time, with marks below the intervals in which the network link was
+    """Yield a plot of the send rate over time, with marks below the intervals in which the line was
     not good.
     """
     past = _downsample(view.past, width)

@@ -39,7 +39,7 @@ real processes:
   join by SIGHUP, remove, transfer; a leader that stops transfers leadership: {status: done, proof: [tests/cluster/test_membership_changes.py]}
   snapshot to a file, and a new cluster restored from it: {status: done, proof: [tests/cluster/test_other_algorithms.py]}
 
-refused, and nothing changed:
+rejected, and nothing changed:
   wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/keyvalue/test_rejections.py]}
   replayed and oversized frames, invalid data, corrupt and older snapshots: {status: done, proof: [tests/cluster/keyvalue/test_rejections.py, tests/cluster/test_cluster_frames.py]}
   another member's state: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}

@@ -169,7 +169,7 @@ def _sections(named: dict[str, list[type[Model]]], single_keys: Schema, listed_k
         "commands": _list_schema("Topics for commands and for their responses.", _ref(Commands)),
         **listed_keys,
         "expose": {
-            "description": "Which points other systems can read, and at which addresses.",
+            "description": "Which tags other systems can read, and at which addresses.",
             "type": ["array", "null"],
             "items": {"$ref": f"{_REFERENCE}exposure"},
         },
@@ -213,7 +213,7 @@ def _exposure(definitions: Schema, models: ServerModels) -> Schema:
     """Return the schema of an `expose` entry, including its points."""
     result: Schema = copy.deepcopy(definitions[models.exposure.__name__])
     result["properties"]["points"] = {
-        "description": "Points by device/tag. `*` is a wildcard; the addresses of matching points are "
+        "description": "Tags by device/tag. `*` is a wildcard; the addresses of matching tags are "
         "`stride` apart.",
         "type": "object",
         "additionalProperties": _ref(models.point),

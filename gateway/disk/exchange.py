@@ -34,7 +34,7 @@ def write_atomic(folder: Path, name: str, data: bytes, folder_max: int) -> bool:
         others = sum(entry.stat().st_size for entry in folder.iterdir() if entry not in {path, new})
         if others + len(data) > folder_max:
             _log.warning(
-                "cannot write file: folder size limit exceeded",
+                "cannot write file: directory size limit exceeded",
                 extra={"path": str(path), "bytes_max": folder_max},
             )
             return False

@@ -317,7 +317,7 @@ class FleetRoutes:
         folder = request.json(StickImport).folder
         view = msgspec.json.decode((await self._agent.forward(request, "status")).body, type=AgentView)
         if folder not in {stick.folder for stick in view.sticks}:
-            raise ApiError(404, f"folder: found {folder!r}, expected the folder of a connected USB stick")
+            raise ApiError(404, f"folder: found {folder!r}, expected the directory of a connected USB stick")
         return await self._change(request, self._agent, "import", folder, {"folder": folder})
 
     async def _install(self, request: Request) -> Response:

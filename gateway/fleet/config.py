@@ -91,7 +91,7 @@ class FleetServer(Model):
         description=f"Address and port to listen on. `0.0.0.0:{SERVER_PORT}` listens on all interfaces.",
     )
     repository: Text = Field(
-        min_length=1, description="Folder of the repository that the fleet server serves."
+        min_length=1, description="Directory of the repository that the fleet server serves."
     )
     names: list[Text] = Field(
         [],
@@ -146,12 +146,12 @@ class FleetSection(Model):
     )
     line: Name | None = Field(
         None,
-        description="The uplink that shares its network link with updates. Downloads wait for its idle "
+        description="The uplink that shares its line with updates. Downloads wait for its idle "
         "hours. Default: all uplinks together.",
     )
     cheap: DayHours | None = Field(
         None,
-        description="Hours in which the network link costs less, such as 22:00-06:00. Default: the `hours` "
+        description="Hours in which the line costs less, such as 22:00-06:00. Default: the `hours` "
         "in the `budget` of that uplink.",
     )
     proxy: FleetProxy | None = Field(

@@ -51,7 +51,7 @@ class EventBatcher(MethodAliases):
         )
         # value, quality, native bits
         self._latest: Final[list[tuple[Value, Quality, int] | None]] = [None] * len(layout)
-        self._newest_ns = 0  # an event before this time may be older than the current value of its point
+        self._newest_ns = 0  # an event before this time may be older than the current value of its tag
         self._unsure: Final[set[int]] = set()  # columns whose latest value may be such an event
         self.watches: Final = Watches()
         self._cause: Cause | None = None
@@ -95,7 +95,7 @@ class EventBatcher(MethodAliases):
         self._time_qualities += doubts
 
     def mark(self, columns: Iterable[int], quality: Quality) -> None:
-        """Degrade these points to `quality` under the current cause, for example because no data arrived.
+        """Degrade these tags to `quality` under the current cause, for example because no data arrived.
 
         A bad quality clears the value; other qualities keep it. An unchanged bad quality is not repeated.
         """
@@ -152,7 +152,7 @@ class EventBatcher(MethodAliases):
         return done
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
-        """Clear the latest values and return a batch that marks all points but the `lasting` ones as lost."""
+        """Clear the latest values and return a batch that marks all tags but the `lasting` ones as lost."""
         self._latest[:] = [None] * len(self._latest)
         self.watches.notify(tuple(self.watches), repeat(None), repeat(COMM_LOST))
         return Batch(
@@ -205,7 +205,7 @@ class EventBatcher(MethodAliases):
         self._times, self._time_qualities = [], []
 
     def _track_order(self, received_ns: int) -> None:
-        """Record the points whose pending events the gateway may store as history, not as current values."""
+        """Record the tags whose pending events the gateway may store as history, not as current values."""
         times = [*filter(None, self._times)] if self._cause is Cause.EVENT else []
         if times and (times[0] < self._newest_ns or times != sorted(times)):
             self._unsure.update(self._rows)

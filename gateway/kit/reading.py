@@ -27,7 +27,7 @@ class Reading(msgspec.Struct, frozen=True, kw_only=True):
     quality: Quality | tuple[Quality, ...] = q.GOOD
     source_time_ns: Times = None
     reason: str = ""  # human-readable reason for any bad values
-    columns: Sequence[int] | None = None  # None for all points in order; must not be modified later
+    columns: Sequence[int] | None = None  # None for all tags in order; must not be modified later
     monotonic_ns: int | None = None  # when the response arrived, if the driver has held it back
 
     def column_numbers(self) -> Sequence[int]:

@@ -16,7 +16,7 @@ T = TypeVar("T")
 def served_columns(served: Iterable[tuple[str, T]]) -> Callable[[Layout], Mapping[int, tuple[T, ...]]]:
     """Return a function that maps a layout to the served items of each column.
 
-    `served` contains (point name, item) pairs for one station's points with events, in the order of the
+    `served` contains (tag name, item) pairs for one station's tags with events, in the order of the
     configuration. The gateway gives the events of earlier configurations an `AddressedLayout`.
     """
     by_name: dict[str, tuple[T, ...]] = {}
@@ -39,7 +39,7 @@ def served_columns(served: Iterable[tuple[str, T]]) -> Callable[[Layout], Mappin
 
 
 def columns_by_name(layouts: Iterable[Layout]) -> dict[str, tuple[Layout, int]]:
-    """Return the layout and column of each point, by point name."""
+    """Return the layout and column of each tag, by tag name."""
     return {point.name: (layout, column) for layout in layouts for column, point in enumerate(layout.points)}
 
 

@@ -89,7 +89,7 @@ def links_page(status: Status) -> Page:
     links = sorted(status.links, key=_is_healthy)
     rows = [row for link in links for row in _link_rows(link)]
     for server in sorted(status.servers, key=lambda server: server.state == "up"):
-        clients = f"{server.address}  {count(server.connections)} clients  {count(server.points)} points"
+        clients = f"{server.address}  {count(server.connections)} clients  {count(server.points)} tags"
         details = f"{clients}  {server.reason}".rstrip()
         level = "good" if server.state == "up" else "bad"
         rows.append(Row((server.name, server.state, "", "", "", "", "", details), level))

@@ -153,7 +153,7 @@ class TableView:
         links = [f"{link.name} {link.state}" for link in status.links]
         links += [f"{server.name} {server.state} clients {server.connections}" for server in status.servers]
         uplinks = [f"{uplink.name} {uplink.state} backlog {uplink.backlog}" for uplink in status.uplinks]
-        state = ", ".join([f"{status.points.good}/{status.points.total} points good", *links, *uplinks])
+        state = ", ".join([f"{status.points.good}/{status.points.total} tags good", *links, *uplinks])
         fresh = [point for point in self._points if self._printed.get(point.name) != point.changed]
         self._printed.update((point.name, point.changed) for point in fresh)
         lines = [f"{status.time} {status.gateway}: {state}"]
@@ -200,7 +200,7 @@ class TableView:
         head = Text(no_wrap=True, overflow="ellipsis")
         head.append(f" {status.gateway} ", style="bold reverse")
         head.append(f" {status.site}", style="bold")
-        head.append(self._between(f"up {duration(status.uptime_s)}", f"{counts.total} points"), style="dim")
+        head.append(self._between(f"up {duration(status.uptime_s)}", f"{counts.total} tags"), style="dim")
         for number, level, style in (
             (counts.good, "good", "green"),
             (counts.uncertain, "uncertain", "yellow"),
@@ -223,7 +223,7 @@ class TableView:
     def _body(self, width: int, rows_max: int) -> RenderableType:
         points = self._points
         if not points:
-            return Text("no points are configured", style="dim")
+            return Text("no tags are configured", style="dim")
         columns = 2 if width >= WIDE_COLUMNS and len(points) > rows_max else 1
         if len(points) <= rows_max * columns:
             visible, hidden = list(points), list[PointView]()
@@ -387,7 +387,7 @@ class TableView:
         text = self._state(server.name, server.state, server.address, server.reason)
         if server.connections_limit:
             text.append(f"  clients {server.connections}/{server.connections_limit}")
-        text.append(f"  {count(server.points)} points  {count(server.requests_total)} requests")
+        text.append(f"  {count(server.points)} tags  {count(server.requests_total)} requests")
         if server.backlog:
             text.append(f"  backlog {count(server.backlog)}")
         rejected_requests = sum(server.exceptions_total.values())
@@ -420,9 +420,7 @@ class TableView:
         if uplink.state == "up":
             text.append(f"  {rate(uplink.messages_per_s)} messages/s")
             if uplink.line != "good" and uplink.line_bytes_per_s is not None:
-                text.append(
-                    f"  network link {uplink.line}: {size(round(uplink.line_bytes_per_s))}/s", style="yellow"
-                )
+                text.append(f"  line {uplink.line}: {size(round(uplink.line_bytes_per_s))}/s", style="yellow")
         if uplink.sends_less:
             text.append(f"  {uplink.sends_less}", style="yellow")
         text.append(f"  backlog {count(uplink.backlog)}", style="yellow" if uplink.state != "up" else "")

@@ -1,4 +1,4 @@
-"""Estimates the bandwidth of a network link from acknowledgements alone.
+"""Estimates the bandwidth of a line from acknowledgements alone.
 
 Between two acknowledgements, the link carried the data that the second one covers. If that data was already
 queued while the first one was in transit, the link cannot have been idle. The bandwidth is the bytes of such
@@ -30,7 +30,7 @@ _BLOCKS_MAX: Final = 1_024
 
 
 class Bandwidth(msgspec.Struct, frozen=True):
-    """The estimated bandwidth of a network link. A rate of 0 means unknown."""
+    """The estimated bandwidth of a line. A rate of 0 means unknown."""
 
     bytes_per_s: float = 0.0
     is_exact: bool = False  # if false, the rate is a lower bound
@@ -84,7 +84,7 @@ class _Window:
 
 
 class BandwidthEstimate:
-    """The bandwidth estimator of one network link.
+    """The bandwidth estimator of one line.
 
     Bytes are counted from the start of the connection. Times are monotonic.
     """
@@ -106,7 +106,7 @@ class BandwidthEstimate:
         self._lower_bound_ns = 0  # when the lower bound was measured
 
     def reset(self, latency_ns: int) -> None:
-        """Reset the estimate for a new connection, which may use a different network link."""
+        """Reset the estimate for a new connection, which may use a different line."""
         self.latency_ns = latency_ns
         self._blocks.clear()
         self._messages = self._sent = self._read = 0

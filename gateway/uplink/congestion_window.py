@@ -1,4 +1,4 @@
-"""Congestion window that limits the data in flight to what the network link carries in about a second.
+"""Congestion window that limits the data in flight to what the line carries in about a second.
 
 Data queued on a slow link delays everything after it: responses, pings and the next value. The window
 therefore adapts to the round-trip time measured after sent data, as in TCP Vegas.

@@ -204,7 +204,7 @@ def test_server_shows_its_clients_or_why_it_is_down() -> None:
         "hmi up 0.0.0.0:502  clients 3/64  12 points  7 requests  5 rejected requests  2 rejected clients"
     )
     assert expected in text
-    assert "bus down /dev/ttyS9  no such port  0 points  0 requests" in text
+    assert "bus down /dev/ttyS9  no such port  0 tags  0 requests" in text
 
 
 def test_bridge_shows_which_target_is_failing() -> None:
@@ -280,7 +280,7 @@ def test_plain_lines_show_each_change_once() -> None:
     )
     view.add_event("hello")
     first = view.plain_lines(limit=10)
-    assert first[0].endswith("14/17 points good, plc up, local up backlog 3")
+    assert first[0].endswith("14/17 tags good, plc up, local up backlog 3")
     assert first[1:] == ["  a/x 1.5 bar good", "  a/y — bad/comm-lost", "  hello"]
     assert len(view.plain_lines(limit=10)) == 1
     feed(view, [point(f"b/{index}", 1, changed=2) for index in range(5)], now_ns=SECOND_NS)
@@ -299,7 +299,7 @@ def test_table_shows_waiting_before_the_first_response() -> None:
 
 
 def test_empty_point_list_is_reported() -> None:
-    assert "no points are configured" in draw(populated_view([]))
+    assert "no tags are configured" in draw(populated_view([]))
 
 
 def test_terminal_without_unicode_gets_ascii_glyphs() -> None:

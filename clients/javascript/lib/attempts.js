@@ -6,7 +6,7 @@ import { CONNECT_MS } from "./gateways.js";
 const DOUBLINGS_MAX = 3; // maximum number of times that the response timeout is doubled
 const GRACE_MS = 1_000; // extra time for the last attempt's response, without which a write's outcome is unknown
 const KEEPALIVE_MS = 20_000; // keep-alives detect a frozen gateway within this time
-const TRANSFER_MAX_MS = 120_000; // limit for one chunk on a slow network link, unless the timeout is longer
+const TRANSFER_MAX_MS = 120_000; // limit for one chunk on a slow network, unless the timeout is longer
 
 /** The retry state of one call: tries one gateway after another until it gets a response or times out. */
 export class Attempts {
@@ -57,7 +57,7 @@ export class Attempts {
     return leftMs > graceMs ? leftMs : Math.max(0, graceMs + Math.min(0, leftMs));
   }
 
-  /** Returns the response timeout. It doubles after each timeout, because the network link may be slow. */
+  /** Returns the response timeout. It doubles after each timeout, because the network may be slow. */
   responseTimeoutMs(firstMs) {
     this.#isTransfer = false;
     return this.#limited(firstMs * 2 ** this.#timeoutCount, this.#workMs);
@@ -65,7 +65,7 @@ export class Attempts {
 
   /**
    * Returns the timeout for a large message, whose progress gRPC does not report. A connection that outlasts
-   * `KEEPALIVE_MS` is alive, so the network link may just be slow. This wait can exceed the call's timeout, unless the
+   * `KEEPALIVE_MS` is alive, so the network may just be slow. This wait can exceed the call's timeout, unless the
    * gateways keep failing.
    */
   transferMs() {

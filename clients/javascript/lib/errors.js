@@ -23,7 +23,7 @@ export class Unknown extends EdgeGatewayError {}
 export class Compacted extends EdgeGatewayError {}
 /** The token has expired or is invalid. The client requests a new one before throwing this. */
 export class NotAuthenticated extends Denied {}
-/** A gateway accepted the call but did not respond in time: it is frozen, or the network link is slow. */
+/** A gateway accepted the call but did not respond in time: it is frozen, or the network is slow. */
 export class Silent extends Unknown {}
 
 const BY_REASON = new Map([

@@ -96,7 +96,7 @@ export class Lease {
     this.#timer = setTimeout(() => this.#tick(), Math.max(0, delayMs)).unref();
   }
 
-  /** Starts a renewal if one is due. Earlier ones keep running, because the network link may be slow. */
+  /** Starts a renewal if one is due. Earlier ones keep running, because the network may be slow. */
   #tick() {
     const { gateways } = this.#calls;
     const onLost = this.#onLost;

@@ -13,7 +13,7 @@ from edge_gateway.shared_writes import Metadata
 SILENCES_MAX: Final = 3  # maximum number of times that the response timeout is doubled
 GRACE_S: Final = 1.0  # extra time for the last attempt's response, without which a write's outcome is unknown
 KEEPALIVE_S: Final = 20.0  # a frozen gateway is detected within this time: see liveness.py
-TRANSFER_MAX_S: Final = 120.0  # limit for one chunk on a slow network link, unless the timeout is longer
+TRANSFER_MAX_S: Final = 120.0  # limit for one chunk on a slow network, unless the timeout is longer
 
 
 class Attempts:
@@ -66,7 +66,7 @@ class Attempts:
     def patience_s(self, first_s: float) -> float:
         """Return the response timeout.
 
-        It doubles after each timeout, because the network link may be slow.
+        It doubles after each timeout, because the network may be slow.
         """
         self._is_transfer = False
         return self._capped_timeout_s(first_s * 2**self._timeout_count, self._work_s)
@@ -74,7 +74,7 @@ class Attempts:
     def transfer_s(self) -> float:
         """Return the timeout for a large message, whose progress gRPC does not report.
 
-        A connection that outlasts `KEEPALIVE_S` is alive, so the network link may just be slow. This wait can
+        A connection that outlasts `KEEPALIVE_S` is alive, so the network may just be slow. This wait can
         exceed the call's timeout, unless the gateways keep failing.
         """
         self._is_transfer = self._within_s >= KEEPALIVE_S and self._failures <= len(self._gateways)

@@ -65,7 +65,7 @@ class NotAuthenticated(Denied):
 
 
 class Silent(Unknown):
-    """A gateway accepted the call but did not respond in time: it is frozen, or the network link is slow."""
+    """A gateway accepted the call but did not respond in time: it is frozen, or the network is slow."""
 
 
 _TYPES: Final = MappingProxyType(

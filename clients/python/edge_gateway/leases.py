@@ -126,7 +126,7 @@ class AsyncLease:
     async def _keep_alive(self) -> None:
         """Start renewals when they are due.
 
-        Earlier ones keep running, because the network link may be slow.
+        Earlier ones keep running, because the network may be slow.
         """
         gateways, attempts = self._calls.gateways, set[asyncio.Task[None]]()
         try:

@@ -1,4 +1,4 @@
-"""Distinguishes a frozen gateway from a slow network link during a long wait.
+"""Distinguishes a frozen gateway from a slow network during a long wait.
 
 grpcio waits a minute for the response to a keep-alive. A shorter limit would abort slow transfers, because
 that response is queued behind them. A second connection therefore checks that the gateway responds.

@@ -71,7 +71,7 @@ impl Attempts {
         if self.gateways.count() > 1 { wait.min(self.time_limit / 2) } else { wait }.min(self.remaining())
     }
 
-    /// Starts the wait for a response. It doubles after each timeout, because the network link may be slow.
+    /// Starts the wait for a response. It doubles after each timeout, because the network may be slow.
     pub fn start_response_wait(&mut self, first: Duration) -> Duration {
         self.start_wait((self.limit_wait(first * (1 << self.doublings)) + self.processing_time).min(self.remaining()))
     }

@@ -136,7 +136,7 @@ impl Shared {
         Err(Error { field: "lease".into(), found: self.id.to_string(), ..error })
     }
 
-    /// Starts renewals when they are due. Earlier ones keep running, because the network link may be slow.
+    /// Starts renewals when they are due. Earlier ones keep running, because the network may be slow.
     async fn keep_alive(self: Arc<Self>) {
         let gateways = &self.calls.gateways;
         let mut sent = self.state.lock().unwrap().sent;

@@ -121,7 +121,7 @@ class SimulatedObject:
         return value[index - 1] if index else Unsigned(len(value))
 
     def write(self, request: WriteProperty) -> PropertyError | None:
-        """Execute a write, or return why it is refused."""
+        """Execute a write, or return why it is rejected."""
         identifier, value = request.reference.property, request.value
         current = self.read(identifier, request.reference.index)
         if isinstance(current, PropertyError):

@@ -41,7 +41,7 @@ class Registration:
         elif message.data == _REGISTER_NAK:
             self._is_waiting = False
             self.problem = (
-                f"the BBMD at {self.bbmd} refused the registration: "
+                f"the BBMD at {self.bbmd} rejected the registration: "
                 "check that it accepts foreign devices and that its table is not full"
             )
         elif message.data == _DISTRIBUTE_NAK and not self._is_waiting and not self.problem:

@@ -14,7 +14,7 @@ from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
 INSTANCE_MAX: Final = 0x3FFFFF  # as a device instance, it means "whichever device receives this"
 # Limit (BACnet): Nesting depth of a constructed value.
-# Beyond: The response is refused as malformed.
+# Beyond: The response is rejected as malformed.
 DEPTH_MAX: Final = 32
 OPENING: Final = -1  # in place of a tag's length
 CLOSING: Final = -2

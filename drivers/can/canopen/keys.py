@@ -35,7 +35,7 @@ class CanopenKeys(Model):
     heartbeat_ns: Annotated[int, Duration("10ms", "10m")] | None = Field(
         None,
         alias="heartbeat",
-        description="CANopen: heartbeat timeout, after which the node is offline and its points are bad. "
+        description="CANopen: heartbeat timeout, after which the node is offline and its tags are bad. "
         "Default: three times its observed heartbeat interval.",
     )
     sdo_timeout_ns: Annotated[int, Duration("10ms", "1m")] = Field(

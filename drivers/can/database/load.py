@@ -21,7 +21,7 @@ _STATEMENT: Final = re.compile(
     r"^\s*(?:VERSION|NS_|BS_|BU_|BO_|CM_|BA_|VAL_)\b|<|FormatVersion", re.MULTILINE
 )
 # Limit (CAN): Size of a database file. Loading needs about 14 times as much memory.
-# Beyond: The file is refused.
+# Beyond: The file is rejected.
 FILE_BYTES_MAX: Final = 100_000_000
 
 

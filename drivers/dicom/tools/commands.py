@@ -166,7 +166,7 @@ def conformance() -> None:
 @click.option(
     "--into",
     type=click.Path(path_type=Path, exists=True, file_okay=False, writable=True),
-    help="Folder for the images (C-GET).",
+    help="Directory for the images (C-GET).",
 )
 @click.option("--calling", default="GATEWAY", help=CALLING_HELP)
 @click.option("--timeout", "timeout_ns", type=DURATION, default="60s", help="Response timeout.")

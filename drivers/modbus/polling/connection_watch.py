@@ -20,7 +20,7 @@ _log = logging.getLogger("drivers.modbus")
 
 
 class ConnectionWatch:
-    """Monitors the connection of one network link and replaces it when necessary."""
+    """Monitors the connection of one TCP or UDP link and replaces it when necessary."""
 
     def __init__(
         self,

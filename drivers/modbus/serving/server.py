@@ -32,7 +32,7 @@ from gateway.core.values.written_values import WrittenValues
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
-# Limit (Listeners): Points written by one request to the Modbus server.
+# Limit (Listeners): Tags written by one request to the Modbus server.
 # Beyond: Exception 3; nothing is written.
 WRITES_MAX: Final = 64
 AnySession: TypeAlias = ServerSession | LineServerSession

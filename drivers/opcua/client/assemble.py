@@ -63,7 +63,7 @@ class LinkParts(msgspec.Struct, frozen=True):
         """Return a one-line, human-readable summary of the points that the link receives."""
         points, count = sum(map(len, self.layouts)), len(self.devices)
         devices = format_count(count, "device")
-        return f"{points} points of {devices}, reported by the server through subscriptions"
+        return f"{points} tags of {devices}, reported by the server through subscriptions"
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> OpcUaClient:
         """Create the client. Implements `CompiledLink.make_driver`."""

@@ -30,7 +30,7 @@ _OPTIONS: Final = (
         "--folder",
         type=click.Path(path_type=Path, exists=True, file_okay=False),
         metavar="DIR",
-        help="Certificate folder, if the configuration sets one.",
+        help="Certificate directory, if the configuration sets one.",
     ),
     click.option("--link", metavar="LINK", help="Link name, required if several links have certificates."),
     state_option(),
@@ -119,7 +119,7 @@ def _folder(**options: Any) -> Path:
 
 
 def _folders(*, folder: Path | None, link: str | None, state: Path | None) -> list[Path]:
-    """Return the certificate folders that the options select. Raises `GatewayError` if there are none."""
+    """Return the certificate directories that the options select. Raises `GatewayError` if there are none."""
     from drivers.opcua.security.certificates import FOLDER
     from gateway.terminal.http_client import default_state_dir
 
@@ -131,7 +131,7 @@ def _folders(*, folder: Path | None, link: str | None, state: Path | None) -> li
         folders = [path for path in folders if path.name == link]
     if not folders:
         raise GatewayError(
-            f"found no certificates{f' of {link}' if link else ''} in {base_dir}: specify their folder with "
+            f"found no certificates{f' of {link}' if link else ''} in {base_dir}: give their directory with "
             "--folder"
         )
     return folders
@@ -201,7 +201,7 @@ def expand_url(text: str) -> str:
     default=Path("opcua-probe"),
     show_default=True,
     metavar="DIR",
-    help="Folder for this client's certificate, which is created on first use.",
+    help="Directory for this client's certificate, which is created on first use.",
 )
 @click.option("--yes", "is_sure", is_flag=True, help="Write or call without asking for confirmation.")
 @json_option

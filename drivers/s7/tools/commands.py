@@ -78,7 +78,7 @@ _IMPORT_OPTIONS: Final = (
     click.Option(["--host"], metavar="HOST", help="tia: address of the controller. Default: create maps."),
     click.Option(["--db"], metavar="NUMBER", help="tia: number of the data block, or 'NAME=NUMBER,…'."),
     click.Option(
-        ["--types"], metavar="PATH", help="tia: a file of PLC data types, or a folder of .udt files."
+        ["--types"], metavar="PATH", help="tia: a file of PLC data types, or a directory of .udt files."
     ),
     click.Option(
         ["--arrays"],

@@ -18,7 +18,7 @@ async def _run(test: ConnectionTest) -> None:
     if isinstance(model, Link) and (wire := model.wire()) is not None:
         await _try_wire(test, Claim.of_wire(wire))
     elif isinstance(model, DestinationModel) and (target := model.probe_target()) is not None:
-        steps.begin("Folder" if target.folder else "Connect")
+        steps.begin("Directory" if target.folder else "Connect")
         # without TLS, so that no client key is used
         await asyncio.to_thread(check_target, target._replace(has_tls=False))
         steps.passed(

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 def plan(config: Path, answer_time: str, share: str, card: str, endurance: str | None) -> None:
     """Estimate the load of the configuration in DIR.
 
-    Shows the load on links, network links and disk, and how long the buffers last.
+    Shows the load on links, lines and disk, and how long the buffers last.
     """
     from gateway.cli.planning.plan_lines import line_records
     from gateway.cli.planning.plan_record import plan_record

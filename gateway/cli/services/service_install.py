@@ -181,7 +181,7 @@ def install_steps(program: Path, config: Path) -> list[Step]:
         Step("define a dedicated service user in the serial port group",
              write=(USER_FILE, shipped_file_text(f"{NAME}.sysusers"))),
         Step("create the user", command=("systemd-sysusers", str(USER_FILE))),
-        Step("create the secrets folder: a file NAME in it is `credential:NAME` in the configuration",
+        Step("create the secrets directory: a file NAME in it is `credential:NAME` in the configuration",
              make=config / FOLDER),
         Step("allow engineers to change the configuration through the console",
              command=("chgrp", NAME, str(config))),

@@ -14,11 +14,11 @@ from gateway.terminal.text import echo, write_out
 _STATE: Final = state_option()
 
 
-@click.command(short_help="Show the other sites and their network links.")
+@click.command(short_help="Show the other sites and their lines.")
 @_STATE
 @json_option
 def sites(state: Path | None) -> None:
-    """Show the other sites and their network links.
+    """Show the other sites and their lines.
 
     Lists which sites are reachable, over which link, and at what speed.
     """

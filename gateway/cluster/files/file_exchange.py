@@ -1,6 +1,6 @@
 """Transfers file contents to and from the members.
 
-The chunk size adapts to the speed of the network link, and an interrupted transfer resumes where it stopped.
+The chunk size adapts to the speed of the line, and an interrupted transfer resumes where it stopped.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Automatic tuning of batch size, compression and sync interval by gradient descent.
 
-No setting is tried on real traffic. The tuner fits a model of the network link to the delivered messages,
+No setting is tried on real traffic. The tuner fits a model of the line to the delivered messages,
 replays the recent changes through that model, and descends the gradient of their mean delay.
 """
 

@@ -1,4 +1,4 @@
-"""The cost policy: when to send and over which network link, within the recovery point objective (RPO) and
+"""The cost policy: when to send and over which line, within the recovery point objective (RPO) and
 budget.
 """
 
@@ -22,7 +22,7 @@ def deadline_s(rpo_s: float) -> float:
 
 
 class LinkOffer(msgspec.Struct, frozen=True, kw_only=True):
-    """The current price and state of a network link to a site."""
+    """The current price and state of a line to a site."""
 
     name: str
     price: float  # per gigabyte
@@ -41,7 +41,7 @@ class SiteBacklog(msgspec.Struct, frozen=True, kw_only=True):
 def choose_link(
     waiting: SiteBacklog, lines: Sequence[LinkOffer], *, rpo_s: float = 0.0, budget: float | None = None
 ) -> LinkOffer | None:
-    """Return the network link over which to send the backlog now, or None to wait.
+    """Return the line over which to send the backlog now, or None to wait.
 
     Wait for a cheaper link that is down for as long as the RPO allows. An `rpo_s` of 0 means no RPO. `budget`
     is the remaining budget, which only urgent changes may exceed.

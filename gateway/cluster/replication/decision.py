@@ -149,7 +149,7 @@ class SitePolicies:
         figures |= {f"price of {link.name}": link.price for link in now.lines if link.is_up}
         if now.budget is not None:
             figures["budget_left"] = now.budget
-        text = f"send now over {line.name}" if line else "waiting for a cheaper network link"
+        text = f"send now over {line.name}" if line else "waiting for a cheaper line"
         verdicts.append(Verdict(policy="cost", says=text, figures=figures))
         return line is not None
 

@@ -1,4 +1,4 @@
-"""The priority policy for a saturated network link: urgent data first, but every class gets a share."""
+"""The priority policy for a saturated line: urgent data first, but every class gets a share."""
 
 from __future__ import annotations
 

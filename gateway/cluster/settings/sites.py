@@ -35,34 +35,32 @@ Policy: TypeAlias = Literal["cost", "latency", "adaptive", "predictive", "auto_t
 
 
 class SiteLine(Model):
-    """One network link to another site."""
+    """One line to another site."""
 
     addresses: list[Annotated[HostPort, Host(default_port=PORT)]] = Field(
         min_length=1,
         max_length=16,
-        description="Addresses of the other site's gateways on this network link. If one does not respond, "
+        description="Addresses of the other site's gateways on this line. If one does not respond, "
         "the next is tried.",
     )
-    price: float = Field(
-        0, ge=0, le=1e6, description="Cost per gigabyte. Cheaper network links are used first."
-    )
+    price: float = Field(0, ge=0, le=1e6, description="Cost per gigabyte. Cheaper lines are used first.")
     budget: float | None = Field(
         None,
         ge=0,
         le=1e9,
-        description="Maximum amount that rules with the policy `cost` may spend on this network link in 30 "
+        description="Maximum amount that rules with the policy `cost` may spend on this line in 30 "
         "days. Urgent changes may exceed it.",
     )
     round_trip_ns: Annotated[int, Duration(high="1m")] = Field(
         "0s",
         validate_default=True,
         alias="round_trip",
-        description="Round-trip time of this network link. An `rpo` must allow for it.",
+        description="Round-trip time of this line. An `rpo` must allow for it.",
     )
     bytes_per_s: Annotated[int, Size("1B")] | None = Field(
         None,
         alias="per_second",
-        description="Bandwidth of this network link per second, such as 250kB: see `burst`.",
+        description="Bandwidth of this line per second, such as 250kB: see `burst`.",
     )
 
     def transfer_time_ns(self, size: int) -> int:
@@ -73,7 +71,7 @@ class SiteLine(Model):
 class OtherSite(Model):
     """Another site, with its own cluster."""
 
-    lines: dict[Name, SiteLine] = Field(min_length=1, description="The network links to this site, by name.")
+    lines: dict[Name, SiteLine] = Field(min_length=1, description="The lines to this site, by name.")
 
 
 class SiteRule(Model):
@@ -148,7 +146,7 @@ class SiteRule(Model):
     )
     priority: Urgency = Field(
         "normal",
-        description="Which changes are sent first on a congested network link. No priority is starved.",
+        description="Which changes are sent first on a congested line. No priority is starved.",
     )
     both_changed: Text = Field(
         "ask",
@@ -184,7 +182,7 @@ class SiteRule(Model):
     burst: Annotated[int, Size()] = Field(
         "0B",
         validate_default=True,
-        description="Largest amount of data that changes at once in these keys, such as 20MB. A network link "
+        description="Largest amount of data that changes at once in these keys, such as 20MB. A line "
         "must be able to transfer it within the `rpo`.",
     )
     policies: list[Policy] = Field(
@@ -269,7 +267,7 @@ class SiteRule(Model):
                 yield Problem(("send_by_analyst",), "never together with `send: wait`", "later")
 
     def rpo_problem(self, site: str, other: OtherSite) -> Problem | None:
-        """Return a problem if no network link to `site` is fast enough for the `rpo`, otherwise None."""
+        """Return a problem if no line to `site` is fast enough for the `rpo`, otherwise None."""
         name, line = min(other.lines.items(), key=lambda item: item[1].transfer_time_ns(self.burst))
         parts = {
             "to collect changes": TOGETHER_NS if self.together else GATHER_NS,

@@ -13,7 +13,7 @@ from gateway.core.health.fullness import with_tables
 from gateway.pipeline.views.source import ClusterView
 
 SITE_DOWN_AFTER_S: Final = 60.0  # a site that is unreachable for a shorter time counts as reconnecting
-SITE_STALL_NS: Final = 300 * NS_PER_S  # network links between sites may be slow
+SITE_STALL_NS: Final = 300 * NS_PER_S  # lines between sites may be slow
 OBJECTS_FULL: Final = "no disk space left for objects"
 
 

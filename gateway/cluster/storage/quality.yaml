@@ -40,7 +40,7 @@ clients:
   exact 64-bit integers; a watch after a list misses nothing: {status: done, proof: [tests/clients/test_conformance.py]}
   slow transfers, large labels and revoked leases in Go and Rust; Rust's `Stream`; exact numbers in C: {status: done, proof: [tests/clients/test_compiled_sdks.py, tests/clients/test_c.py]}
   the Go and Rust lease clocks on systems other than Linux: {status: todo, why: "implemented, but never built or run on those systems"}
-  a single request or response that takes more than half of the timeout on a slow network link: {status: todo, why: "with the default timeout, the attempts get 5, 10 and 15 s, so that the client fails over early from a stalled gateway"}
+  a single request or response that takes more than half of the timeout on a slow line: {status: todo, why: "with the default timeout, the attempts get 5, 10 and 15 s, so that the client fails over early from a stalled gateway"}
   a lease across a real suspend of the machine: {status: todo, why: "tested only with a clock that the test advances"}
 
 the server:
@@ -99,11 +99,11 @@ policies between sites:
   reads of a paused copy are marked, and missing keys are fetched: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py]}
   auto_tune and predictive are measured on the real change stream: {status: done, proof: [tests/cluster/storage/sites/policies/test_learning_policies.py]}
   watches, caches and direct clients learn that a copy is paused: {status: todo, why: "only the storage platform's reads and `gateway cluster get` on a member are marked"}
-  a change that costs more than a whole budget is sent: {status: todo, why: "it waits, with a warning, for a larger budget or a free network link"}
+  a change that costs more than a whole budget is sent: {status: todo, why: "it waits, with a warning, for a larger budget or a free line"}
   an analyst advises the policies: {status: done, proof: [tests/cluster/storage/sites/policies/test_advice.py, tests/cluster/storage/sites/policies/test_real_policies.py]}
   a site that never reads a key evicts its copy: {status: done, proof: [tests/cluster/storage/sites/changes/test_evicted_copies.py, tests/cluster/storage/sites/policies/test_real_policies.py]}
   clients of the native cluster protocol wait for an evicted copy: {status: todo, why: "for these clients the keys of an evicted copy do not exist; clients of the storage platform wait"}
-  an RPO that no network link can meet is an error when the configuration is loaded: {status: done, proof: [tests/cluster/storage/sites/test_sites_config.py]}
+  an RPO that no line can meet is an error when the configuration is loaded: {status: done, proof: [tests/cluster/storage/sites/test_sites_config.py]}
 
 what sites agree on:
   writes apply at all sites or none, resolved manually if a site is lost: {status: done, proof: [tests/cluster/storage/sites/agreement/test_both_or_neither.py, tests/cluster/storage/sites/agreement/test_agreement_simulated.py]}

@@ -352,12 +352,12 @@ def _site_metrics(state: SitesState) -> Iterable[Family]:
         ("reached", "Whether another site is reachable", lambda site: int(site.is_reached)),
         (
             "round_trip_seconds",
-            "Round-trip time of the network link to another site",
+            "Round-trip time of the line to another site",
             lambda site: site.round_trip_s,
         ),
         (
             "line_bytes_per_second",
-            "Throughput of the network link to another site",
+            "Throughput of the line to another site",
             lambda site: site.bytes_per_s,
         ),
     )

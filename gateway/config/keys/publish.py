@@ -283,7 +283,7 @@ class Publish(Model):
     )
     on_slow_line: OnSlowLine | None = Field(
         None,
-        description="What happens while the network link is slow or its budget is projected to run out. "
+        description="What happens while the line is slow or its budget is projected to run out. "
         "wait: values are buffered on disk; `{min: 1m}`: each tag is sent at most this often. Alarms and "
         "events are always sent. Default: no change.",
     )

@@ -1,4 +1,4 @@
-"""Configuration models for slow or metered network links."""
+"""Configuration models for slow or metered lines."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ _HOURS: Final = re.compile(r"([01]?\d|2[0-3]):([0-5]\d) ?- ?([01]?\d|2[0-4]):([0
 
 
 class SlowReport(Model):
-    """How a rule's tags are reported while the network link is slow."""
+    """How a rule's tags are reported while the line is slow."""
 
     min_ns: Annotated[int, Duration("1s", "1d")] | None = Field(
         None,
         alias="min",
-        description="Minimum interval between two reports of a tag while the network link is slow. Default: "
+        description="Minimum interval between two reports of a tag while the line is slow. Default: "
         "the setting in `report`.",
     )
     compress: bool = Field(
         False,
-        description="Whether payloads are compressed with gzip (RFC 1952) while the network link is slow, if "
+        description="Whether payloads are compressed with gzip (RFC 1952) while the line is slow, if "
         "that makes them smaller.",
     )
 

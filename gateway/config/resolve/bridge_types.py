@@ -47,7 +47,7 @@ def type_remedy(source: PointTraits, target: PointTraits) -> str:
         return ""
     if target.command_kind in CODE_REMEDIES:
         return CODE_REMEDIES[target.command_kind]
-    return _CONVERSION_HINTS.get(types, f"a point that is {TYPE_DESCRIPTIONS[target.type]}")
+    return _CONVERSION_HINTS.get(types, f"a tag that is {TYPE_DESCRIPTIONS[target.type]}")
 
 
 def state_conversion(source: PointTraits, target: PointTraits) -> Conversion | None:

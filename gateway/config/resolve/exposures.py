@@ -228,7 +228,7 @@ class Exposures:
                         and (error := models.point.array_fault(to_python(at), last)) is not None
                     ):
                         found_text = f"{format_value(last)} for {owner}/{point.tag}, {error[0]}"
-                        self._errors.add((at.place, found_text, f"fewer points, or {error[1]}"))
+                        self._errors.add((at.place, found_text, f"fewer tags, or {error[1]}"))
                         return
                 model, errors = validate(models.point, member, to_python(member), position)
                 for point_error in errors:

@@ -27,7 +27,7 @@ class ServerLink(Link):
         help={"attributes": "Your own names and values, such as area → hall1."},
     )
 
-    role: Literal["server"] = Field(description="server: clients connect to the gateway and read its points.")
+    role: Literal["server"] = Field(description="server: clients connect to the gateway and read its tags.")
     uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
     timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]  # not configurable: a server does not read devices
@@ -94,7 +94,7 @@ class EventServerLink(ServerLink):
     def problems(self) -> Iterable[Problem]:
         yield from (Problem(("report", *p.path), p.found, p.expected) for p in self.report.problems())
         if self.buffer.replay.live_first:
-            expected = "no live_first: clients treat the last event of a point as its current state"
+            expected = "no live_first: clients treat the last event of a tag as its current state"
             yield Problem(("buffer", "replay", "live_first"), "live_first on a server", expected)
 
 
@@ -121,16 +121,16 @@ class Exposed(Model):
         None, description="Type of the result of `expr`. Default: float."
     )
     write: bool = Field(
-        False, description="Whether clients may write the point. Writes are checked like all commands."
+        False, description="Whether clients may write the tag. Writes are checked like all commands."
     )
     command_only: bool = Field(
-        False, description="Whether the point only takes commands, and shows no value. Requires `write`."
+        False, description="Whether the tag only takes commands, and shows no value. Requires `write`."
     )
     stride: int = Field(
         0,
         ge=-65_535,
         le=65_535,
-        description="Address increment from one point to the next, if a pattern matches several.",
+        description="Address increment from one tag to the next, if a pattern matches several.",
     )
 
     @classmethod

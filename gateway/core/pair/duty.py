@@ -24,7 +24,7 @@ class Output(Enum):
 
     WRITE = "write"  # any request that changes a device
     BUS = "bus"  # a serial line or bus on which two masters would disturb each other
-    SESSION = "session"  # a network link or session that allows only one client
+    SESSION = "session"  # a connection or session that allows only one client
     PUBLISH = "publish"  # values, records and notifications, where duplicates are better than silence
 
 

@@ -71,7 +71,7 @@ class MqttClient:
         if kind != _CONNACK or len(response) < 2:
             raise RemoteProtocolError(f"{self._url}: expected CONNACK, found packet type {kind}")
         if response[1] != 0:
-            raise LinkError(f"{self._url}: the broker refused the connection, reason 0x{response[1]:02x}")
+            raise LinkError(f"{self._url}: the broker rejected the connection, reason 0x{response[1]:02x}")
 
     def subscribe(self, topic_filter: str, *, timeout_s: float = 2.0) -> None:
         """Subscribe at QoS 1 and wait for SUBACK."""

@@ -111,7 +111,7 @@ class DocumentOperations:
 
         def read(document: Document, load: Load) -> bytes:
             if document.size_bytes > DOCUMENT_BYTES_MAX:
-                expected = f"at most {DOCUMENT_BYTES_MAX}: send it to a folder with `replay`"
+                expected = f"at most {DOCUMENT_BYTES_MAX}: send it to a directory with `replay`"
                 raise DocumentOperationError(
                     f"document {id_text(id_)} has {document.size_bytes} bytes, expected {expected}"
                 )

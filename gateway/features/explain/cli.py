@@ -209,7 +209,7 @@ def _show_end_of_command(explanation: Explanation, console: Console) -> None:
 
     console.print()
     if explanation.refused:
-        console.print(Text("refused: ", style="bold red").append(explanation.refused, style="not bold red"))
+        console.print(Text("rejected: ", style="bold red").append(explanation.refused, style="not bold red"))
     for topic in explanation.topics:
         console.print(Text("command topic ", style="dim").append(topic), soft_wrap=True)
     console.print("nothing was sent", style="dim")

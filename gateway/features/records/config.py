@@ -15,10 +15,10 @@ from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 
 # Limit (Records): Tags in one triggered record.
-# Beyond: `gateway check` refuses the configuration.
+# Beyond: `gateway check` rejects the configuration.
 TAGS_MAX: Final = 1000
 # Limit (Records): Triggered records in one configuration.
-# Beyond: `gateway check` refuses the configuration.
+# Beyond: `gateway check` rejects the configuration.
 RECORDS_MAX: Final = 1000
 
 

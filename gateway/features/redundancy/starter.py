@@ -98,9 +98,9 @@ def instructions(folders: Sequence[Path]) -> Iterator[str]:
     for folder, purpose in zip(folders, ("first gateway", "second gateway", "voter"), strict=True):
         yield f"{folder}: configuration of the {purpose}"
     yield f"{folders[0].parent / _AUTHORITY}: the CA. Keep it secret, and off the gateways"
-    yield "Add the same devices and uplinks to both gateways. Copy each folder to its machine, and run there:"
-    yield "  gateway cluster init FOLDER"
-    yield "  gateway run FOLDER"
+    yield "Add the same devices and uplinks to both gateways. Copy each directory to its machine and run:"
+    yield "  gateway cluster init DIR"
+    yield "  gateway run DIR"
 
 
 def _check_name(name: str) -> None:

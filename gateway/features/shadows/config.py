@@ -211,7 +211,7 @@ class _SyncRules:
 
     def _documents(self, node: Node, model: Sync) -> Iterator[ShadowSpec]:
         if self._names.setdefault(model.folder, node.place) != node.place:
-            expected = f"each folder in one rule (first: {self._names[model.folder]})"
+            expected = f"each directory in one rule (first: {self._names[model.folder]})"
             self._add_error(node, ("documents",), f"{model.folder} again", expected)
             return
         topic = self._claim(node, model, "")

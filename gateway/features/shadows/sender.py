@@ -23,7 +23,7 @@ Raises `LinkError` while the uplink is disconnected.
 
 
 class ShadowSender:
-    """Sends the shadow updates of one uplink. A slow network link gets fewer but larger messages."""
+    """Sends the shadow updates of one uplink. A slow line gets fewer but larger messages."""
 
     def __init__(self, uplink: str, *, publish: Publish, launch: Launch) -> None:
         self.uplink: Final = uplink

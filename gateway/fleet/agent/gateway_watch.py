@@ -58,7 +58,7 @@ class GatewayWatch:
 
     @property
     def line(self) -> NetworkLink:
-        """The state of the network link.
+        """The state of the line.
 
         Its speed is that of the last download, or else the uplinks' estimate.
         """

@@ -187,7 +187,7 @@ class AgentProcess:
         async def import_folder(request: LocalRequest) -> AgentView:
             folder = request.argument("folder")
             if not os.path.isabs(folder) or "\0" in folder:  # noqa: PTH117 - any string
-                raise FleetError(f"found the folder {folder!r:.200}, expected an absolute path")
+                raise FleetError(f"found the directory {folder!r:.200}, expected an absolute path")
             await self._request(lambda agent: agent.sticks.import_folder(folder))
             return await status(request)
 

@@ -61,7 +61,7 @@ class Traffic(msgspec.Struct):
 
 
 class NetworkLink(msgspec.Struct, frozen=True, kw_only=True):
-    """The current state of the network link over which updates are downloaded."""
+    """The current state of the line over which updates are downloaded."""
 
     traffic: Traffic
     cheap_minutes: tuple[int, int] | None = None  # see `FleetSettings`
@@ -70,7 +70,7 @@ class NetworkLink(msgspec.Struct, frozen=True, kw_only=True):
     budget_left_bytes: int | None = None
 
     def is_expensive(self, minute: int) -> bool:
-        """Return whether the network link has cheap hours and this minute of the day is outside them."""
+        """Return whether the line has cheap hours and this minute of the day is outside them."""
         if self.cheap_minutes is None:
             return False
         start, end = self.cheap_minutes

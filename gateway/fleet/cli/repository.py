@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     "--keys",
     type=FOLDER,
     metavar="DIR",
-    help="Folder for the private keys. Default: under ~/.config/edge-gateway.",
+    help="Directory for the private keys. Default: under ~/.config/edge-gateway.",
 )
 @ALGORITHM
 @click.option(
@@ -59,9 +59,9 @@ if TYPE_CHECKING:
 def init(
     *, repository: Path, keys: Path | None, algorithm: Algorithm, months: int, passphrase_file: Path | None
 ) -> None:
-    """Create the repository folder REPO and its keys.
+    """Create the repository directory REPO and its keys.
 
-    The folder can be served by any web server or copied to a USB stick. The private keys are stored outside
+    The directory can be served by any web server or copied to a USB stick. The private keys are kept outside
     it.
     """
     from gateway.fleet.trust.verify import require_tuf
@@ -88,7 +88,7 @@ def init(
         "Move root-1.*, root-2.* and root-3.* to three separate safe places: any two of them can replace "
         "every other key."
     )
-    echo(f"Next: gateway fleet add {repository} maps FOLDER --version 1.0")
+    echo(f"Next: gateway fleet add {repository} maps DIR --version 1.0")
 
 
 @click.command(short_help="Roll a version out to groups of gateways.")
@@ -210,7 +210,7 @@ def _changes_to_review(
     if not signable:
         waits = ". ".join(describe_pending(state, change) for change in waiting)
         raise FleetError(
-            f"no pending change needs any of your keys: {waits}. Use --keys to add a folder with more keys"
+            f"no pending change needs any of your keys: {waits}. Use --keys to add a directory with more keys"
         )
     return signable
 
@@ -227,7 +227,7 @@ def _confirm(prompt: str) -> bool:
 @click.command("list", short_help="Show versions, groups, keys and expiry dates.")
 @REPOSITORY
 @click.option(
-    "--keys", type=FOLDER, multiple=True, metavar="DIR", help="An additional folder with private keys."
+    "--keys", type=FOLDER, multiple=True, metavar="DIR", help="An additional directory with private keys."
 )
 @json_option
 def list_(*, repository: Path, keys: Sequence[Path]) -> None:

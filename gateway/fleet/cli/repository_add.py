@@ -81,7 +81,9 @@ def version_options(command: Command) -> Command:
     """Add the options that `pop_version_options` reads."""
     return with_options(
         command,
-        click.option("--name", help="Default: the name of the folder or wheel, or 'gateway' for a release."),
+        click.option(
+            "--name", help="Default: the name of the directory or wheel, or 'gateway' for a release."
+        ),
         click.option("--version", help="The version. Releases, drivers and firmware declare their own."),
         click.option(
             "--for", "groups", multiple=True, metavar="GROUP", help="Only these groups may install it."
@@ -141,11 +143,11 @@ def add(
 
     \b
     KIND           PATH
-    maps           a folder of maps, or one
-    configuration  the folder with gateway.yaml
-    firmware       an image for MCUboot, or a folder of them
+    maps           a directory of maps, or one
+    configuration  the directory with gateway.yaml
+    firmware       an image for MCUboot, or a directory of them
     release        the Debian package of the gateway
-    driver         a wheel, or a folder with it and those of its libraries
+    driver         a wheel, or a directory with it and those of its libraries
     """
     manifest, configuration = pop_version_options(kind, path, options)
     with open_editor(repository, keys, passphrase_file) as editor, work_folder(kind) as work:
@@ -160,7 +162,7 @@ def add(
 
 
 def work_folder(kind: Kind) -> tempfile.TemporaryDirectory[str]:
-    """Return a temporary folder for checking a version.
+    """Return a temporary directory for checking a version.
 
     For a configuration it will contain secrets, so it is created in memory if possible.
     """
@@ -227,7 +229,7 @@ def _default_name(kind: Kind, path: Path) -> str:
 
 
 def _check_files(manifest: Manifest, path: Path, work: Path) -> tuple[Manifest, Path]:
-    """Check the files, and return the manifest completed from them and the folder to pack."""
+    """Check the files, and return the manifest completed from them and the directory to pack."""
     from gateway.fleet.releases.building import describe_driver, describe_release
     from gateway.fleet.repository.inputs import prepare_firmware, prepare_maps
 

@@ -95,7 +95,7 @@ class PreparedConfiguration:
     def new_gateways(self) -> list[str]:
         """Return the gateways that the version does not include yet, or includes only with an earlier key.
 
-        Raises `FleetError` if the folder or the table would change the files of any other gateway.
+        Raises `FleetError` if the directory or the table would change the files of any other gateway.
         """
         manifest, sent = self.manifest, self._sent()
         if manifest.configuration is not None:
@@ -117,11 +117,11 @@ class PreparedConfiguration:
             elif paths := changed_paths(summary, self._summariser.summarise(files)):
                 raise FleetError(
                     f"{gateway}: found {first_few(paths, 3)} different from {_title(manifest)}, expected the "
-                    "folder and the table of that version. To make a change, deploy a new version"
+                    "directory and the table of that version. To make a change, deploy a new version"
                 )
         if unknown and newcomers:
             echo(
-                f"{_title(manifest)} is encrypted and was not added on this machine, so the folder and the "
+                f"{_title(manifest)} is encrypted and was not added on this host, so the directory and the "
                 "table cannot be checked against that version (warning)",
                 err=True,
             )

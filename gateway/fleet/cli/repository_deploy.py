@@ -1,4 +1,4 @@
-"""The `gateway fleet deploy`, `extend` and `copy` commands: from a folder to the fleet server in one step."""
+"""The `gateway fleet deploy`, `extend` and `copy` commands: from a directory to the server in one step."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _COPY: Final = click.option(
     "destinations",
     multiple=True,
     metavar="DEST",
-    help="Afterwards, copy REPO to this folder, or with rsync to HOST:FOLDER.",
+    help="Afterwards, copy REPO to this directory, or with rsync to HOST:DIR.",
 )
 _DRY_RUN: Final = click.option(
     "--dry-run", is_flag=True, help="Show the differences for each gateway without changing anything."
@@ -117,7 +117,7 @@ def deploy(
 @click.command(short_help="Extend a configuration to new or replaced gateways.")
 @REPOSITORY
 @_PATH
-@click.option("--name", help="Default: the name of the folder.")
+@click.option("--name", help="Default: the name of the directory.")
 @click.option("--version", help="Default: the published version.")
 @_COPY
 @_DRY_RUN
@@ -199,7 +199,7 @@ def _find_configuration(state: RepositoryState, name: str, version: str | None) 
 @REPOSITORY
 @click.argument("destinations", nargs=-1, required=True, metavar="DEST...")
 def copy(*, repository: Path, destinations: Sequence[str]) -> None:
-    """Copy REPO to a folder, or with rsync to HOST:FOLDER.
+    """Copy REPO to a directory, or with rsync to HOST:DIR.
 
     No key is needed. Gateways see either the old publication or the complete new one. A destination that
     contains a different repository or a newer publication is rejected.

@@ -45,7 +45,7 @@ def key() -> None:
     "--keys",
     type=FOLDER,
     metavar="DIR",
-    help="Folder for the key. Default: ~/.config/edge-gateway/fleet-keys.",
+    help="Directory for the key. Default: ~/.config/edge-gateway/fleet-keys.",
 )
 @ALGORITHM
 @click.option(

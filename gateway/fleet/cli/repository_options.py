@@ -54,7 +54,7 @@ def key_options(command: Command) -> Command:
         type=FOLDER,
         multiple=True,
         metavar="DIR",
-        help="A folder with private keys, in addition to ~/.config/edge-gateway/fleet-keys.",
+        help="A directory with private keys, in addition to ~/.config/edge-gateway/fleet-keys.",
     )
     passphrase = click.option(
         "--passphrase-file", type=FILE, help="Read the passphrase or PIN from this file instead of prompting."
@@ -103,7 +103,7 @@ def key_ring(keys: Sequence[Path], passphrase_file: Path | None) -> KeyRing:
 
     for folder in keys:
         if not folder.is_dir():
-            raise FleetError(f"{folder}: found no such folder, expected one with keys")
+            raise FleetError(f"{folder}: found no such directory, expected one with keys")
     return KeyRing(
         [*keys, default_keys_folder()],
         lambda file: prompt_passphrase(file) if passphrase_file is None else read_passphrase(passphrase_file),

@@ -115,7 +115,7 @@ def admit(code: tuple[str, ...], group: str, name: str, state: Path | None, *, r
 
 
 @click.command(short_help="Join a fleet from a USB stick or a web server.")
-@click.argument("source", metavar="FOLDER-OR-URL")
+@click.argument("source", metavar="DIR-OR-URL")
 @click.option("--group", required=True, help="The gateway's group. Updates are published to groups.")
 @click.option(
     "--fingerprint",

@@ -401,7 +401,7 @@ def save_support_file(state: Path | None, gateway: str, file: Path, wait_s: floa
     if os.path.lexists(file):
         raise FleetError(f"{file}: already exists, expected a new file")
     if not os.access(file.parent, os.W_OK):
-        raise FleetError(f"{file.parent}: found no writable folder, expected one")
+        raise FleetError(f"{file.parent}: found no writable directory, expected one")
     data = fetch_file(state, gateway, "support", wait_s)
     try:
         with open(file, "xb", opener=lambda path, flags: os.open(path, flags, 0o600)) as output:

@@ -65,7 +65,7 @@ def export_command(
 ) -> None:
     """Export updates to a USB stick.
 
-    Creates or updates the folder edge-gateway-updates on STICK. No key is needed.
+    Creates or updates the directory edge-gateway-updates on STICK. No key is needed.
 
     Without options, everything is exported for all groups. Options may be repeated. Gateway reports are read
     from the stick and from the fleet server on this machine.

@@ -120,12 +120,12 @@ def _find_plugged_in_stick(locations: Locations) -> Path:
     folders = find_sticks(locations)
     if len(folders) > 1:
         raise FleetError(
-            f"found updates in {folders[0]} and in {folders[1]}, expected one folder: specify which"
+            f"found updates in {folders[0]} and in {folders[1]}, expected one directory: specify which"
         )
     if not folders:
         raise FleetError(
             f"found no stick with updates in {locations.sticks}. Plug in a FAT or exFAT stick, or specify "
-            "its folder. `journalctl -u 'edge-gateway-stick@*'` shows why a stick was ignored"
+            "its directory. `journalctl -u 'edge-gateway-stick@*'` shows why a stick was ignored"
         )
     return folders[0]
 

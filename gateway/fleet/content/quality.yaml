@@ -11,7 +11,7 @@ packing:
   a file whose older version is corrupt is downloaded in full: {status: done, proof: [tests/fleet/content/test_packing.py::test_only_the_corrupt_file_of_the_old_tree_is_downloaded_in_full]}
   trees that write outside their directory, altered chunks and endless output are rejected: {status: done, proof: [tests/fleet/content/test_invalid_content.py]}
   content-defined chunking: {status: exempt, why: "content-defined chunking saved 2 % in an experiment; a patch finds moved bytes within 4 MiB of a chunk"}
-  empty folders, owners, times, and modes other than executable: {status: exempt, why: "no distributed content needs them"}
+  empty directories, owners, times, and modes other than executable: {status: exempt, why: "no distributed content needs them"}
   a chain of deltas over several versions: {status: todo, why: "if there is no delta for its tree, a gateway fetches every bundle of the full version that contains a file it lacks"}
 
 store:

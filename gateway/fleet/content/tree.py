@@ -19,7 +19,7 @@ from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.manifest import Count
 
-# Limit (Fleet): Files in one published folder.
+# Limit (Fleet): Files in one published directory.
 # Beyond: The update is rejected.
 FILES_MAX: Final = 60_000
 FILE_BYTES_MAX: Final = 1 << 30
@@ -151,7 +151,7 @@ def _entry_of(folder: Path, path: str, status: os.stat_result) -> Entry:
     if stat.S_ISLNK(status.st_mode):
         return Entry(path, link=os.readlink(folder / path))  # noqa: PTH115 - the raw link text
     if not stat.S_ISREG(status.st_mode):
-        _reject(path, "a device, pipe or socket", "a file, a folder or a link")
+        _reject(path, "a device, pipe or socket", "a file, a directory or a link")
     if status.st_mode & (stat.S_ISUID | stat.S_ISGID):
         _reject(path, "a file with the set-uid or set-gid bit", "none: remove it with chmod ug-s")
     _check_size(path, status.st_size)
@@ -173,9 +173,9 @@ def _check_entry(entry: Entry) -> None:
     if _INVALID_CHARACTERS.search(path + entry.link):
         _reject(path, "a name with control characters, or not in UTF-8", "plain text")
     if path.startswith("/"):
-        _reject(path, "an absolute path", "one inside the folder")
+        _reject(path, "an absolute path", "one inside the directory")
     if not {"", ".", ".."}.isdisjoint(names):
-        _reject(path, "'..', '.' or an empty name in the path", "a path inside the folder")
+        _reject(path, "'..', '.' or an empty name in the path", "a path inside the directory")
     if max(len(path.encode()), len(entry.link.encode())) > PATH_BYTES_MAX or len(names) > DEPTH_MAX:
         _reject(path, "a path that is too long", f"at most {PATH_BYTES_MAX} bytes and {DEPTH_MAX} components")
     if any(len(name.encode()) > NAME_BYTES_MAX for name in names):
@@ -197,7 +197,7 @@ def _check_link(entry: Entry) -> None:
     names = entry.link.split("/")
     climbs = names.count("..")
     if entry.link.startswith("/") or climbs > entry.path.count("/") or ".." in names[climbs:]:
-        expected = "one that stays inside the folder, or one to /usr/bin/python3.N"
+        expected = "one that stays inside the directory, or one to /usr/bin/python3.N"
         _reject(entry.path, f"a link to {entry.link!r}", expected)
 
 
@@ -209,7 +209,7 @@ def _check_path_conflicts(entries: tuple[Entry, ...]) -> None:
         for folder in parent_folders(entry.path):
             if folder in by_path:
                 kind = "link" if by_path[folder].link else "file"
-                _reject(entry.path, f"a path through the {kind} {folder!r}", "only folders as parents")
+                _reject(entry.path, f"a path through the {kind} {folder!r}", "only directories as parents")
         by_path[entry.path] = entry
 
 

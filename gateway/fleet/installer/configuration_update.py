@@ -45,7 +45,7 @@ _COPY_SUFFIX: Final = re.compile(rf"{re.escape(MANUAL_EDIT_SUFFIX)}(-\d+)?")
 _SECRETS: Final = f"{FOLDER}/"
 
 Files: TypeAlias = Mapping[str, bytes | None]
-"""File contents by path relative to the configuration folder. None means that the file does not exist."""
+"""File contents by path relative to the configuration directory. None means that the file does not exist."""
 
 
 class ConfigurationUpdate(UpdateHandler):
@@ -206,7 +206,7 @@ class ConfigurationUpdate(UpdateHandler):
             if component.is_symlink() or (
                 component.exists() and not (component.is_file() if component == path else component.is_dir())
             ):
-                expected = "a regular file" if component == path else "a folder"
+                expected = "a regular file" if component == path else "a directory"
                 raise UpdateRejectedError(
                     f"{component}: found a symlink or another file type, expected {expected}"
                 )

@@ -85,6 +85,6 @@ class CredentialFolder:
                     yield self._path
                 except PermissionError as error:
                     raise UpdateRejectedError(
-                        f"{self._path}: {error.strerror}; expected a folder owned by the gateway's user, or "
-                        f"one that only root can open: `sudo chmod 700 {self._path}`"
+                        f"{self._path}: {error.strerror}; expected a directory owned by the gateway's user, "
+                        f"or one that only root can open: `sudo chmod 700 {self._path}`"
                     ) from error

@@ -62,7 +62,7 @@ def roots_at_url(url: str, authority: bytes, locations: Locations) -> list[bytes
             if status != HTTPStatus.OK or len(body) > ROOT_BYTES_MAX or not body.startswith(b"{"):
                 raise FleetError(
                     f"{url}/{path}: found no root in the response (status {status}), expected the URL of a "
-                    "repository folder. For a fleet server, use `gateway fleet pair`"
+                    "repository directory. For a fleet server, use `gateway fleet pair`"
                 )
             roots.append(body)
     return roots

@@ -38,7 +38,7 @@ class ConfigurationChecker:
     def __init__(self, work: Path, display_path: Path, maps: Sequence[Path]) -> None:
         """Create the checker.
 
-        `maps` lists the map folders that gateways have in addition to the release's own.
+        `maps` lists the map directories that gateways have in addition to the release's own.
         """
         self._folder = work / "configuration"
         self._display_path = display_path

@@ -1,4 +1,4 @@
-"""Builds each gateway's configuration from one folder and a table of values, then checks and encrypts it."""
+"""Builds each gateway's configuration from one directory and a value table, then checks and encrypts it."""
 
 from __future__ import annotations
 
@@ -52,14 +52,14 @@ def read_members(path: Path) -> list[Member]:
 
 
 class ConfigurationFolder:
-    """The source folder of a configuration. Methods raise `FleetError`, or `ConfigError` if it is invalid."""
+    """A configuration's source directory. Methods raise `FleetError`, or `ConfigError` if it is invalid."""
 
     def __init__(self, folder: Path, values: Path | None, checker: ConfigurationChecker) -> None:
         self._folder = folder
         self._checker = checker
         self._is_secret: dict[str, bool] = {}  # cached by file text: most files are the same for all gateways
         if not (folder / MAIN_FILE).is_file():
-            raise FleetError(f"{folder}: found no {MAIN_FILE} in it, expected a configuration folder")
+            raise FleetError(f"{folder}: found no {MAIN_FILE} in it, expected a configuration directory")
         files = read_folder(folder)
         self._table = ValueTable({}) if values is None else read_value_table(values)
         # no gateway may receive the others' values, so exclude the table and its copies
@@ -73,7 +73,7 @@ class ConfigurationFolder:
             top, *below = path.split("/", 2)
             if top == PER_GATEWAY_FOLDER and len(below) != 2:
                 raise FleetError(
-                    f"{folder / path}: found a file in {PER_GATEWAY_FOLDER}/, expected a folder for "
+                    f"{folder / path}: found a file in {PER_GATEWAY_FOLDER}/, expected a directory for "
                     "each gateway"
                 )
             gateway, name = below if top == PER_GATEWAY_FOLDER else (EVERY_GATEWAY, path)

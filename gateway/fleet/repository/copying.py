@@ -37,7 +37,7 @@ class _Timestamp(msgspec.Struct):
 def check_destination(repository: Path, destination: str) -> None:
     """Raise `FleetError` if the destination is unreachable or contains a different or newer repository."""
     if not destination.strip() or destination.startswith("-"):
-        raise FleetError(f"found the destination {destination!r}, expected a folder or HOST:FOLDER")
+        raise FleetError(f"found the destination {destination!r}, expected a directory or HOST:DIR")
     try:
         if _REMOTE.match(destination):
             with tempfile.TemporaryDirectory(prefix="edge-gateway-copy-") as work:
@@ -48,11 +48,15 @@ def check_destination(repository: Path, destination: str) -> None:
             return
         folder, source_folder = Path(destination).resolve(), repository.resolve()
         if folder.is_relative_to(source_folder):
-            raise FleetError(f"{destination}: found the repository itself, expected a folder outside of it")
+            raise FleetError(
+                f"{destination}: found the repository itself, expected a directory outside of it"
+            )
         if not (folder if folder.exists() else folder.parent).is_dir():
-            raise FleetError(f"{destination}: found no such folder, expected it or its parent to exist")
+            raise FleetError(f"{destination}: found no such directory, expected it or its parent to exist")
         if not (folder / _FIRST_ROOT).exists() and next(_foreign_files(repository, folder), None):
-            raise FleetError(f"{destination}: found other files in {', '.join(PARTS)}, expected a new folder")
+            raise FleetError(
+                f"{destination}: found other files in {', '.join(PARTS)}, expected a new directory"
+            )
         _check_contents(repository, folder, destination)
     except OSError as error:
         raise FleetError(f"cannot read {error.filename or destination}: {error.strerror}") from error

@@ -214,7 +214,7 @@ class Editor:
             if not self.keys.available(keyids := self.state.keys_of(role).keyids):
                 raise FleetError(
                     f"found no key for {role} in {', '.join(map(str, self.keys.folders))}, "
-                    f"expected {' or '.join(map(self.state.key_name, keyids))}. Specify its folder "
+                    f"expected {' or '.join(map(self.state.key_name, keyids))}. Specify its directory "
                     "with --keys"
                 )
 

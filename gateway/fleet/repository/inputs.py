@@ -34,7 +34,7 @@ def read_folder(path: Path) -> dict[str, bytes]:
         for file in _files_below(path) if path.is_dir() else [path]:
             if not file.is_file():
                 raise FleetError(
-                    f"{file}: found no regular file, expected one; symlinks to folders are not followed"
+                    f"{file}: found no regular file, expected one; symlinks to directories are not followed"
                 )
             if file.suffix == BINDING_SUFFIX or file.match(TIMESTAMP_PATH):
                 raise FleetError(

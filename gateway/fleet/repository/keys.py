@@ -1,4 +1,4 @@
-"""Signing keys, stored as files in a folder outside the repository or on a hardware token.
+"""Signing keys, stored as files in a directory outside the repository or on a hardware token.
 
 A key consists of `NAME.pub` and either `NAME.key` (PKCS #8, PEM) or `NAME.pkcs11` (an RFC 7512 URI).
 """
@@ -97,16 +97,16 @@ def key_fingerprint(key: Key) -> str:
 
 
 def check_keys_outside(keys: Path, repository: Path) -> None:
-    """Raise `FleetError` if the key folder is inside the repository, where private keys would be served."""
+    """Raise `FleetError` if the key directory is in the repository, where private keys would be served."""
     if keys.resolve().is_relative_to(repository.resolve()):
         raise FleetError(
             f"the keys in {keys} would be inside the repository {repository}, which gateways download. "
-            "Specify a folder outside it with --keys"
+            "Specify a directory outside it with --keys"
         )
 
 
 class KeyRing:
-    """The private keys that are available in the given folders and their direct subfolders."""
+    """The private keys that are available in the given directories and their direct subdirectories."""
 
     def __init__(self, folders: Sequence[Path], ask_secret: AskSecret) -> None:
         """Index the keys.
@@ -129,7 +129,7 @@ class KeyRing:
         return [keyid for keyid in keyids if keyid in self._files]
 
     def folder_of(self, keyid: str) -> Path:
-        """Return the folder of an available key."""
+        """Return the directory of an available key."""
         return self._files[keyid].parent
 
     def bind(self, keyids: Iterable[str], *, repository: str) -> None:

@@ -118,7 +118,7 @@ def unpack_change(state: RepositoryState, change: Change, folder: Path) -> Itera
             for manifest in _manifests(after, rollout):
                 destination = folder / group / manifest.path.removesuffix(".json")
                 if destination.exists():
-                    raise FleetError(f"{destination} already exists: specify an empty folder")
+                    raise FleetError(f"{destination} already exists: specify an empty directory")
                 if manifest.content is not None:
                     yield unpack_content(after, manifest.content, destination)
                 for gateway, piece in {"": manifest.configuration, **manifest.configurations}.items():

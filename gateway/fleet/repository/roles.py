@@ -42,7 +42,7 @@ def check_new_folder(folder: Path, keys: Path) -> None:
     """Raise `FleetError` unless a repository can be created in `folder` with its keys in `keys`."""
     check_keys_outside(keys, folder)
     if folder.exists() and (not folder.is_dir() or any(path.name != LOCK for path in folder.iterdir())):
-        raise FleetError(f"{folder} is not empty: a new repository needs a new folder")
+        raise FleetError(f"{folder} is not empty: a new repository needs a new directory")
 
 
 def create_repository(

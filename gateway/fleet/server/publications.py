@@ -61,5 +61,5 @@ class Publications:
             self._seen = None
             raise FleetError(
                 f"cannot read {error.filename}: {error.strerror}. `fleet: server: repository` must be a "
-                "folder that `gateway fleet init` created and that the gateway's user can read"
+                "directory that `gateway fleet init` created and that the gateway's user can read"
             ) from error

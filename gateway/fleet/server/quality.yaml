@@ -6,7 +6,7 @@ stack: {status: done, how: "custom HTTP server on OpenSSL; python-spake2; grpcio
 
 serving:
   ranges and entity tags, including with curl: {status: done, proof: [tests/fleet/server/test_https.py::test_ranges, tests/fleet/server/test_https.py::test_curl_fetches_resumes_and_checks_in]}
-  only three folders are served, and only to members: {status: done, proof: [tests/fleet/server/test_https.py::test_other_files_in_the_repository_folder_are_not_served, tests/fleet/server/test_https.py::test_only_members_get_files_unless_public_access_is_enabled]}
+  only three directories are served, and only to members: {status: done, proof: [tests/fleet/server/test_https.py::test_other_files_in_the_repository_folder_are_not_served, tests/fleet/server/test_https.py::test_only_members_get_files_unless_public_access_is_enabled]}
   slow and numerous peers: {status: done, proof: [tests/fleet/server/test_https.py::test_slow_peers_block_no_one_and_time_out, tests/fleet/server/test_https.py::test_peer_with_the_most_connections_is_evicted_first]}
   new, older and partially copied publications: {status: done, proof: [tests/fleet/server/test_server_process.py]}
   HTTP/2 and HTTP/3: {status: exempt, why: "a gateway fetches files one at a time; ordinary web servers support both protocols"}

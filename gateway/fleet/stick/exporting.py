@@ -47,7 +47,7 @@ from gateway.fleet.trust.verify import reset_trust, verify
 
 README: Final = "README.txt"  # also marks the folder as an export; files are removed only from such a folder
 README_TEXT: Final = (
-    b"Signed updates for edge gateways. Copy this folder whole, and change nothing in it.\r\n"
+    b"Signed updates for edge gateways. Copy this directory whole, and change nothing in it.\r\n"
     b"\r\n"
     b"At the gateway, plug the stick in and run:   sudo gateway fleet import\r\n"
     b"Back at the fleet server, run:               sudo gateway fleet hand-in STICK\r\n"
@@ -242,7 +242,7 @@ def _check_same_fleet(repository: Path, folder: Path) -> None:
         return
     if stick_root != FolderSource(repository).read(first, ROOT_BYTES_MAX):
         raise FleetError(
-            f"{folder} contains updates from a different repository: remove it, or export into a new folder"
+            f"{folder} contains updates from a different repository: remove it, or export to a new directory"
         )
 
 

@@ -133,13 +133,13 @@ def update_folder(stick: Path) -> Path:
     folders = update_folders(stick)
     if len(folders) > 1:
         raise FleetError(
-            f"found updates in {folders[0]} and in {folders[1]}, expected one folder: specify which"
+            f"found updates in {folders[0]} and in {folders[1]}, expected one directory: specify which"
         )
     if not folders:
         is_zipped = any(child.name.lower().startswith(f"{FOLDER_NAME}.") for child in children(stick))
         advice = "unpack the archive" if is_zipped else "create it with `gateway fleet export`"
         raise FleetError(
-            f"{stick}: found no updates, expected a folder {FOLDER_NAME} with {TIMESTAMP} in it; {advice}"
+            f"{stick}: found no updates, expected a directory {FOLDER_NAME} with {TIMESTAMP} in it; {advice}"
         )
     return folders[0]
 
@@ -166,7 +166,7 @@ def prepare_path(folder: Path, path: str) -> Path:
     for step in folders:
         folder /= step
         if folder.is_symlink():
-            raise NotADirectoryError(0, "found a symlink, expected a folder", str(folder))
+            raise NotADirectoryError(0, "found a symlink, expected a directory", str(folder))
         folder.mkdir(exist_ok=True)
     return folder / name
 

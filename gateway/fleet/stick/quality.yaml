@@ -8,7 +8,7 @@ updates:
   full export, or incremental export based on a report: {status: done, proof: [tests/fleet/stick/test_export_import.py]}
   import by command, and automatic import: {status: done, proof: [tests/fleet/stick/test_import_command.py]}
   unplugging a stick during an import changes nothing: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_pulled_out_at_any_read_changes_nothing]}
-  subfolders, different letter case, files created by Windows and macOS: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_manually_copied_stick_with_renamed_and_extra_files_is_imported]}
+  subdirectories, different letter case, files created by Windows and macOS: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_manually_copied_stick_with_renamed_and_extra_files_is_imported]}
   FAT: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_goes_through_a_real_fat_file_system]}
   ZIP archives: {status: exempt, why: "the gateway reports the archive and advises the user to unpack it"}
 

@@ -119,5 +119,5 @@ def _validate_paths(paths: Collection[str]) -> str:
         ):
             return f"found the path {path!r} in the configuration, expected one that stays inside it"
         if any(str(parent) in paths for parent in PurePosixPath(path).parents):
-            return f"found the path {path!r} under a file in the configuration, expected it in a folder"
+            return f"found the path {path!r} under a file in the configuration, expected it in a directory"
     return ""

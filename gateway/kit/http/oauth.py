@@ -82,7 +82,7 @@ async def request_token(
 ) -> AccessToken:
     """Request a token from the endpoint `address`, and close `client`. `login` is the client ID and secret.
 
-    Raises `TokenResponseError` if the server refuses, and otherwise the errors of `HttpClient.request`.
+    Raises `TokenResponseError` if the server rejects, and otherwise the errors of `HttpClient.request`.
     """
     headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
     if login is not None:  # RFC 6749, 2.3.1

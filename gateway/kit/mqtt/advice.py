@@ -34,7 +34,7 @@ _ADVICE: Final[dict[int, str]] = {
     "name, a "
     "password or a "
     "certificate",
-    ReasonCode.KEEP_ALIVE_TIMEOUT: "the broker received nothing for too long: the network link is poor, or "
+    ReasonCode.KEEP_ALIVE_TIMEOUT: "the broker received nothing for too long: the connection is poor, or "
     "keep_alive is "
     "too short",
     ReasonCode.SESSION_TAKEN_OVER: SAME_CLIENT_ID,

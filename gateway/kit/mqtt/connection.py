@@ -35,7 +35,7 @@ _STABLE_NS: Final = 60 * NS_PER_S
 _SLOW_PACKET_NS: Final = 30 * NS_PER_S  # each byte resets the keep-alive, so it cannot detect this
 _SHORT_CONNECTIONS: Final = 3  # closed by the broker in a row, before a duplicate client id is suspected
 WARNING_NS: Final = 600 * NS_PER_S  # how long the status shows a past incident
-TOO_SLOW: Final = "connected, but a message takes more than 30 s to arrive: check the network link"
+TOO_SLOW: Final = "connected, but a message takes more than 30 s to arrive: check the network connection"
 _SESSION_LOST: Final = (
     "the broker has lost the session, so messages may be missing: enable its persistence, or raise "
     "session_expiry"

@@ -40,7 +40,7 @@ async def listen(
 ) -> AsyncIterator[Subscriber]:
     """Subscribe in a clean session with a random client id, until the block ends.
 
-    Raises `LinkError` if the first connection fails or every filter is refused, and `ConfigError` for an
+    Raises `LinkError` if the first connection fails or every filter is rejected, and `ConfigError` for an
     unreadable password or certificate. After a later loss it reconnects: see `Subscriber.offline_reason`.
     """
     temporary = model.model_copy(

@@ -94,7 +94,7 @@ class Subscriptions:
         """Yield what the user must know about the subscriptions."""
         if self.refused:
             reason = next(iter(self.refused.values()))
-            yield f"the broker refused the subscription to {_some(list(self.refused))}: {reason}"
+            yield f"the broker rejected the subscription to {_some(list(self.refused))}: {reason}"
         if self._at_qos_0:
             yield (
                 f"the broker granted only QoS 0 for {_some(self._at_qos_0)}: "

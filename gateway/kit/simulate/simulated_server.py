@@ -128,15 +128,15 @@ class SimulatedValues:
     # Manual overrides and commands from a control centre
 
     def has(self, name: str) -> bool:
-        """Return whether the point `device/tag` exists."""
+        """Return whether the tag `device/tag` exists."""
         return name in self._types
 
     def type_of(self, name: str) -> ValueType:
-        """Return the value type of the point `device/tag`."""
+        """Return the value type of the tag `device/tag`."""
         return self._types[name]
 
     def hold(self, name: str, value: Value) -> None:
-        """Fix the point `device/tag` at a value until it is released."""
+        """Fix the tag `device/tag` at a value until it is released."""
         self._overrides[name] = value
         self.move()
 
@@ -165,7 +165,7 @@ class SimulatedValues:
         role: Role | None = None,  # noqa: ARG002 - the simulator does no authorisation
         action: Action = SET,
     ) -> CommandResult:
-        """Fix the point at the commanded value, or one step from its position. A pulse latches it."""
+        """Fix the tag at the commanded value, or one step from its position. A pulse latches it."""
         if action.operation in _STEPS:
             layout = next(item for item in self._layouts if item.device == device and tag in item.index)
             position = self._image.snapshot(layout).view().values[layout.index[tag]]

@@ -1,4 +1,4 @@
-"""Generates deterministic simulated values that are plausible for a point's unit, range and name.
+"""Generates deterministic simulated values that are plausible for a tag's unit, range and name.
 
 A value depends only on the seconds since the start, so the same seed gives the same values at the same times,
 however often they are read.
@@ -81,7 +81,7 @@ def integer_limits(bits: int, *, is_signed: bool = True) -> ValueLimits:
 def generator_for(
     point: Point, limits: ValueLimits, *, seed: int, start_ns: int, is_watched: bool = False
 ) -> ValueGenerator:
-    """Return the function that generates a point's values. Writable points stay constant until written.
+    """Return the function that generates a tag's values. Writable tags stay constant until written.
 
     `start_ns` is the wall clock at second 0, for device clocks. `is_watched` marks the watchdog counter by
     which a gateway detects that the device is alive; it changes constantly.
@@ -114,12 +114,12 @@ def generator_for(
 
 
 def is_counter(point: Point) -> bool:
-    """Return whether the point's unit or name indicates an increasing counter."""
+    """Return whether the tag's unit or name indicates an increasing counter."""
     return point.unit.lower() in _COUNTED_UNITS or bool(_COUNTED_NAME.search(f"_{point.tag}"))
 
 
 def _simulated_range(point: Point, limits: ValueLimits) -> tuple[float, float]:
-    """Return the range to simulate, from the point's range or its unit's typical values, within the type's
+    """Return the range to simulate, from the tag's range or its unit's typical values, within the type's
     limits.
     """
     low, high = limits.low, limits.high

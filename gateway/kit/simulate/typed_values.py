@@ -19,7 +19,7 @@ def read_value(text: str) -> Value:
 
 
 def read_value_for(kind: ValueType, text: str) -> Value:
-    """Parse `text` for a point of type `kind`. Raises ValueError if a numeric point is given a string."""
+    """Parse `text` for a tag of type `kind`. Raises ValueError if a numeric tag is given a string."""
     if kind is ValueType.STRING:
         return text
     if kind is ValueType.BYTES:

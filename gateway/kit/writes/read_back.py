@@ -18,7 +18,7 @@ READS: Final = 2  # read requests per read-back, in addition to waiting for a re
 
 
 class ReadBack(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes a read-back: the point to watch, the expected value, and how to request
+    """Describes a read-back: the tag to watch, the expected value, and how to request
     it from the device.
     """
 
@@ -43,11 +43,11 @@ class Verification:
         self._verified: Final[asyncio.Future[Value]] = asyncio.get_running_loop().create_future()
 
     def start(self) -> bool:
-        """Start watching the point. Return False if too many read-backs are already pending."""
+        """Start watching the tag. Return False if too many read-backs are already pending."""
         return self._read_back.watches.watch(self._read_back.column, self._on_value)
 
     def end(self) -> None:
-        """Stop watching the point."""
+        """Stop watching the tag."""
         self._read_back.watches.unwatch(self._read_back.column, self._on_value)
 
     async def result(self, command: Command, *, peer: str) -> CommandResult:

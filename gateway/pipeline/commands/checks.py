@@ -102,7 +102,7 @@ def check_target(command: Command, points: Mapping[str, Writable]) -> Rejection 
     """Return a rejection unless the point exists, is writable and accepts the value."""
     writable = points.get(command.target)
     if writable is None:
-        return rejection(f"there is no point {command.target}", RefusalCause.NOT_WRITABLE)
+        return rejection(f"there is no tag {command.target}", RefusalCause.NOT_WRITABLE)
     if not writable.point.writable:
         reason = f"{command.target} is read-only: it has no `write:` in the configuration"
         return rejection(reason, RefusalCause.NOT_WRITABLE)

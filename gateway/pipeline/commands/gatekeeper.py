@@ -219,7 +219,7 @@ class Gatekeeper:
         command = self.command(parsed, issuer=issuer, policy=Policy())
         rejected = self._admission.check(command, Arrival(), Policy(), route, queue=Queue.NEVER)
         if rejected is None and self._selections.is_full():
-            reason = f"{SELECTIONS_MAX} points are already selected"
+            reason = f"{SELECTIONS_MAX} tags are already selected"
             rejected = rejection(reason, RefusalCause.CROWDED)
         if rejected is None:
             result = await self._selections.select(command, route)

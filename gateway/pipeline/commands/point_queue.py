@@ -13,7 +13,7 @@ from gateway.core.command import Command, Operation, Outcome, RefusalCause
 from gateway.pipeline.commands.checks import Queue, Rejection, rejection
 
 IN_PROGRESS_MAX: Final = 64  # points with a command in flight, excluding bridge commands
-# Limit (Commands): Commands queued for one point.
+# Limit (Commands): Commands queued for one tag.
 # Beyond: The command is rejected. If its sender gets no response, that sender's oldest one is instead.
 WAITING_MAX: Final = 16  # commands queued for one point
 

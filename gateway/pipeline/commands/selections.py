@@ -22,7 +22,7 @@ from gateway.pipeline.commands.checks import Rejection, rejection
 log = logging.getLogger("gateway.flow.selections")
 
 SELECTION_NS: Final = 30_000_000_000  # selection timeout; devices have shorter timeouts of their own
-# Limit (Commands): Points that are selected at the same time.
+# Limit (Commands): Tags that are selected at the same time.
 # Beyond: The selection is rejected.
 SELECTIONS_MAX: Final = 64  # points selected at once
 CANCEL_S: Final = 5.0  # timeout for a device to confirm a cancellation
@@ -140,9 +140,7 @@ class Selections:
             if isinstance(route, SelectTarget) and self._may_send(selected):
                 result = await route.select(command)
         except Exception as error:
-            log.exception(
-                "driver failed to select a point", extra={"target": command.target, "id": command.id}
-            )
+            log.exception("driver failed to select a tag", extra={"target": command.target, "id": command.id})
             reason = f"driver error: {type(error).__name__}: {error}"
             result = command.result(Outcome.UNKNOWN, reason)
         if not self._may_send(selected):

@@ -277,7 +277,7 @@ class Deliveries(Part):
         }
         for (old, lane), left in self._draining.items():  # oldest first
             now, rule = self._successor(old), left.kept.rule
-            # A backlog that waits for a faster network link must not delay another rule.
+            # A backlog that waits for a faster line must not delay another rule.
             if now is None and rule is not None and rule.model.on_slow_line != "wait":
                 # Its `match` or `where` has changed.
                 now = by_topic.get((rule.uplink, rule.model.topic, rule.model.table))

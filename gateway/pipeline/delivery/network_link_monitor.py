@@ -1,4 +1,4 @@
-"""Monitors each uplink's network link: its state, its throughput and the demand on it."""
+"""Monitors each uplink's line: its state, its throughput and the demand on it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HISTORY_MAX: Final = 288  # one day of history
 
 
 class HistoryInterval(msgspec.Struct, frozen=True):
-    """A five-minute interval in a network link's history."""
+    """A five-minute interval in a line's history."""
 
     until_ns: int  # wall clock
     state: NetworkLinkState  # worst state in the interval
@@ -33,7 +33,7 @@ class HistoryInterval(msgspec.Struct, frozen=True):
 
 
 class NetworkLinkMonitor:
-    """Monitors the network link of one uplink. `update` is called every second."""
+    """Monitors the line of one uplink. `update` is called every second."""
 
     def __init__(self, clock: Clock) -> None:
         self.state = NetworkLinkState.OFFLINE

@@ -1,4 +1,4 @@
-"""Classifies how well an uplink's network link carries its traffic, with hysteresis."""
+"""Classifies how well an uplink's line carries its traffic, with hysteresis."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ RETRY_AFTER_NS_MAX: Final = 3600 * NS_PER_S
 
 
 class NetworkLinkState(enum.Enum):
-    """The state of the network link to one receiver."""
+    """The state of the line to one receiver."""
 
     GOOD = "good"  # carries the traffic with spare capacity
     LIMITED = "limited"  # barely carries the traffic
@@ -37,7 +37,7 @@ _LIMITS: Final = {  # utilisation thresholds for LIMITED and BAD, by current sta
 
 
 class NetworkLinkClassifier:
-    """Determines the network link state of one uplink."""
+    """Determines the line state of one uplink."""
 
     def __init__(self) -> None:
         self._state = NetworkLinkState.GOOD  # the state while the link is up

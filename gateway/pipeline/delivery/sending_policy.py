@@ -34,7 +34,7 @@ class SendingPolicy:
         self._dropped_values: Final[Counter[str]] = Counter()
 
     def link_monitor(self, name: str) -> NetworkLinkMonitor:
-        """Return the network link monitor of an uplink."""
+        """Return the line monitor of an uplink."""
         return self._link_monitors.for_uplink(name)
 
     def reason(self, name: str) -> str:
@@ -102,7 +102,7 @@ def _reason(by_line: ThrottlingLevel, by_budget: ThrottlingLevel, closed: Collec
     if by_budget is ThrottlingLevel.ALL_BUT_ALARMS:
         return "only alarms are sent: the data budget is used up"
     if by_line is not ThrottlingLevel.NOTHING:
-        return f"throttled according to on_slow_line: the network link is {state}"
+        return f"throttled according to on_slow_line: the line is {state}"
     if by_budget is not ThrottlingLevel.NOTHING:
         return "throttled according to on_slow_line: the data budget would run out early"
     return f"outside sending hours: {', '.join(sorted(closed))}" if closed else ""

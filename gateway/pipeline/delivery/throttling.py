@@ -1,4 +1,4 @@
-"""Throttles an uplink while its network link is slow or its data budget is running out."""
+"""Throttles an uplink while its line is slow or its data budget is running out."""
 
 from __future__ import annotations
 

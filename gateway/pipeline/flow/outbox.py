@@ -150,7 +150,7 @@ class Outbox:
         self.thinning: Downsampler | None = None  # downsampling of records that are replayed from the journal
         self.downsampled_values = 0
         self.is_compressing = False  # on a slow link: downsample the backlog and keep messages small
-        self.is_paused = False  # the rule waits until the network link is no longer slow
+        self.is_paused = False  # the rule waits until the line is no longer slow
         self._is_journal_working = True
         self._ahead: tuple[Outbox, ...] = ()
         self._on_filled: Callable[[], None] | None = None  # see `notify_when_filled`

@@ -86,7 +86,7 @@ class UplinkReport(msgspec.Struct, frozen=True, kw_only=True):
     bytes_sent: int = 0
     ip_bytes: int = 0  # size of the IP packets in both directions; 0 if unknown
     carries: float = 0.0  # link capacity in bytes/s, estimated from acknowledgements; 0 if unknown
-    line_full_ns: int = 0  # total time that the network link has been saturated
+    line_full_ns: int = 0  # total time that the line has been saturated
     is_carries_exact: bool = False  # False: `carries` is a lower bound, because the link was never saturated
 
     @property

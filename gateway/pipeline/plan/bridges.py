@@ -186,7 +186,7 @@ def bridge_lines(site: Site, plan: BridgePlan) -> list[str]:
             every_ns = max(scans[layout.scan].every_ns if layout.scan in scans else 0, stream.policy.min_ns)
             per_s += len(columns) * 1e9 / every_ns if every_ns else float("inf")
         most = f"at most {per_s:.3g} commands/s" if per_s < float("inf") else "one command per change"
-        lines.append(f"bridge {bridge_name(rule)}: {len(rule.points)} points, {most}")
+        lines.append(f"bridge {bridge_name(rule)}: {len(rule.points)} tags, {most}")
     return lines
 
 

@@ -47,7 +47,7 @@ def history_lines(compiled: Compiled) -> list[str]:
     if history is None or cost is None:
         return []
     history_only_text = f"{cost.own} for history only, at most {cost.own_per_s:.1f} additional values/s"
-    coverage = f"{cost.published + cost.own} of {cost.points} points"
+    coverage = f"{cost.published + cost.own} of {cost.points} tags"
     retention = (
         f"retained for {duration_text(history.keep_ns)} of running time, up to {size(history.max_bytes)}"
     )

@@ -38,10 +38,10 @@ def driver_plugin(kind: str) -> DriverPlugin:
     """Load a driver's plug-in. Raises `PluginError` with the reason on failure."""
     package = _installed_entry_points().get(kind)
     if kind in _folders():
-        origin = f"folder {_folders()[kind]}"
+        origin = f"directory {_folders()[kind]}"
         return _load_checked(origin, lambda: import_module(f"drivers.{kind}.plugin").PLUGIN)
     if package is None:
-        raise PluginError(f"there is no folder drivers/{kind}, and no installed package provides it")
+        raise PluginError(f"there is no directory drivers/{kind}, and no installed package provides it")
     return _load_checked(package_name(package), package.load)
 
 
@@ -196,7 +196,9 @@ def _load_checked(origin: str, load: Callable[[], object]) -> DriverPlugin:
 
 def _origin(kind: str) -> str:
     return (
-        f"folder {_folders()[kind]}" if kind in _folders() else package_name(_installed_entry_points()[kind])
+        f"directory {_folders()[kind]}"
+        if kind in _folders()
+        else package_name(_installed_entry_points()[kind])
     )
 
 

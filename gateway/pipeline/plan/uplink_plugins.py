@@ -155,12 +155,16 @@ def _plugin(kind: str) -> UplinkPlugin:
             CONTRACT,
         )
     if package is None:
-        raise PluginError(f"there is no folder gateway/uplink/{kind}, and no installed package provides it")
+        raise PluginError(
+            f"there is no directory gateway/uplink/{kind}, and no installed package provides it"
+        )
     return load_plugin(_origin(kind), package.load, UplinkPlugin, CONTRACT)
 
 
 def _origin(kind: str) -> str:
-    return f"folder {FOLDER / kind}" if kind in _folders() else package_name(_installed_entry_points()[kind])
+    return (
+        f"directory {FOLDER / kind}" if kind in _folders() else package_name(_installed_entry_points()[kind])
+    )
 
 
 @cache

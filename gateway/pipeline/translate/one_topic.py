@@ -185,7 +185,7 @@ def _points_by_name(rule: CommandSpec, layouts: IndexedLayouts) -> Mapping[str, 
             first = points.setdefault(renamed.device, {}).setdefault(tag, point)
             if first.name != point.name:
                 found = f"{renamed.device}/{tag} for {first.name} and for {point.name}"
-                problems.append(Problem(("rename",), found, "a unique name for each point"))
+                problems.append(Problem(("rename",), found, "a unique name for each tag"))
     if problems:
         raise RuleError(problems)
     return points

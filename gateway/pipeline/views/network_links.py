@@ -1,4 +1,4 @@
-"""The state of each uplink's network link, now and over the last day."""
+"""The state of each uplink's line, now and over the last day."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from gateway.pipeline.views.source import BudgetStatus, LineQuality
 
 
 class LineInterval(msgspec.Struct, frozen=True, kw_only=True):
-    """Statistics of a network link over a few minutes. Rates are in bytes per second."""
+    """Statistics of a line over a few minutes. Rates are in bytes per second."""
 
     until: str
     line: LineQuality  # the worst quality in the interval
@@ -18,7 +18,7 @@ class LineInterval(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LineView(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of one uplink's network link."""
+    """The state of one uplink's line."""
 
     name: str
     line: LineQuality
@@ -31,6 +31,6 @@ class LineView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LineList(msgspec.Struct, frozen=True, kw_only=True):
-    """The network link states of all uplinks."""
+    """The line states of all uplinks."""
 
     uplinks: tuple[LineView, ...]

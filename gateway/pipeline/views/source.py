@@ -189,7 +189,7 @@ class UplinkStatus(msgspec.Struct, frozen=True, kw_only=True):
     reconnects_total: int = 0
     received_bytes_total: int = 0
     sent_bytes_total: int = 0
-    line: LineQuality = "good"  # how well the network link copes with the traffic
+    line: LineQuality = "good"  # how well the line copes with the traffic
     line_bytes_per_s: float | None = None  # link capacity; null if not known yet
     line_at_least: bool = False  # the link was never saturated, so the capacity is a lower bound
     need_bytes_per_s: float = 0.0  # data rate of new values over the last 30 seconds

@@ -148,7 +148,7 @@ class UplinkReports:
         )
 
     def line_list(self) -> LineList:
-        """Return the network link state and data budget of each uplink."""
+        """Return the line state and data budget of each uplink."""
         policy = self._policy
         for name, running in self._running.items():
             policy.refresh(name, running.uplink.report())

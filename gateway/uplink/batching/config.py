@@ -68,7 +68,7 @@ class BatchingModel(Uplink):
     backoff: Backoff = Field(default_factory=defaults(Backoff), description="Delays between attempts.")
     traffic: Traffic = Field(
         default_factory=dict,
-        description="Traffic classes and their shares of the network link, in bytes: `{process: 80%, bulk: "
+        description="Traffic classes and their shares of the line, in bytes: `{process: 80%, bulk: "
         "20%}`. Each rule can name its class; rules without one share the rest. See slow-lines.md.",
     )
     budget: Budget | None = Field(

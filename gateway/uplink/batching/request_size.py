@@ -1,4 +1,4 @@
-"""Adapts the size of requests to the receiver and the network link, and measures the link's capacity."""
+"""Adapts the size of requests to the receiver and the line, and measures the line's capacity."""
 
 from __future__ import annotations
 

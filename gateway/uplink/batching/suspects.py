@@ -14,11 +14,11 @@ T = TypeVar("T")
 
 Source: TypeAlias = tuple[bytes, str]  # a target, and a device that writes to it
 
-# Limit (Databases and HTTP): Seconds for which the rows of a refused field are searched without one being
+# Limit (Databases and HTTP): Seconds for which the rows of a rejected field are searched without one being
 # stored.
-# Beyond: The newest is tried. If it is refused too, all are set aside and retried from there.
+# Beyond: The newest is tried. If it is rejected too, all are set aside and retried from there.
 SEARCH_S_MAX: Final = 10
-# Limit (Databases and HTTP): Values in the records that wait in memory because of a refused field.
+# Limit (Databases and HTTP): Values in the records that wait in memory because of a rejected field.
 # Beyond: Later values wait in the journal until the search has caught up.
 VALUES_MAX: Final = 50_000
 REFUSALS_WHEN_FULL: Final = 16  # consecutive refused rows that end a search early at `VALUES_MAX`

@@ -240,7 +240,7 @@ class BatchingUplink(Generic[T]):
         reason = pending.give_up()
         self._doubts += 1
         if is_full or self._doubts > DOUBTFUL_ATTEMPTS:
-            raise NotReadyError(f"the receiver refuses every row: {reason}")
+            raise NotReadyError(f"the receiver rejects every row: {reason}")
         self._batch_due_ns = max(self._batch_due_ns, self._clock.monotonic_ns() + NS_PER_S)
 
     async def _request(self, pending: PendingRows[T], rows: list[Row[T]], *, is_full: bool) -> None:

@@ -12,7 +12,7 @@ uplink:
   a wrong password or certificate, and a missing topic or right, are named: {status: done, proof: [tests/uplink/kafka/test_kafka_broker.py]}
   delivery resumes after the broker is killed: {status: done, proof: [tests/uplink/kafka/test_kafka_broker.py::test_delivery_resumes_after_the_broker_is_killed]}
   several leaders, too few replicas, and a partition that fails alone: {status: done, proof: [tests/uplink/kafka/test_kafka_sink.py]}
-  invalid topics are refused by `gateway check`: {status: done, proof: [tests/uplink/kafka/test_kafka_config.py]}
+  invalid topics are rejected by `gateway check`: {status: done, proof: [tests/uplink/kafka/test_kafka_config.py]}
   the console's Test: {status: done, proof: [tests/uplink/kafka/test_kafka_broker.py::test_the_connection_test_names_what_is_wrong]}
   advertised brokers replace the configured ones: {status: done, proof: [tests/uplink/kafka/test_kafka_sink.py::test_an_advertised_broker_replaces_the_configured_one]}
   an advertised address that has passed to another cluster is not used for reconnecting: {status: done, proof: [tests/uplink/kafka/test_kafka_sink.py::test_only_a_configured_broker_can_lead_to_another_cluster]}

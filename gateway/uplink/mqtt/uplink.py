@@ -248,7 +248,7 @@ class MqttUplink:
 
     @property
     def bandwidth(self) -> Bandwidth:
-        """The estimated bandwidth of the network link."""
+        """The estimated bandwidth of the line."""
         return self._flow.congestion_window.bandwidth.now()
 
     @property

@@ -7,13 +7,13 @@ stack: {status: done, how: "asyncpg behind database.py; batching and retries in 
 uplink:
   the laws of the uplink conformance suite: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py::test_law]}
   each value once across crashes of the gateway and the server, also with synchronous_commit off: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py::test_each_value_arrives_once_across_crashes_of_both_sides]}
-  repeated points in one record: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_repeated_points_are_kept_and_repeated_records_are_not]}
+  repeated tags in one record: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_repeated_points_are_kept_and_repeated_records_are_not]}
   a time that is corrected later makes no duplicate: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_a_record_whose_time_is_corrected_later_is_stored_once]}
   64-bit integers, NUL, quotes and SQL in texts: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_each_type_is_stored_exactly, tests/uplink/postgres/test_postgres_sink.py::test_names_stay_text]}
   a bad value is NULL with its quality: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_a_bad_value_is_null_and_each_quality_reads_as_elsewhere]}
   one row per scan in the user's table, exactly once: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_a_wide_row_is_stored_once_in_a_table_without_a_key, tests/uplink/postgres/test_postgres_gateway.py::test_law_for_wide_rows_behind_pgbouncer]}
   rows with a tag and column that were renamed or removed are set aside: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_rows_with_a_removed_tag_and_column_are_set_aside, tests/uplink/postgres/test_postgres_gateway.py::test_removing_a_tag_without_a_column_unblocks_the_uplink]}
-  a rule whose rows would be incomplete is refused: {status: done, proof: [tests/uplink/postgres/test_postgres_config.py::test_the_tags_of_a_wide_rule_must_arrive_together]}
+  a rule whose rows would be incomplete is rejected: {status: done, proof: [tests/uplink/postgres/test_postgres_config.py::test_the_tags_of_a_wide_rule_must_arrive_together]}
   latest does not depend on any clock: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_latest_follows_the_gateway_and_not_the_timestamps]}
   latest after the state is rolled back or wiped, also with a new type or unit: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_latest_follows_the_current_run_after_the_state_is_replaced]}
   alarms: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py::test_alarms_reach_their_table]}
@@ -26,7 +26,7 @@ uplink:
   several hosts: {status: done, proof: [tests/uplink/postgres/test_postgres_connections.py::test_the_writable_host_is_used]}
   SCRAM channel binding: {status: todo, why: "asyncpg lacks it; channel_binding=require verifies the certificate instead"}
   a real TimescaleDB: {status: todo, why: "it is not packaged for the test machines and had one trial; create_hypertable is tested only against a stand-in"}
-  a device whose rows are often, but not always, refused delays no other: {status: todo, why: "at a slow server, the search falls behind, and all values wait once it holds 50,000"}
+  a device whose rows are often, but not always, rejected delays no other: {status: todo, why: "at a slow server, the search falls behind, and all values wait once it holds 50,000"}
   a missing table delays only its own rule: {status: todo, why: "a batch is one transaction; a second uplink separates the rules"}
   a repeated report that overtakes its original is stored once: {status: todo, why: "with live_first, or with two such reports in one batch, the rows have different keys"}
   wide rows from tags that arrive separately: {status: todo, why: "records are not joined; a triggered record gives complete rows"}

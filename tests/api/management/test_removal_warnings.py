@@ -93,7 +93,7 @@ def test_a_rename_is_announced_and_recorded(tmp_path):
 
 def test_a_feature_that_cannot_check_is_reported(tmp_path):
     (tmp_path / "state/features").mkdir(parents=True)
-    (tmp_path / "state/features/dashboards").write_text("not a folder")
+    (tmp_path / "state/features/dashboards").write_text("not a directory")
     warnings = run(tmp_path, SITE, lambda config, _: side_effects(config, SITE.replace("heat", "t")))
     assert any(text.startswith("Cannot check how this change affects dashboards: ") for text in warnings)
     assert any("p/oven/heat" in text for text in warnings)

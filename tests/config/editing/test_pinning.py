@@ -104,6 +104,6 @@ def test_pinning_needs_the_earlier_addresses(file):
     assert "--previous" in str(run(file, "pin").exception)
     assert "Nothing was written" in run(file, "pin", "--previous", file, "--dry-run").output
     assert file.read_text() == SITE
-    assert "Pinned 9 points" in run(file, "pin", "--previous", file).output
+    assert "Pinned 9 tags" in run(file, "pin", "--previous", file).output
     assert "*" not in file.read_text()
     assert served(file) == before

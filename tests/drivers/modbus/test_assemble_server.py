@@ -116,7 +116,7 @@ def test_serial_line_allows_units_1_to_247(tmp_path: Path) -> None:
 
 def test_the_plan_names_each_server(tmp_path: Path) -> None:
     assert server_lines(compile_config(tmp_path, link="listen: 0.0.0.0:1502", unit=7)) == [
-        "server hmi (0.0.0.0:1502): unit 7 with 1 points"
+        "server hmi (0.0.0.0:1502): unit 7 with 1 tags"
     ]
 
 

@@ -71,7 +71,7 @@ def test_invalid_key_error_names_expected_value(tmp_path, link, error):
 
 def test_a_point_has_no_stride(tmp_path):
     (message,) = check_config(tmp_path, "listen: 0.0.0.0", "d/a: {stride: 2}").errors
-    assert "no stride: OPC UA points have names, not addresses" in message
+    assert "no stride: OPC UA tags have names, not addresses" in message
 
 
 STRUCTURES = """\

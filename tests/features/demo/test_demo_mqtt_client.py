@@ -67,7 +67,7 @@ def test_refused_connection_is_a_link_error() -> None:
 @pytest.mark.parametrize(
     ("answer", "error", "words"),
     [
-        (bytes.fromhex("2003008700"), LinkError, "refused the connection, reason 0x87"),  # not authorized
+        (bytes.fromhex("2003008700"), LinkError, "rejected the connection, reason 0x87"),  # not authorized
         (bytes.fromhex("d000"), LinkError, "no response"),  # a PINGRESP is not a CONNACK
         (bytes.fromhex("90030001 00".replace(" ", "")), RemoteProtocolError, "expected CONNACK"),
         (b"\x20\xff\xff\xff\xff\x7f", RemoteProtocolError, "remaining length"),

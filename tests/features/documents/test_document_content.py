@@ -124,7 +124,7 @@ def test_only_readers_get_content_and_each_access_is_audited(tmp_path: Path) -> 
     assert "joe is not allowed to read documents, expected a user listed in `documents: readers`" in str(
         forbidden
     )
-    assert "expected at most 16777216: send it to a folder with `replay`" in str(large)
+    assert "expected at most 16777216: send it to a directory with `replay`" in str(large)
     assert "not found" in str(missing)
     log = log_lines(tmp_path, (), begin=None, end=None, limit=9, as_json=False)
     lines = [line.split(maxsplit=1)[1] for line in log]

@@ -81,7 +81,7 @@ def test_an_older_or_half_copied_repository_changes_no_roll_out(
     server.await_serving()
     assert server.send_request("status")["rollouts"] == rollouts
     shutil.move(folder, tmp_path / "elsewhere")
-    server.await_error("No such file or directory. `fleet: server: repository` must be a folder")
+    server.await_error("No such file or directory. `fleet: server: repository` must be a directory")
 
 
 def test_server_waits_for_its_port_and_exits_when_its_settings_are_removed(server: RunningServer) -> None:

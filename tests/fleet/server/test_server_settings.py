@@ -77,7 +77,7 @@ def test_gateway_health_includes_its_fleet_server(tmp_path: Path) -> None:
         gateway.start()
         until(lambda: "the fleet server is not running" in health(), health)
         process = at_end.enter_context(fleet_server(gateway))
-        until(lambda: "a folder that `gateway fleet init` created" in health(), health)
+        until(lambda: "a directory that `gateway fleet init` created" in health(), health)
         SignedRepository(tmp_path / "repository")
         client.await_serving()
         client.check_in(client.pair("pump-7"))

@@ -159,7 +159,7 @@ def test_a_dry_run_of_maps(publisher):
         ("--to plant", "found the group 'plant'"),
         ("--for wells", "expected one of the --for groups"),
         ("--number 1", "expected one above 1"),
-        ("--copy no/such/folder", "found no such folder"),
+        ("--copy no/such/folder", "found no such directory"),
         ("--copy repo/metadata", "found the repository itself"),
     ],
 )

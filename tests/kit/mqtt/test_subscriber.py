@@ -237,7 +237,7 @@ async def test_command_is_never_repeated():
 @pytest.mark.parametrize(
     ("keys", "warning"),
     [
-        ({"grant": 0x87}, "the broker refused the subscription to 'in/0' and 999 more: not authorized"),
+        ({"grant": 0x87}, "the broker rejected the subscription to 'in/0' and 999 more: not authorized"),
         ({"grant": 0}, "the broker granted only QoS 0 for 'in/0' and 999 more"),
         ({"connack": Properties(session_expiry_interval=3600)}, "keeps the session for 1h instead of 7d"),
     ],

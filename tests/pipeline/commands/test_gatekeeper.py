@@ -63,7 +63,7 @@ def test_writing_zero_and_false_works() -> None:
 @pytest.mark.parametrize(
     ("tag", "value", "reason"),
     [
-        ("nope", 1, "there is no point p1/nope"),
+        ("nope", 1, "there is no tag p1/nope"),
         ("pv", 1, "p1/pv is read-only: it has no `write:` in the configuration"),
         ("on", 1, "p1/on: found 1, expected a value of type bool"),
         ("level", True, "p1/level: found True, expected a value of type int"),

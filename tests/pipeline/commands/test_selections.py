@@ -247,7 +247,7 @@ def test_number_of_selections_is_limited(monkeypatch: pytest.MonkeyPatch) -> Non
     async def script(plant: Plant) -> None:
         assert (await plant.select()).outcome is Outcome.ACCEPTED
         rejected = await plant.select("level", 1)
-        assert rejected.reason == "64 points are already selected"
+        assert rejected.reason == "64 tags are already selected"
         level = plant.gatekeeper.levels()[-1]
         assert (level.depth, level.lost) == (1, 1)
 

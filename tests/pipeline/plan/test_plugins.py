@@ -152,5 +152,5 @@ def test_a_gateway_without_the_folder_of_a_driver_runs_the_others(tmp_path: Path
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "driver dnp3 is missing: there is no folder drivers/dnp3" in done.stdout
+    assert "driver dnp3 is missing: there is no directory drivers/dnp3" in done.stdout
     assert "this link and its devices are skipped" in done.stdout

@@ -207,7 +207,7 @@ def test_history_records_what_no_rule_records_as_finely(
 def test_plan_shows_the_cost_of_history(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE % ("{keep: 10d, max: 1GB}", "{}"))
     [line, more] = history_lines(compile_site(load(tmp_path, kinds())))
-    assert line.startswith("history: 3 of 3 points, retained for 10d of running time, up to 1.0 GB")
+    assert line.startswith("history: 3 of 3 tags, retained for 10d of running time, up to 1.0 GB")
     assert more.endswith(" 1 recorded by publish rules, 2 for history only, at most 2.0 additional values/s")
     (tmp_path / "gateway.yaml").write_text(SITE % ('{match: "*/speed"}', "{}"))
     [_, more] = history_lines(compile_site(load(tmp_path, kinds())))

@@ -192,7 +192,7 @@ async def test_a_receiver_that_refuses_everything_sets_nothing_aside(rig):
     await sleep(0.4)
     assert len(sent(rig)) < 40
     await sleep(100)
-    assert rig.uplink.report().refusal == "the receiver refuses every row: bad value"
+    assert rig.uplink.report().refusal == "the receiver rejects every row: bad value"
     assert (rig.rule.acknowledged, stored_counts(rig.store)) == ([], {})
     rig.sink.bad = set()
     await sleep(61)

@@ -191,7 +191,7 @@ def _strip_blank_lines(lines: Iterable[str]) -> list[str]:
 
 
 def _included_folder(main: str) -> str:
-    """Return a folder whose YAML files the main file includes with a wildcard, or an empty string."""
+    """Return a directory whose YAML files the main file includes with a wildcard, or an empty string."""
     root, _ = read(main.encode(), MAIN_FILE)
     node = root.items.get("include") if isinstance(root, Section) else None
     items: Iterable[Node] = node.items if isinstance(node, Sequence) else [node] if node is not None else []

@@ -152,7 +152,7 @@ class LagWatch:
 
 def _warning(match: str, site: str, sender: str, state: str) -> str:
     if state == "stuck":
-        problem = f"is stuck: changes from {sender} are not arriving, although the network link is up"
+        problem = f"is stuck: changes from {sender} are not arriving, although the line is up"
     else:
         problem = f"is stale: changes from {sender} have been missing for too long"
     return f"the copy of {match} at {site} {problem}; see `gateway cluster sites` at {sender}"

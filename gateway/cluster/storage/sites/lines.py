@@ -1,4 +1,4 @@
-"""The site agent's connections: one to each other site, over the best network link that works."""
+"""The site agent's connections: one to each other site, over the best line that works."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ _log = logging.getLogger("gateway.sites")
 CONNECT_TIMEOUT_S: Final = 10.0  # satellite links need several seconds
 RETRY_DELAY_S: Final = 1.0
 RETRY_DELAY_S_MAX: Final = 30.0
-FAILBACK_INTERVAL_S: Final = 30.0  # interval between attempts to return to a better network link
+FAILBACK_INTERVAL_S: Final = 30.0  # interval between attempts to return to a better line
 YIELD_S: Final = 3.0  # the site whose name sorts later waits this long, so that the other connects first
 
 
 class SiteRoute(msgspec.Struct, frozen=True):
-    """One configured network link to a site."""
+    """One configured line to a site."""
 
     line: str
     addresses: tuple[tuple[str, int], ...]
@@ -199,7 +199,7 @@ class SiteConnections:
             await asyncio.gather(*(link.close() for link in list(self._links)))
 
     async def _keep_connected(self, neighbour: Neighbour) -> None:
-        """Keep a site connected: reconnect with backoff, and return to a better network link
+        """Keep a site connected: reconnect with backoff, and return to a better line
         once it works.
         """
         if self._own > neighbour.name:
@@ -225,7 +225,7 @@ class SiteConnections:
 
     @staticmethod
     def _preferred_routes(neighbour: Neighbour) -> tuple[SiteRoute, ...]:
-        """Return the network links that are preferred to the one in use.
+        """Return the lines that are preferred to the one in use.
 
         For an incoming connection there are none, because the connecting site chooses.
         """
@@ -238,7 +238,7 @@ class SiteConnections:
         return neighbour.routes[: lines.index(link.line)]
 
     async def _connect(self, neighbour: Neighbour, route: SiteRoute) -> bool:
-        """Try each address of one network link to find the other site's agent.
+        """Try each address of one line to find the other site's agent.
 
         Return whether a connection is up.
         """

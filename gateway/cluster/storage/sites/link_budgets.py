@@ -1,4 +1,4 @@
-"""Account for the money that replication spends on each network link."""
+"""Account for the money that replication spends on each line."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ DAY_NS: Final = 86_400 * NS_PER_S
 
 
 class LinkBudgets:
-    """The prices, budgets and spending of the network links to other sites."""
+    """The prices, budgets and spending of the lines to other sites."""
 
     def __init__(self, section: SitesSection, *, clock: Clock) -> None:
         self._links: Final = {
             (site, name): link for site, other in section.others.items() for name, link in other.lines.items()
         }
         self._clock: Final = clock
-        self.spent: dict[str, dict[int, float]] = {}  # by network link and day; persisted
+        self.spent: dict[str, dict[int, float]] = {}  # by line and day; persisted
 
     def _price(self, site: str, line: str) -> float:
         link = self._links.get((site, line))
@@ -35,7 +35,7 @@ class LinkBudgets:
         return bool(price)
 
     def remaining(self, site: str, line: str) -> float | None:
-        """Return the remaining budget of a network link, or None if it has no budget."""
+        """Return the remaining budget of a line, or None if it has no budget."""
         link = self._links.get((site, line))
         if link is None or link.budget is None:
             return None
@@ -51,7 +51,7 @@ class LinkBudgets:
     def warnings(self) -> list[str]:
         """Return a warning for each exhausted budget."""
         return [
-            f"the budget of the network link {line} to {site} is exhausted: only urgent changes use it"
+            f"the budget of the line {line} to {site} is exhausted: only urgent changes use it"
             for site, line in self._links
             if (left := self.remaining(site, line)) is not None and left <= 0
         ]

@@ -83,7 +83,7 @@ class PolicyState(msgspec.Struct, kw_only=True):
     rules: dict[str, dict[str, SavedPolicyState]] = {}  # by rule and site
     habits: dict[str, dict[str, ReadHistory]] = {}  # by site and rule
     costs: dict[str, Costs] = {}  # costs of prefetching, by site
-    spent: dict[str, dict[int, float]] = {}  # money spent, by network link and day
+    spent: dict[str, dict[int, float]] = {}  # money spent, by line and day
     unused: dict[str, int] = {}  # hours without use, by rule
 
 
@@ -197,7 +197,7 @@ class Policies:
         return policies.decide(situation)
 
     def _offers(self, site: str, figures: LinkMetrics | None) -> list[LinkOffer]:
-        """Return the network links to a site as offers. The one in use is the cheapest that works."""
+        """Return the lines to a site as offers. The one in use is the cheapest that works."""
         other = self._section.others.get(site)
         speed = 0.0 if figures is None else figures.bytes_per_s
         if not self._is_plausible(f"bandwidth to {site}", speed, most=1e12):
@@ -251,7 +251,7 @@ class Policies:
             return ""
         return (
             f"changes to {backlog.match} are held back: they cost more than the remaining budget of the "
-            f"network link {figures.line} to {backlog.site}; see `gateway cluster explain`"
+            f"line {figures.line} to {backlog.site}; see `gateway cluster explain`"
         )
 
     async def run(self) -> None:

@@ -18,7 +18,7 @@ REQUEST_BYTES_MAX: Final = 4 << 20  # maximum size of a request or response
 
 
 class Urgency(enum.IntEnum):
-    """The priority of a request on a congested network link. No priority is starved."""
+    """The priority of a request on a congested line. No priority is starved."""
 
     URGENT = 0
     NORMAL = 1

@@ -249,7 +249,7 @@ class SitesService:
 
 
 def routes_of(section: SitesSection) -> Mapping[str, Sequence[SiteRoute]]:
-    """Return the configured network links to each site."""
+    """Return the configured lines to each site."""
     return {
         name: [
             SiteRoute(

@@ -39,7 +39,7 @@ _SMTP_CODES: Final = {  # RFC 5321 §4.2.3, RFC 4954 §6
     535: "wrong user name or password",
     550: "no such mailbox, or the server does not relay for this sender",
     553: "the address is not allowed",
-    554: "the server refuses this client, or does not relay for it",
+    554: "the server rejects this client, or does not relay for it",
 }
 
 

@@ -30,7 +30,7 @@ def optional_notes(spec: DocumentsSpec) -> Iterator[str]:
             undecided.append(name)
     if undecided:
         yield (
-            f"a full queue of {' or '.join(undecided)} makes sources refuse documents for other destinations "
+            f"a full queue of {' or '.join(undecided)} makes sources reject documents for other destinations "
             "too: set `optional: true` on a destination that may miss documents, or `optional: false` to "
             "confirm this"
         )
@@ -46,7 +46,7 @@ def optional_warnings(spec: DocumentsSpec) -> Iterator[Problem]:
             yield Problem(
                 path,
                 f"optional destination {name}, which shares no documents with another",
-                "a second destination for them: sources still refuse them when its queue is full",
+                "a second destination for them: sources still reject them when its queue is full",
             )
         elif model.max_bytes >= spec.max_bytes or not spec.keep_ns:
             yield Problem(

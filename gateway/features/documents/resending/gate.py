@@ -44,7 +44,7 @@ from gateway.features.documents.storage.unfinished import UnfinishedReplay
 from gateway.features.documents.translation import NO_MAP, Translation
 
 # Limit (Documents): Documents of one replay.
-# Beyond: The replay is refused. A retry or a rollback continues with the next batch.
+# Beyond: The replay is rejected. A retry or a rollback continues with the next batch.
 BATCH_MAX: Final = 10_000
 _ROUNDS_MAX: Final = 5  # a fast sender must not prolong a replay forever
 

@@ -97,4 +97,4 @@ class FetchPlan:
         if fetch_ms <= now_ms:
             return ""
         local = datetime.fromtimestamp(fetch_ms // 1000, self._zone)
-        return f"it will be downloaded on {local:%a %H:%M}, when the network link is cheap or idle"
+        return f"it will be downloaded on {local:%a %H:%M}, when the line is cheap or idle"

@@ -1,4 +1,4 @@
-"""The catalogue of an edge node's metrics: their points, devices and aliases."""
+"""The catalogue of an edge node's metrics: their tags, devices and aliases."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from gateway.kit.sparkplug.wire.payload import DataType, Metric
 ALIASES: Final = 1 << 28  # number of aliases, so that each fits in four bytes; not a Sparkplug limit
 
 CurrentValues: TypeAlias = Callable[[Layout], Iterable[BirthRow]]
-"""A function that returns the current values of a layout's points."""
+"""A function that returns the current values of a layout's tags."""
 
 
 class Catalogue:
     """The metric definitions that births announce and that data and commands refer to.
 
     An alias is derived from the device and tag names. If the tags change, even across a restart, a command
-    therefore addresses either the same point or none. An integer is Int64 until it has a value that only
+    therefore addresses either the same tag or none. An integer is Int64 until it has a value that only
     UInt64 can hold, and then UInt64 until it is negative.
     """
 
@@ -92,7 +92,7 @@ class Catalogue:
         return b"".join(metrics)
 
     def data(self, batch: Batch, *, historical: bool, may_retype: bool = False) -> bytes:
-        """Return the encoded metrics of a DDATA, which are empty if no point of the batch is a metric.
+        """Return the encoded metrics of a DDATA, which are empty if no tag of the batch is a metric.
 
         With `may_retype`, the device may be in `retyped` afterwards: publish its DBIRTH, then encode the
         batch again.
@@ -116,7 +116,7 @@ class Catalogue:
         return [row for row, column in enumerate(columns) if self._alias_of(layout, column) is None]
 
     def _alias_of(self, layout: Layout, column: int) -> int | None:
-        """Return the alias of the metric with a point's name, type and unit (if it has one), or None."""
+        """Return the alias of the metric with a tag's name, type and unit (if it has one), or None."""
         point = layout.points[column]
         entry = self._points.get(layout.device, {}).get(point.tag)
         if entry is None or entry[1].type is not point.type or point.unit not in {"", entry[1].unit}:
@@ -124,7 +124,7 @@ class Catalogue:
         return entry[0] if native_datatype(point) is native_datatype(entry[1]) else None
 
     def datatype(self, point: Point) -> DataType:
-        """Return the datatype of a point's metric."""
+        """Return the datatype of a tag's metric."""
         return datatype_of(point, self.unsigned)
 
     def _retype(self, layout: Layout, values: Iterable[tuple[int, Value]]) -> bool:
@@ -147,7 +147,7 @@ class Catalogue:
         return True
 
     def find(self, device: str, metric: Metric) -> Point | str:
-        """Return the point that a command's metric addresses by alias or name, or an error message."""
+        """Return the tag that a command's metric addresses by alias or name, or an error message."""
         if metric.alias is not None:
             point = self._by_alias.get(metric.alias)
             if point is None or point.device != device:
@@ -167,7 +167,7 @@ class Catalogue:
     def _encoder_for(self, layout: Layout) -> MetricColumns:
         """Return the encoder for a layout.
 
-        For old layouts from the journal, it encodes the points that still have a metric.
+        For old layouts from the journal, it encodes the tags that still have a metric.
         """
         columns = self._columns.get(layout)
         if columns is None:

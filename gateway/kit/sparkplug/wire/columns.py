@@ -59,7 +59,7 @@ DATATYPES: Final = {
     ValueType.BYTES: DataType.BYTES,
     ValueType.STRUCTURE: DataType.STRING,  # encoded as JSON
 }
-"""The Sparkplug datatype for each type of point."""
+"""The Sparkplug datatype for each type of tag."""
 
 NO_NAMES: Final[Mapping[str, str]] = {}
 
@@ -86,7 +86,7 @@ def quality_code(quality: Quality) -> int:
 
 
 def datatype_of(point: Point, unsigned: Container[str]) -> DataType:
-    """Return the datatype of a point's metric. `unsigned` has the names of the integers that are UInt64."""
+    """Return the datatype of a tag's metric. `unsigned` has the names of the integers that are UInt64."""
     if (native := native_datatype(point)) is not None:
         return native
     if point.type is ValueType.INT and point.name in unsigned:
@@ -107,7 +107,7 @@ def needs_unsigned(value: Value) -> bool:
 
 
 class MetricDefinition(msgspec.Struct, frozen=True):
-    """The name, alias and datatype that a birth announces for a point."""
+    """The name, alias and datatype that a birth announces for a tag."""
 
     name: str
     alias: int
@@ -115,7 +115,7 @@ class MetricDefinition(msgspec.Struct, frozen=True):
 
 
 class BirthRow(msgspec.Struct, frozen=True):
-    """The current state of one point for a birth message. Times are as in `Batch`."""
+    """The current state of one tag for a birth message. Times are as in `Batch`."""
 
     column: int
     value: Value
@@ -151,7 +151,7 @@ class MetricColumns:
     ) -> None:
         """Prepare the encoder.
 
-        `aliases[column]` is the point's alias, or None if it is not a metric of this node. `names` has the
+        `aliases[column]` is the tag's alias, or None if it is not a metric of this node. `names` has the
         renamed metrics and `unsigned` the UInt64 integers, both by `device/tag`. Without `uses_aliases`,
         births have no aliases and data messages carry names.
         """
@@ -182,7 +182,7 @@ class MetricColumns:
     def data(self, batch: Batch, *, historical: bool) -> bytes:
         """Encode the metrics of NDATA or DDATA: alias, timestamp, value, and any non-default properties.
 
-        The result is empty if no point is a metric. This never raises for a valid batch: a value that does
+        The result is empty if no tag is a metric. This never raises for a valid batch: a value that does
         not fit its datatype is sent as null with bad quality.
         """
         times, clocks, qualities = batch.source_time_ns, batch.time_quality, batch.quality
@@ -337,7 +337,7 @@ def _properties(quality: Quality, origin: str, *, is_birth: bool) -> bytes:
 
 
 def _birth_properties(point: Point) -> bytes:
-    """Encode a point's unit, range and description as birth properties."""
+    """Encode a tag's unit, range and description as birth properties."""
     encoded = _text_property(UNIT, point.unit) if point.unit else b""
     for key, limit in ((LOW, point.low), (HIGH, point.high)):
         if limit is not None:

@@ -41,7 +41,7 @@ REBIRTH_POINT: Final = Point(device="", tag=REBIRTH, type=ValueType.BOOL)
 
 
 class MetricCommand(msgspec.Struct, frozen=True):
-    """A request to write one point. `issued_ms` is the host's timestamp, or None if it sent none."""
+    """A request to write one tag. `issued_ms` is the host's timestamp, or None if it sent none."""
 
     device: str  # empty for the node itself
     tag: str
@@ -80,9 +80,9 @@ def read_commands(
 ) -> list[MetricCommand | RejectedMetric]:
     """Parse the metrics of an NCMD or DCMD, in order. Never raises.
 
-    `find(metric)` returns the addressed point or an error message. `datatype(point)` returns the datatype
+    `find(metric)` returns the addressed tag or an error message. `datatype(point)` returns the datatype
     from its birth, which applies if the metric has none. The value may have any type and spelling that
-    `value_from_json` accepts, if the point can hold it without loss.
+    `value_from_json` accepts, if the tag can hold it without loss.
     """
     if len(payload) > PAYLOAD_BYTES_MAX:
         return [RejectedMetric("", f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")]

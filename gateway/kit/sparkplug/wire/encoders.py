@@ -1,4 +1,4 @@
-"""Encode the value field of a metric, with one function for each type of point."""
+"""Encode the value field of a metric, with one function for each type of tag."""
 
 from __future__ import annotations
 

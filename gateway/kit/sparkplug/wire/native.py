@@ -35,7 +35,7 @@ _FORMATS: Final = {Element.INT: "q", Element.UINT64: "Q", Element.FLOAT: "d", El
 
 
 def native_datatype(point: Point) -> DataType | None:
-    """Return the datatype for a point's native type. There is none for matrices and arrays of bytes."""
+    """Return the datatype for a tag's native type. There is none for matrices and arrays of bytes."""
     native = point.native_type
     return None if native is None else _DATATYPES.get((native.element, native.rank))
 

@@ -242,7 +242,7 @@ class EdgeNode:
         return self._topic(MessageType.DDEATH, device), self._encode_with_seq(b"", now_ms)
 
     def metrics(self, batch: Batch, *, historical: bool, may_retype: bool = False) -> bytes:
-        """Encode a batch's metrics for `data`. The result is empty if no point is a metric of this node.
+        """Encode a batch's metrics for `data`. The result is empty if no tag is a metric of this node.
 
         With `may_retype`, check `is_retyped` before the result is used.
         """

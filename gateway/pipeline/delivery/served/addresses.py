@@ -177,4 +177,4 @@ class ServedAddresses:
 def _warning(server: str, moves: list[Move]) -> str:
     listed = ", ".join(move.text for move in moves[:_NAMED])
     more = f" and {len(moves) - _NAMED} more" if len(moves) > _NAMED else ""
-    return f"moved addresses are bad and refuse commands: {listed}{more}. {remedy(server, moves)[:-1]}"
+    return f"moved addresses are bad and reject commands: {listed}{more}. {remedy(server, moves)[:-1]}"

@@ -165,7 +165,7 @@ class Reporter:
 
     def _offer_part(self, part: Batch, columns: tuple[int, ...], now_ns: int) -> Batch | None:
         if part.part is None:
-            raise LocalProtocolError("a scan must cover its whole layout; report individual points as events")
+            raise LocalProtocolError("a scan must cover its whole layout; report individual tags as events")
         latest, index_of = self._latest, self._index_of
         if latest is None:
             if part.part is Part.NAMED:  # the layout may never be scanned

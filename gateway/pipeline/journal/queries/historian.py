@@ -292,7 +292,7 @@ class Historian:
     def _check(names: set[str]) -> None:
         if len(names) > LIMIT_MAX:
             raise HistoryError(
-                f"{len(names)} points match, but at most {LIMIT_MAX} can be aggregated in one query"
+                f"{len(names)} tags match, but at most {LIMIT_MAX} can be aggregated in one query"
             )
 
     def _corrected_index(
@@ -351,7 +351,7 @@ def _check_types(query: HistoryQuery, points: Sequence[Point]) -> None:
     name = next((function.name for function in query.functions if function.name in BOOLEAN_FUNCTIONS), None)
     if name is not None and points and all(point.type is not ValueType.BOOL for point in points):
         description = f"{name} of {points[0].name}, which is {points[0].type.value}"
-        raise HistoryError(f"with: found {description}, expected a boolean point")
+        raise HistoryError(f"with: found {description}, expected a boolean tag")
 
 
 def _spans_per_pass(all_spans: Spans, of_page: int, runs: Mapping[int, Run]) -> int:

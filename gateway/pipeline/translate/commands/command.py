@@ -330,7 +330,7 @@ def compile_command_rule(
             ).point
             if existing.name != point.name:
                 actual = f"{name.decode()!r} for {existing.name} and for {point.name}"
-                problems.append(Problem(("topic",), actual, "a unique topic for each point"))
+                problems.append(Problem(("topic",), actual, "a unique topic for each tag"))
         tags = frozenset(renamed_layout.declared_points[column].tag for column in matched)
         if renamed_layout.device in devices:
             tags |= devices[renamed_layout.device].tags

@@ -43,7 +43,7 @@ class RawPlan:
         texts = [point for point, topic in pairs if topic is not None and point.type not in NUMBERS]
         if binary and texts:
             mismatch = f"{binary} for {texts[0].name}, which is {texts[0].type.value}"
-            raise RuleError([Problem(("binary",), mismatch, "only numeric points, or no binary")])
+            raise RuleError([Problem(("binary",), mismatch, "only numeric tags, or no binary")])
 
     # raw payloads have no fields
     def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:  # noqa: ARG002

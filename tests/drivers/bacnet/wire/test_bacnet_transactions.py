@@ -166,4 +166,4 @@ def test_registration_is_renewed_and_recovers():
     assert respond(0x60, 10 * S) == 10 * S  # the BBMD has forgotten us
     registration.on_deadline(10 * S)
     assert respond(0x30, 10 * S) == respond(0x60, 11 * S) == 13 * S
-    assert "refused the registration" in registration.problem
+    assert "rejected the registration" in registration.problem

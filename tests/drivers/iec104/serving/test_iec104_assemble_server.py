@@ -53,7 +53,7 @@ FAULTS = {
         "p2/state: {at: 2, type: double, write: true, command_at: 1}",
     ),
     "p1/speed, a float, as single, expected float, scaled or": ("p1/speed: {at: 1, type: single}",),
-    "p1/name, a string, as float, expected a numeric or state point": ("p1/name: {at: 1, type: float}",),
+    "p1/name, a string, as float, expected a numeric or state tag": ("p1/name: {at: 1, type: float}",),
 }
 
 

@@ -213,7 +213,7 @@ def test_configured_type_is_served(tmp_path, kind, expected, value, too_much):
     ("points", "expected"),
     [
         ('{"press-1/temp": {type: int32}}', "float32 or float64 for a floating-point value"),
-        ('{"press-1/run": {type: int32}}', "no type: it can only be set for numeric points"),
+        ('{"press-1/run": {type: int32}}', "no type: it can only be set for numeric tags"),
     ],
 )
 def test_type_that_does_not_fit_tag_is_rejected(tmp_path, points, expected):

@@ -148,9 +148,7 @@ def test_a_boolean_function_is_rejected_for_a_number(name: str) -> None:
     start_ns = past.clock.wall_ns()
     past.put(FAN, (25.0,))
     past.wait(S)
-    with pytest.raises(
-        HistoryError, match=f"found {name} of fan/t0, which is float, expected a boolean point"
-    ):
+    with pytest.raises(HistoryError, match=f"found {name} of fan/t0, which is float, expected a boolean tag"):
         spans(past, start_ns, 1, functions=(FunctionCall(name),))
 
 

@@ -45,7 +45,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     version: int
     site: str
     to: str  # the site that the sender wants to reach
-    line: str  # the network link's name at the connecting site
+    line: str  # the line's name at the connecting site
     refusal: str = ""  # why the connection is rejected; empty if it is accepted
 
 

@@ -16,7 +16,7 @@ from tests.cluster.storage.sites.plant import Plant
 
 
 def make_plant(rules, *, seed=1, lines=None, analyst=None, probation=None) -> Plant:
-    """Return such sites. `lines` configures the network links to each other site."""
+    """Return such sites. `lines` configures the lines to each other site."""
 
     def make(site):
         links = lines or {"line": {}}

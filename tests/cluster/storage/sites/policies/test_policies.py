@@ -33,7 +33,7 @@ def test_changes_wait_for_a_cheaper_link_as_long_as_the_rpo_allows() -> None:
             await asyncio.sleep(20)
             assert user_keys(south) == {b"alarms/1": b"a"}
             cost = verdicts(await management_get(north, "explain", b'"recipes/1"'))["cost"]
-            assert cost["says"] == "waiting for a cheaper network link"
+            assert cost["says"] == "waiting for a cheaper line"
             assert cost["figures"]["price of lte"] == 4
             await pass_time(plant, 3.3)
             assert user_keys(south) == {b"alarms/1": b"a", b"recipes/1": b"a"}

@@ -1,4 +1,4 @@
-"""Compare `auto_tune` with fixed settings, on the real change stream over simulated network links.
+"""Compare `auto_tune` with fixed settings, on the real change stream over simulated lines.
 
 `python -m tests.cluster.storage.sites.policies.tuning_trials [LINK [WORKLOAD]]` prints the table.
 """

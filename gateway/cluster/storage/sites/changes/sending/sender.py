@@ -276,7 +276,7 @@ class SiteSender(BatchSelector):
             for unit in units:
                 self.pace.count_content(unit)
             if sum(map(self.pace.budget_share, units)) > 1:
-                raise GatewayError("the transfer costs more than the remaining budget of the network link")
+                raise GatewayError("the transfer costs more than the remaining budget of the line")
             await self._send_units(units, keys)
             keys = [key for key in keys if not any(key in unit for unit in units)]
 
