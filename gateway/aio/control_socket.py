@@ -5,7 +5,6 @@ The kernel identifies the connecting user, so the identity cannot be forged.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import pwd
@@ -13,9 +12,12 @@ import socket
 import struct
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.aio.environment import current_environment
+
+if TYPE_CHECKING:
+    import asyncio
 
 SOCKET: Final = "control"  # file name in the state directory; excluded from backups
 MODE: Final = 0o600
@@ -42,6 +44,8 @@ async def open_control_socket(
     accept: Callable[[], asyncio.Protocol], path: Path, *, backlog: int, mode: int = MODE
 ) -> asyncio.Server:
     """Listen on the Unix socket `path`, replacing a stale socket file. Raises `OSError`."""
+    import asyncio  # slow to import, and not needed by clients
+
     listener = _bind(path, mode)
     try:
         return await asyncio.get_running_loop().create_unix_server(accept, sock=listener, backlog=backlog)

@@ -198,10 +198,6 @@ def _fetch(url: str) -> StatusReport:
 
 def show_status(url: str, *, as_json: bool) -> int:
     """Print the status of the gateway at `url`, and return the exit code."""
-    from rich.text import Text
-
-    from gateway.terminal.console import Console
-
     report = _fetch(url)
     if as_json:
         write_out(msgspec.json.encode(report).decode())
@@ -213,6 +209,10 @@ def show_status(url: str, *, as_json: bool) -> int:
             err=True,
         )
     else:
+        from rich.text import Text
+
+        from gateway.terminal.console import Console
+
         console = Console(highlight=False)
         for part in render(report):
             console.print(part, soft_wrap=isinstance(part, Text))

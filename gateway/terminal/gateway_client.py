@@ -9,7 +9,6 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from gateway.aio.http.blocking import REQUEST_ERRORS, Reply, describe
-from gateway.api.lines import PATH as LINES_PATH
 from gateway.api.request import ErrorBody, is_unknown_path
 from gateway.core.errors import GatewayError, LinkError
 from gateway.pipeline.views.network_links import LineList
@@ -48,7 +47,7 @@ class GatewayClient:
 
     def uplinks(self) -> LineList:
         """Fetch `/v1/uplinks`. Raises `LinkError` or `NotAGatewayError`."""
-        return self.get(LINES_PATH, LineList)
+        return self.get("/v1/uplinks", LineList)
 
     def health(self) -> Health:
         """Fetch `/healthz`, accepting any status code. Raises `LinkError` or `NotAGatewayError`."""

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from gateway.core.command import Outcome
-from gateway.pipeline.bridges.active_route import ActiveRoute
+
+if TYPE_CHECKING:
+    from gateway.pipeline.bridges.active_route import ActiveRoute
 
 
 class BridgeStatus(msgspec.Struct, frozen=True, kw_only=True):
