@@ -6,247 +6,160 @@ import argparse
 import os
 import platform
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
-from functools import partial
+import traceback
+from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
-from bench.fieldbus import (
-    bacnet,
-    can_bus,
-    can_latency,
-    can_signals,
-    driver_cpu,
-    logix,
-    modbus,
-    mqtt_source,
-    opcua_client,
-    opcua_notifications,
-    opcua_server,
-    rtos,
-    s7,
-    serial_line,
-)
-from bench.gateways import (
-    attached_sites,
-    fleet_bytes,
-    fleet_server,
-    fleet_swarm,
-    fleet_switch,
-    objects,
-    outages,
-    pair,
-    queries,
-    shadows,
-    storage,
-)
+from bench import page
+from bench.catalogue import rows
 from bench.harness.features import describe_features
-from bench.harness.formula import Mode
-from bench.harness.rig import ROOT, Programs, RigError, compile_programs
-from bench.harness.rows import Figures, Plan, ceiling, floor, gateway, measure, naive, raw
-from bench.harness.sites import SiteSpec, Topics
-from bench.harness.telegraf import make_telegraf_launcher
-from bench.hospital import dicom, dicom_edit, document_search, fhir, hl7, hl7_edits
-from bench.operation import console, console_edits, console_pages, costs, large_sites, released, reloading
-from bench.pipeline import databases, durable, slow_lines, sparkplug, windows
-from bench.pipeline.history import measure_history
-from bench.pipeline.translation import measure_translation
-from bench.report import NEURON, Goal, evaluate_goals, table
-from bench.telecontrol import dnp3, dnp3_server, iec104, iec104_server
+from bench.harness.rig import ROOT, RigError, compile_programs
+from bench.harness.rows import Plan
+from bench.operation.regressions import PREVIOUS_RELEASE
+from bench.report import evaluate_goals, table
+from bench.results_file import Results, load_results
+
+Step = tuple[str, Plan]  # one measurement of a row
 
 FULL = Plan(window_s=15.0, settle_s=3.0)
-# scans are aggregated every 192 s, after an initial history query
-LONG = Plan(window_s=130.0, settle_s=200.0)
 QUICK = Plan(window_s=4.0, settle_s=1.5, commands=100)
-
-
-def rows(
-    programs: Programs, folder: Path, plan: Plan, baseline: str = driver_cpu.BASELINE
-) -> dict[str, Callable[[], Figures]]:
-    """Return a function for each benchmark row, by name."""
-    row = partial(measure, programs=programs, folder=folder, plan=plan)
-    flat = SiteSpec(
-        devices=plan.devices,
-        registers=plan.registers,
-        scan="continuous",
-        topics=Topics.DEVICE,
-        in_flight=plan.depth,
+ROUND = Plan(window_s=3.0, settle_s=1.5)
+STEADY = Plan(window_s=8.0, settle_s=2.0)
+HEADLINE = (
+    # These rows need the whole machine. They take turns, because its speed varies.
+    *[(name, ROUND) for name in ("device tenth", "device all", "floor", "as shipped", "telegraf")] * 3,
+    *((name, STEADY) for name in ("floor 1s", "10k tags 1s", "telegraf 1s")),
+    ("previous release", ROUND),
+    *((name, STEADY) for name in ("history", "reload", "costs")),
+)
+GATE = tuple(
+    (name, ROUND)
+    for name in (
+        "previous release",
+        "translation",
+        "sparkplug data",
+        "hl7 reading",
+        "can decoding",
+        "shadows",
     )
-    replace = msgspec.structs.replace
-    per_tag = replace(flat, scan="1s", topics=Topics.TAG, is_spread=True)
-    second = replace(flat, scan="1s", is_spread=True)
-    few = replace(second, devices=plan.devices // 10)
-    return {
-        "plant": lambda: ceiling(programs, folder, plan),
-        "naive": lambda: row("naive", naive(plan), mode=Mode.ALL),
-        "raw": lambda: row("raw", raw(plan), mode=Mode.ALL),
-        "floor": lambda: row("floor", floor(programs, plan), mode=Mode.ALL),
-        "floor 1s": lambda: row(
-            "floor 1s", floor(programs, plan, period_ms=1000), mode=Mode.ALL, is_timed=True
-        ),
-        "telegraf": lambda: row(
-            "telegraf", make_telegraf_launcher(folder, plan, interval="20ms"), mode=Mode.ALL
-        ),
-        "telegraf 1s": lambda: row(
-            "telegraf 1s", make_telegraf_launcher(folder, plan, interval="1s"), mode=Mode.ALL
-        ),
-        "as shipped": lambda: row("as shipped", gateway(replace(flat, in_flight=1)), mode=Mode.ALL),
-        "device all": lambda: row("device all", gateway(flat), mode=Mode.ALL),
-        "device tenth": lambda: row("device tenth", gateway(flat), mode=Mode.TENTH),
-        "tag topics": lambda: row("tag topics", gateway(per_tag), mode=Mode.ALL, topics=Topics.TAG),
-        "1k tags 1s": lambda: row(
-            "1k tags 1s", gateway(few), mode=Mode.ALL, devices=plan.devices // 10, is_timed=True
-        ),
-        "10k tags 1s": lambda: row("10k tags 1s", gateway(second), mode=Mode.ALL, is_timed=True),
-        "commands": lambda: row(
-            "commands",
-            gateway(replace(flat, is_writable=True)),
-            mode=Mode.ALL,
-            commands=plan.commands,
-        ),
-        "costs": lambda: costs.measure_costs(folder / "costs", plan),
-        "first release": lambda: released.measure_against_release(programs, folder / "first-release", plan),
-        "driver cpu": lambda: driver_cpu.measure_drivers(folder / "driver-cpu", plan, baseline),
-        "serial line": lambda: serial_line.measure_serial_line(folder / "serial-line", plan),
-        "modbus client": lambda: modbus.measure_clients(programs, folder, plan),
-        "modbus decode": lambda: modbus.measure_decoding(folder, plan),
-        "modbus server": lambda: modbus.measure_servers(programs, folder, plan),
-        "rtu framer": lambda: modbus.measure_rtu_framing(folder, plan),
-        "iec104 client": lambda: iec104.measure_clients(folder, plan),
-        "iec104 server": lambda: iec104_server.measure_server(programs, folder, plan),
-        "dnp3 master": lambda: dnp3.measure_masters(folder / "dnp3", plan),
-        "dnp3 outstation": lambda: dnp3_server.measure_outstation(programs, folder, plan),
-        "opcua client": lambda: opcua_client.measure_opcua_clients(plan),
-        "opcua notifications": lambda: opcua_notifications.measure_notifications(plan),
-        "opcua server": lambda: opcua_server.measure_server(programs, folder, plan),
-        "s7 requests": lambda: s7.measure_requests(folder / "s7"),
-        "dicom": lambda: dicom.measure_dicom(programs, folder / "dicom", plan),
-        "dicom edit": lambda: dicom_edit.measure_large_edit(folder / "dicom-edit"),
-        "windows": lambda: windows.measure_windows(plan),
-        "shadows": lambda: shadows.measure_sync_bytes(plan),
-        "windows site": lambda: windows.measure_on_site(
-            lambda name, spec: row(name, gateway(spec), mode=Mode.ALL), second
-        ),
-        "windows on all tags": lambda: windows.measure_on_all_tags(
-            lambda name, spec: row(name, gateway(spec), mode=Mode.ALL, plan=LONG), second
-        ),
-        "slow lines": lambda: slow_lines.measure_slow_lines(programs, folder / "slow-lines", plan),
-        "can decoding": lambda: can_signals.measure_decoding(plan),
-        "can bus": lambda: can_bus.measure_full_bus(folder / "can-bus", plan),
-        "can beside modbus": lambda: can_bus.measure_with_modbus(programs, folder / "can-modbus", plan),
-        "can adapter": lambda: can_bus.measure_adapters(plan),
-        "can latency": lambda: can_latency.measure_latency(folder / "can-latency", plan),
-        "fhir validation": lambda: fhir.measure_validation(plan),
-        "fhir examples": lambda: fhir.measure_examples(folder / "fhir", plan),
-        "fhir mutations": lambda: fhir.measure_mutations(folder / "mutations", plan),
-        "hl7 reading": lambda: hl7.measure_parsing(plan),
-        "hl7 source": lambda: hl7.measure_receiving(folder / "hl7", plan),
-        "hl7 edit": lambda: hl7_edits.measure_edit(folder / "hl7-edit", plan),
-        "document search": lambda: document_search.measure_search(folder / "document-search"),
-        "hl7 beside modbus": lambda: hl7.measure_polling_jitter(programs, folder / "hl7-modbus", plan),
-        "rtos client": lambda: rtos.measure_client(folder / "rtos", plan),
-        "rtos agent": lambda: rtos.measure_agent(folder / "rtos-agent", plan),
-        "sparkplug data": lambda: sparkplug.measure_encoding(folder, plan),
-        "postgres": lambda: databases.measure_postgres(programs, folder / "postgres", plan),
-        "influx": lambda: databases.measure_influx(programs, folder / "influx", plan),
-        "bacnet": lambda: bacnet.measure_polling(folder / "bacnet"),
-        "mqtt source": lambda: mqtt_source.measure_source(folder / "mqtt source", plan),
-        "logix": lambda: logix.measure_logix(folder / "logix", plan),
-        "translation": lambda: measure_translation(folder / "translation", plan),
-        "journal": lambda: durable.measure_commits(folder, plan),
-        "replay": lambda: durable.measure_replay(folder, plan),
-        "history": lambda: measure_history(folder / "history", plan),
-        "start-up": lambda: durable.measure_start_up(programs, folder, plan),
-        "storage": lambda: storage.measure_storage(folder / "storage", plan),
-        "sites": lambda: attached_sites.measure_write_rates(folder / "sites", plan),
-        "queries": lambda: queries.measure_queries(folder / "queries"),
-        "outages": lambda: outages.measure_resync_bytes(folder / "outages"),
-        "pair cpu": lambda: pair.measure_cpu(programs, folder / "pair-cpu", plan, second),
-        "pair failover": lambda: pair.measure_failover(programs, folder / "pair-failover", plan, second),
-        "pair switch": lambda: pair.measure_switch(programs, folder / "pair-switch", plan, second),
-        "fleet server": lambda: fleet_server.measure_servers(folder / "fleet-server"),
-        "fleet swarm": lambda: fleet_swarm.measure_swarm_update(folder / "fleet-swarm"),
-        "fleet switch": lambda: fleet_switch.measure_release_switch(folder / "fleet-switch"),
-        "objects": lambda: objects.measure_uploads(programs, folder / "objects", plan),
-        "console": lambda: console.measure_console(programs, folder / "console", plan),
-        "console pages": lambda: console_pages.measure_pages(programs, folder / "console-pages"),
-        "console edit": lambda: console_edits.measure_edits(programs, folder / "console-edit"),
-        "fleet bytes": lambda: fleet_bytes.measure_update_bytes(folder / "fleet-bytes"),
-        "large sites": lambda: large_sites.measure_large_sites(folder / "large-sites", plan),
-        "reload": lambda: reloading.measure_reloads(folder, plan),
-    }
+)
+BUSY_CORES_MAX = 0.5  # other load at the start of a run, above which its figures are not published
 
 
-def main() -> int:
-    """Run the benchmarks and return the exit code: 1 if a row failed, a value was wrong or, with --gate, a
-    gate was missed.
-    """
+def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="script/bench", description=__doc__)
-    parser.add_argument(
-        "--quick", action="store_true", help="use short windows: a rough check, not results to quote"
-    )
-    parser.add_argument("--window", metavar="SECONDS", type=float, help="how long each row is measured")
-    parser.add_argument("--gate", action="store_true", help="exit with 1 if a gated ratio misses its limit")
-    parser.add_argument("--only", metavar="ROW", action="append", help="run only this row; may be repeated")
-    parser.add_argument("--keep", action="store_true", help="keep the folder with configurations and logs")
-    parser.add_argument(
-        "--baseline",
-        metavar="COMMIT",
-        default=driver_cpu.BASELINE,
-        help="the commit that the row `driver cpu` compares with (default: %(default)s)",
-    )
-    options = parser.parse_args()
-    plan = QUICK if options.quick else FULL
-    if options.window:
-        plan = msgspec.structs.replace(plan, window_s=options.window)
+    add = parser.add_argument
+    add("--headline", action="store_true", help="measure and write the tables of docs/performance.md")
+    add("--gate", action="store_true", help="compare with the previous release; exit with 1 if a gate fails")
+    add("--all", action="store_true", help="run every row; the default without --headline and --gate")
+    add("--only", metavar="ROW", action="append", default=[], help="run only this row; may be repeated")
+    add("--resume", metavar="FILE", type=Path, help="add missing and failed rows to these saved results")
+    add("--tables", metavar="FILE", type=Path, help="only write the tables, from these saved results")
+    add("--quick", action="store_true", help="use short windows: a rough check, not results to quote")
+    add("--window", metavar="SECONDS", type=float, help="how long each row is measured")
+    add("--keep", action="store_true", help="keep the directory with configurations and logs")
+    add("--baseline", metavar="COMMIT", default=PREVIOUS_RELEASE, help="the previous release: %(default)s")
+    return parser
+
+
+def _select_steps(options: argparse.Namespace, names: Sequence[str]) -> list[Step]:
+    if unknown := set(options.only) - set(names):
+        raise RigError(f"unknown row {', '.join(sorted(unknown))}; available rows: {', '.join(names)}")
+    steps = list(HEADLINE) if options.headline else []
+    steps += [step for step in GATE if options.gate and step not in steps]
+    if options.only or options.all or not steps:
+        wanted = options.only or names
+        steps = [step for step in steps if step[0] in wanted]
+        steps += [(name, FULL) for name in wanted if name not in dict(steps)]
+    if options.quick:
+        steps = [(name, QUICK) for name in dict(steps)]
+    return [(name, replace(plan, window_s=options.window or plan.window_s)) for name, plan in steps]
+
+
+def _measure(options: argparse.Namespace, folder: Path, results: Results, path: Path) -> None:
+    """Run the selected rows that `results` lacks, and save it after each one."""
+    programs = compile_programs(folder)
+    steps = _select_steps(options, list(rows(programs, folder, FULL, options.baseline)))
+    for name in dict(steps).keys() & {*options.only, *results.failed}:
+        results.rounds.pop(name, None)
+        results.failed.pop(name, None)
+    due: Counter[str] = Counter()
+    for name, plan in steps:
+        due[name] += 1
+        if name in results.failed or len(results.rounds.get(name, ())) >= due[name]:
+            continue
+        print(f"bench: {time.strftime('%X')} {name} …", file=sys.stderr, flush=True)
+        try:
+            figures = rows(programs, folder, plan, options.baseline)[name]()
+            results.rounds.setdefault(name, []).append(figures)
+        except Exception as error:  # noqa: BLE001 - the run fails, but only after the other rows
+            results.failed[name] = str(error) if isinstance(error, RigError) else traceback.format_exc()
+            print(f"bench: {name} could not be measured: {results.failed[name]}", file=sys.stderr)
+        results.save(path)
+
+
+def _run(options: argparse.Namespace) -> int:
+    path = options.resume or ROOT / "bench" / "results" / time.strftime("%Y%m%dT%H%M%SZ.json", time.gmtime())
+    results = load_results(path) if options.resume else Results(machine=_describe_machine())
+    if options.quick or options.window:
+        results.caveat = "the run used --quick or --window"
+    elif options.headline and (busy := _measure_busy_cores()) > BUSY_CORES_MAX:
+        raise RigError(f"other programs use {busy:.1f} cores, expected an idle machine; or add --quick")
+    print(f"bench: results are saved in {path}", file=sys.stderr)
     folder = Path(tempfile.mkdtemp(prefix="gateway-bench-"))
-    measured: dict[str, Figures] = {}
-    failed: dict[str, str] = {}
     try:
-        programs = compile_programs(folder)
-        all_rows = rows(programs, folder, plan, options.baseline)
-        unknown = set(options.only or ()) - set(all_rows)
-        if unknown:
-            parser.error(f"unknown row {', '.join(sorted(unknown))}; available rows: {', '.join(all_rows)}")
-        for name in options.only or all_rows:
-            print(f"bench: {name} …", file=sys.stderr, flush=True)
-            try:
-                measured[name] = all_rows[name]()
-            except RigError as error:
-                failed[name] = str(error)
-                print(f"bench: {name} could not be measured: {error}", file=sys.stderr)
+        _measure(options, folder, results, path)
     finally:
         if options.keep:
             print(f"bench: configurations and logs are in {folder}", file=sys.stderr)
         else:
             shutil.rmtree(folder, ignore_errors=True)
-    goals = [goal for goal in evaluate_goals(measured) if goal.is_met is not None or not options.only]
-    print(table(measured, goals, failed=failed, machine=_machine()))
-    if "floor" in measured:
-        print(NEURON)
+    outcomes = evaluate_goals(results.rows, results.failed)
+    print(table(results.rows, outcomes, failed=results.failed, machine=results.machine))
     print(f"features enabled: {describe_features()}")
-    print(f"written to {_write(measured, goals, failed)}")
-    broken = [goal for goal in goals if goal.is_gate and goal.is_met is False]
-    wrong_rows = [name for name, figures in measured.items() if figures.wrong]
-    return 1 if failed or wrong_rows or (options.gate and broken) else 0
+    if results.failed or any(figures.wrong for figures in results.rows.values()):
+        return 1
+    if options.headline and not results.caveat and dict(HEADLINE).keys() <= results.rows.keys():
+        page.write_tables(results)
+    return int(options.gate and any(outcome.fails_gate for outcome in outcomes))
 
 
-def _machine() -> str:
-    load = ", ".join(f"{value:.2f}" for value in os.getloadavg())
-    return f"{os.cpu_count()} cores {platform.machine()}, Python {platform.python_version()}, load {load}"
+def _describe_machine() -> str:
+    command = ["git", "describe", "--always", "--dirty", "--exclude=*"]
+    commit = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip()
+    machine = f"{os.cpu_count()} {platform.machine()} cores, Python {platform.python_version()}"
+    return f"{machine}, commit {commit or 'unknown'}"
 
 
-def _write(measured: dict[str, Figures], goals: list[Goal], failed: dict[str, str]) -> Path:
-    folder = ROOT / "bench" / "results"
-    folder.mkdir(exist_ok=True)
-    path = folder / time.strftime("%Y%m%dT%H%M%SZ.json", time.gmtime())
-    text = msgspec.json.encode({"machine": _machine(), "rows": measured, "goals": goals, "failed": failed})
-    path.write_bytes(msgspec.json.format(text) + b"\n")
-    return path.relative_to(ROOT)
+def _measure_busy_cores() -> float:
+    def read_busy_s() -> float:
+        ticks = Path("/proc/stat").read_text().split()[1:4]  # user, nice, system
+        return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+
+    before_s = read_busy_s()
+    time.sleep(2)
+    return (read_busy_s() - before_s) / 2
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Return 1 if a row failed, a value was wrong or, with --gate, a gate failed."""
+    parser = _build_parser()
+    options = parser.parse_args(arguments)
+    try:
+        if not options.tables:
+            return _run(options)
+        page.write_tables(load_results(options.tables))
+    except (RigError, OSError, msgspec.DecodeError) as error:
+        parser.error(str(error))
+    return 0
 
 
 if __name__ == "__main__":

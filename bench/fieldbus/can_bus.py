@@ -127,7 +127,7 @@ def _measure_gateway_on_bus(
                 gateway,
             )
             time.sleep(plan.settle_s)
-            usage, before = gateway.usage(), fetch_link_counters(http)["frames received"]
+            before, usage = fetch_link_counters(http)["frames received"], gateway.usage()
             time.sleep(plan.window_s)
             later, counted = gateway.usage(), fetch_link_counters(http)
             _check_no_frames_lost(bus, http)

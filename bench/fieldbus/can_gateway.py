@@ -1,4 +1,4 @@
-"""`gateway run` for machines without AF_CAN: a UDP socket to `bench.fieldbus.can_sender` replaces the raw CAN socket.
+"""`gateway run` for machines without AF_CAN: a UDP socket to `can_sender` replaces the raw CAN socket.
 
 python -m bench.fieldbus.can_gateway PORT run SITE --state STATE
 """

@@ -17,15 +17,13 @@ from typing import Any, Final, NamedTuple
 
 from bench.harness.rig import ROOT, RigError, broker, running, wait_for
 from bench.harness.rows import Figures, Plan
-from bench.operation.released import unpack_release
+from bench.operation.released import gateway_command, unpack_release
 from gateway.core.errors import LinkError
 from gateway.terminal.gateway_client import GatewayClient
 from tests.support.peers import free_port
 
-BASELINE: Final = "68d5e9b"
 PERIOD_MS: Final = 50  # of scans, and of changes in the simulators
 ROUNDS: Final = 2
-_MAIN: Final = "from gateway.cli.main import main; main()"
 _POLLED: Final = ("s7", "logix", "bacnet", "snmp", "http", "modbus")
 _SPNS: Final = (190, 92, 110, 100, 168)
 
@@ -110,7 +108,7 @@ class _Site:
     def start(self, code: Path) -> None:
         """Start the gateway from the packages in `code`, once the simulators run."""
         self._simulators.json_line()
-        command = ["env", f"PYTHONPATH={code}", "PYTHONHASHSEED=0", sys.executable, "-P", "-c", _MAIN]
+        command = gateway_command(code)
         command += ["run", f"{self._folder}/gateway", "--state", f"{self._folder}/state"]
         self.gateway = self._stack.enter_context(running("gateway", command, folder=self._folder))
 
@@ -128,17 +126,17 @@ class _Site:
         except LinkError:
             return False
 
-    def totals(self) -> tuple[float, float]:
-        """Return the CPU seconds, and a count of values that includes those which a deadband suppresses."""
+    def count_values(self) -> tuple[float, float]:
+        """Return the time, and a count of values that includes those which a deadband suppresses."""
         case, links = self._case, self._client.status().links
-        usage = self.gateway.usage()
+        now_s = time.monotonic()
         if case.driver in _POLLED:
             scans: float = sum(device.scans_total for link in links for device in link.devices)
         elif case.driver == "dnp3":
             scans = sum(link.requests_total for link in links)
         else:  # the simulators set the rate
-            scans = case.devices * usage.t_ns / 1e6 / PERIOD_MS
-        return usage.cpu_s, scans * case.tags
+            scans = case.devices * now_s * 1000 / PERIOD_MS
+        return now_s, scans * case.tags
 
 
 def _measure(folder: Path, case: Case, codes: list[Path], seconds: float) -> dict[Path, float]:
@@ -152,18 +150,21 @@ def _measure(folder: Path, case: Case, codes: list[Path], seconds: float) -> dic
         for site in sites.values():
             site.wait_and_pin()
         time.sleep(seconds / 6)
-        before = {code: site.totals() for code, site in sites.items()}
+        before = {code: site.count_values() for code, site in sites.items()}
+        used = {code: site.gateway.usage() for code, site in sites.items()}  # between the status requests
         time.sleep(seconds)
-        after = {code: site.totals() for code, site in sites.items()}
+        shares = {code: site.gateway.usage().cpu_share_since(used[code]) for code, site in sites.items()}
+        after = {code: site.count_values() for code, site in sites.items()}
         for code, site in sites.items():
             if not site.is_good() or after[code][1] == before[code][1]:
                 raise RigError(f"{case}: the gateway in {code} has stopped reading: {site.gateway.errors}")
     return {
-        code: (cpu_s - before[code][0]) * 1e6 / (n - before[code][1]) for code, (cpu_s, n) in after.items()
+        code: shares[code] * (now_s - before[code][0]) * 1e6 / (n - before[code][1])
+        for code, (now_s, n) in after.items()
     }
 
 
-def measure_drivers(folder: Path, plan: Plan, baseline: str = BASELINE) -> Figures:
+def measure_drivers(folder: Path, plan: Plan, baseline: str) -> Figures:
     """Measure every case, alternating which version starts first."""
     old, figures = unpack_release(folder / "baseline", baseline), Figures(row="driver cpu")
     for number, case in enumerate(CASES):

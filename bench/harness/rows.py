@@ -84,6 +84,11 @@ class Figures(msgspec.Struct, kw_only=True):
     extra: dict[str, float] = {}  # row-specific results, which the goals refer to
     lines: list[str] = []  # human-readable summary lines
 
+    def get(self, key: str) -> float | None:
+        """Return an entry of `extra` or a numeric field, or None if the row has no such figure."""
+        value = self.extra.get(key, getattr(self, key, None))
+        return value if isinstance(value, int | float) else None
+
     def faults(self) -> list[str]:
         """Return a description of each error counter that is not zero."""
         counted = {"wrong": self.wrong, "null": self.bad, "missing": self.missing, "refused": self.refused}
@@ -215,13 +220,14 @@ def measure(
         rest_s = plan.window_s - (time.monotonic_ns() - before.usage.t_ns) / 1e9
         time.sleep(max(rest_s, 0.0))
         after = Snapshot(subject, load, check, mqtt_broker.pid)
-        figures = _compute_figures(row, before, after)
+        figures = compute_figures(row, before, after)
         if is_timed:
             time.sleep(0.3)  # the checker's last arrivals reach its file with its next snapshot
             load.counters()
             figures.latency_ms = percentiles(
                 _compute_latencies(load.reads_log, check.arrivals, since_ns=before.usage.t_ns)
             )
+            figures.extra |= {f"{name} ms": value for name, value in figures.latency_ms.items()}
         if sent is not None:
             wait_for(
                 "the writes of all commands",
@@ -233,6 +239,9 @@ def measure(
             figures.command_ms = percentiles(_compute_command_latencies(load.writes_log, sent.sent_ns))
             figures.broker_ms = percentiles(sent.echoes_ms)
             figures.fdatasync_ms = percentiles(took_ms)
+            # One sync is unavoidable, because a command's id is stored before it is sent.
+            figures.extra["command p99 ms"] = figures.command_ms["p99"] - figures.fdatasync_ms.get("p50", 0)
+            figures.extra["rejected"] = sent.figures.answers.get("rejected", 0)
     return figures
 
 
@@ -249,7 +258,8 @@ class Snapshot:
         self.broker_t_ns = time.monotonic_ns()
 
 
-def _compute_figures(row: str, before: Snapshot, after: Snapshot) -> Figures:
+def compute_figures(row: str, before: Snapshot, after: Snapshot) -> Figures:
+    """Return the rates and costs between two snapshots."""
     seconds = (after.usage.t_ns - before.usage.t_ns) / 1e9
     cpu_s = after.usage.cpu_s - before.usage.cpu_s
     load_s = (after.load["t_ns"] - before.load["t_ns"]) / 1e9

@@ -1,4 +1,4 @@
-"""Simulates the devices of FOLDER/site in a separate process: `python -m bench.harness.simulated_site FOLDER`.
+"""Simulates the devices of FOLDER/site as a process: `python -m bench.harness.simulated_site FOLDER`.
 
 They behave as in `gateway demo plant`. The numbers of documents sent and received are printed five times a
 second. An optional second argument is the interval between changes of the values, in milliseconds.

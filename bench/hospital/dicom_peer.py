@@ -1,8 +1,8 @@
 """A DICOM image sender, and a storage server written as pynetdicom's documentation recommends.
 
-`python -m bench.hospital.dicom_peer send PORT FOLDER COUNT` prints the monotonic times in ns at which the first image
-was sent and the last was accepted. `python -m bench.hospital.dicom_peer store FOLDER` prints its port, as does
-`store-large`.
+`python -m bench.hospital.dicom_peer send PORT FOLDER COUNT` prints the monotonic times in ns at which the
+first image was sent and the last was accepted. `python -m bench.hospital.dicom_peer store FOLDER` prints its
+port, as does `store-large`.
 """
 
 from __future__ import annotations

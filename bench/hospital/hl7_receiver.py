@@ -1,7 +1,7 @@
 """HL7 receiver that acknowledges every message and stores nothing.
 
-`python -m bench.hospital.hl7_receiver PORT TEXT` serves one connection at a time. Ten times a second it prints, as
-JSON, how many messages have arrived and how many of them lack TEXT.
+`python -m bench.hospital.hl7_receiver PORT TEXT` serves one connection at a time. Ten times a second it
+prints, as JSON, how many messages have arrived and how many of them lack TEXT.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """HL7 load generator: each sender has its own connection and one message in flight.
 
-`python -m bench.hospital.hl7_senders PORT SENDERS [RATE [ID]]` prints the number of acknowledged messages as JSON ten
-times a second. RATE limits the total number of messages per second. The control ids start after ID.
+`python -m bench.hospital.hl7_senders PORT SENDERS [RATE [ID]]` prints the number of acknowledged messages as
+JSON ten times a second. RATE limits the total number of messages per second. The control ids start after ID.
 """
 
 from __future__ import annotations

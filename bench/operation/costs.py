@@ -34,6 +34,7 @@ PLANT = ROOT / "configs" / "plant"
 BROKER_PORT = 18830  # the port used in the configuration files
 ALL = "all of these"
 THE_PLANT = "the plant"
+FIRST_VALUES_S = 0.5  # counted as part of the start
 WINDOWS = 4  # multiple of the plan's window: most parts use less than 1 % of a core
 
 
@@ -118,7 +119,12 @@ class RunningSite:
         run = [GATEWAY, "run", site, "--state", state]
         self.processes: list[Proc] = [stack.enter_context(running("gateway", run, folder=folder))]
         self._last_status = "no response"
+        log = folder / "gateway.err"
         try:
+            # Status requests cost CPU time, so the start is measured before the first one.
+            wait_for("the start", lambda: b"gateway runs" in log.read_bytes(), *self.processes)
+            time.sleep(FIRST_VALUES_S)
+            self.start_s = self.read_usage()[0]
             wait_for("good values", self._is_working, *self.processes, self._devices, every_s=0.25)
         except RigError as error:
             raise RigError(f"{name}: {self._last_status}; {error}") from error
@@ -134,7 +140,7 @@ class RunningSite:
                 process,
             )
             self.processes.append(process)
-        self.start_s = self.read_usage()[0]
+            self.start_s += sum(usage.cpu_s for usage in process.usage_with_children())
 
     def _is_working(self) -> bool:
         try:
@@ -182,6 +188,7 @@ def measure_costs(folder: Path, plan: Plan, names: Collection[str] = (*PARTS, AL
             site.check_working()
             percent = 100 * (after_s - before_s) / figures.seconds
             figures.extra |= {f"{site.name} mb": memory_mb, f"{site.name} percent": percent}
+            figures.extra[f"{site.name} start s"] = site.start_s
             figures.lines.append(
                 f"{site.name:<24}{memory_mb:6.1f} MB, start {site.start_s:5.2f} s of CPU, "
                 f"{percent:5.2f} % of a core"

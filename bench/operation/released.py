@@ -47,6 +47,12 @@ def unpack_release(folder: Path, commit: str = RELEASE) -> Path:
     return folder
 
 
+def gateway_command(code: Path) -> list[str]:
+    """Return the `gateway` command of the packages in `code`."""
+    main = "from gateway.cli.main import main; main()"
+    return ["env", f"PYTHONPATH={code}", "PYTHONHASHSEED=0", sys.executable, "-P", "-c", main]
+
+
 def _start_gateway(
     stack: ExitStack, code: str, programs: Programs, folder: Path, spec: SiteSpec, plan: Plan
 ) -> tuple[Proc, CheckerProc, float]:

@@ -8,6 +8,7 @@ import http.client
 import re
 import signal
 import socket
+import statistics
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -81,52 +82,46 @@ def _measure_site_reloads(site: Path, changing: Path, tags: int, folder: Path, p
         if match is None:
             raise RigError("the gateway did not log its status address")
         time.sleep(plan.settle_s)
-        poller = _HealthPoller(int(match[1]))
         before_mb = subject.usage().rss_mb
-        same_s, same_slowest_s = _measure_one_reload(
-            subject, poller, lambda: count_in_log("configuration unchanged")
-        )
-        spent, slowest = [], 0.0
-        for number in range(ROUNDS):
+
+        def change_tag() -> float:
             text = changing.read_text()
-            old, new = ("uint16", "int16") if number % 2 == 0 else ("int16", "uint16")
+            old, new = ("int16", "uint16") if "type: int16" in text else ("uint16", "int16")
             changing.write_text(text.replace(f"type: {old}", f"type: {new}", 1))
-            cpu_s, slowest_s = _measure_one_reload(
-                subject, poller, lambda: count_in_log("configuration applied")
-            )
-            spent.append(cpu_s)
-            slowest = max(slowest, slowest_s)
+            return _measure_one_reload(subject, lambda: count_in_log("configuration applied"))
+
+        same_s = _measure_one_reload(subject, lambda: count_in_log("configuration unchanged"))
+        changed_s = statistics.median(change_tag() for _ in range(ROUNDS))
+        # Response times get their own reloads, because the requests cost about as much as a reload.
+        poller = _HealthPoller(int(match[1]))
+        for _ in range(ROUNDS):
+            change_tag()
+        if not poller.is_alive():
+            raise RigError("a health request failed during a reload")
         poller.is_over = True
         poller.join()
         usage = subject.usage()
-    changed_s = sorted(spent)[ROUNDS // 2]
     cost = f"a start takes {start_s:.1f} s of CPU; a reload {same_s:.2f} s with no change, {changed_s:.2f} s"
-    answers_ms = f"{1000 * same_slowest_s:.0f} and {1000 * slowest:.0f} ms"
+    slowest_ms = 1000 * poller.slowest_s
     return Figures(
         row="reload",
         rss_mb=usage.rss_mb,
         peak_mb=usage.peak_mb,
-        extra={"reload x": changed_s / start_s, "reload slowest ms": 1000 * slowest},
+        extra={"reload x": changed_s / start_s, "reload slowest ms": slowest_ms},
         lines=[
             f"{tags:,} tags: {cost} with one tag changed",
-            (
-                f"slowest responses during the reloads: {answers_ms}; {before_mb:.0f} MB, "
-                f"then {usage.rss_mb:.0f} MB"
-            ),
+            f"slowest response: {slowest_ms:.0f} ms; {before_mb:.0f} MB, then {usage.rss_mb:.0f} MB",
         ],
     )
 
 
-def _measure_one_reload(
-    subject: Proc, poller: _HealthPoller, count: Callable[[], int]
-) -> tuple[float, float]:
-    """Trigger a reload. Return its CPU time and the slowest response, in seconds."""
+def _measure_one_reload(subject: Proc, count: Callable[[], int]) -> float:
+    """Trigger a reload, and return its CPU time in seconds."""
     done, before_s = count(), subject.usage().cpu_s
-    poller.slowest_s = 0.0
     subject.signal(signal.SIGHUP)
     wait_for("the reload", lambda: count() > done, subject, within_s=120)
     time.sleep(1.0)  # include the clean-up after the reload
-    return subject.usage().cpu_s - before_s, poller.slowest_s
+    return subject.usage().cpu_s - before_s
 
 
 @contextmanager

@@ -2,8 +2,8 @@
 
 Measures commits against the raw disk and SQLite, CPU per record, and replay.
 
-`python -m bench.pipeline.journal [--directory DIR] [--seconds 2]` prints its own table; the rows of `script/bench` use
-the same functions.
+`python -m bench.pipeline.journal [--directory DIR] [--seconds 2]` prints its own table; the rows of
+`script/bench` use the same functions.
 """
 
 from __future__ import annotations

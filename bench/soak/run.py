@@ -76,7 +76,7 @@ class Soak:
             witness=self.checker,
             directory=directory,
             step_ns=demo.STEP_NS,
-            message_every_ns=demo.MESSAGE_EVERY_NS,
+            message_every_ns=demo.MESSAGE_EVERY_NS // 2,  # fills SQLite's write-ahead log in the warm-up
             image_every_ns=demo.IMAGE_EVERY_NS,
         )
         self._client = GatewayClient(f"http://{self._site.http}", timeout_s=TIMEOUT_S)
@@ -213,9 +213,7 @@ def main() -> int:
     if not soak.counts["live values"]:
         errors.append("the console sent no live values")
     print(", ".join(f"{number:,} {name}" for name, number in soak.counts.items()))
-    print(
-        f"values: {soak.checker.values}\ndocuments: {soak.checker.items}\nmedians of each third of the run:"
-    )
+    print(f"values: {soak.checker.values}\ndocuments: {soak.checker.items}\nlevels in each third of the run:")
     print(*(trend.describe() for trend in trends), *(f"failed: {error}" for error in errors), sep="\n")
     if errors or any(trend.is_growing for trend in trends):
         return 1

@@ -12,7 +12,7 @@ from bench.soak.verdict import AUDIT, DISK, MEMORY, OPEN_FILES, THREADS, Sample
 
 
 def take_sample(pids: Mapping[str, int], state: Path) -> Sample:
-    """Sample the named processes, their descendants, and each directory in `state`."""
+    """Sample the named processes, their descendants, and the files in `state`."""
     sample: dict[str, dict[str, float]] = {
         resource: defaultdict(float) for resource in (MEMORY, THREADS, OPEN_FILES, DISK, AUDIT)
     }
@@ -30,8 +30,9 @@ def take_sample(pids: Mapping[str, int], state: Path) -> Sample:
                 pending += [(name, f"{name} workers", Path("/proc", pid)) for pid in file.read_text().split()]
     for directory, _, names in os.walk(state):
         parts = Path(directory).relative_to(state).parts
-        resource = AUDIT if "audit" in parts else DISK
+        owner = next((part for part in ("documents", "journal") if part in parts), "other state")
         for name in names:
+            resource = AUDIT if "audit" in parts or name == "audit-reserve" else DISK
             with suppress(FileNotFoundError):  # retention has just deleted it
-                sample[resource][parts[0] if parts else "."] += Path(directory, name).lstat().st_size / 1000
+                sample[resource][owner] += Path(directory, name).lstat().st_size / 1000
     return sample

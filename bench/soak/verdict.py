@@ -1,7 +1,7 @@
 """Decides whether the resources that a soak test sampled have levelled off.
 
-The first third of the run is warm-up. The median of the last third is compared with that of the middle third,
-so the peaks during outages and the sawtooth of retention do not count.
+The first third of the run is warm-up. The last third is compared with the middle third: by medians, so that
+short peaks during outages do not count, but disk use by its maximum, because retention makes it a sawtooth.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ DISK: Final = "disk, kB"
 AUDIT: Final = "audit logs, kB"  # only reported: their fixed size limits take weeks to reach
 SAMPLES_MIN: Final = 30
 # Allowed growth, as (share, amount). One thread or file lost in each cycle adds six per third, and a
-# directory that grows steadily from nothing adds 67 %.
+# directory that grows steadily from nothing adds 50 %.
 TOLERANCES: Final = {MEMORY: (0.01, 0), THREADS: (0, 1), OPEN_FILES: (0, 2), DISK: (0.1, 4)}
 
 
 class Trend(NamedTuple):
-    """The medians of one resource in each third of the run."""
+    """The level of one resource in each third of the run."""
 
     resource: str
     owner: str
@@ -43,8 +43,8 @@ class Trend(NamedTuple):
     def describe(self) -> str:
         """Return a line of the report."""
         verdict = "not judged" if self.resource == AUDIT else "GROWS" if self.is_growing else "level"
-        medians = f"{self.first:10,.1f}{self.middle:10,.1f}{self.last:10,.1f}"
-        return f"{self.resource:<16}{self.owner:<20}{medians}  {verdict}"
+        levels = f"{self.first:10,.1f}{self.middle:10,.1f}{self.last:10,.1f}"
+        return f"{self.resource:<16}{self.owner:<20}{levels}  {verdict}"
 
 
 def find_trends(samples: Sequence[Sample]) -> list[Trend]:
@@ -54,9 +54,9 @@ def find_trends(samples: Sequence[Sample]) -> list[Trend]:
     size = len(samples) // 3
     thirds = samples[:size], samples[size:-size], samples[-size:]
     series = {(resource, owner) for sample in samples for resource in sample for owner in sample[resource]}
-    return [
-        Trend(
-            resource, owner, *(median(sample[resource].get(owner, 0) for sample in part) for part in thirds)
-        )
-        for resource, owner in sorted(series)
-    ]
+    trends = []
+    for resource, owner in sorted(series):
+        amounts = [[sample[resource].get(owner, 0) for sample in part] for part in thirds]
+        levels = [max(part) if resource == DISK else median(part) for part in amounts]
+        trends.append(Trend(resource, owner, *levels))
+    return trends

@@ -52,19 +52,22 @@ in the gateway:
   a pair does not repeat a command without an id that arrives long after a reconnection: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair never repeats a command without an id: {status: todo, why: "a copy looks like a new command if the broker delays it for over 1,000 s, or for over 30 s and across a restart of the gateway"}
   a gateway that reconnects does not replace its partner's newer retained values: {status: done, proof: [tests/simulation/gateway/test_stories.py]}
-  a retained value of a pair never goes back in time: {status: todo, why: "a message that an unbroken connection delays cannot be recalled, and the active gateway retains the triggered records that have waited"}
-  a pair keeps unsent command responses across every reconnection: {status: todo, why: "an uplink is replaced when its unconfirmed values are recalled; a repeated id gets the result"}
+  a retained value of a pair is restored after a delayed message: {status: done, proof: [tests/features/redundancy/test_pair_backlog.py]}
+  a retained value of a pair never goes back in time: {status: todo, why: "a delayed message replaces it until the sender has reconnected, and the active gateway retains the triggered records that have waited"}
+  a pair keeps unsent command responses across a reconnection to a broker: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
+  a pair keeps unsent command responses when a cloud session moves: {status: todo, why: "the former active gateway may no longer connect; a repeated id gets the result"}
   a disabled device on an exclusive link of a pair: {status: done, proof: [tests/features/redundancy/test_pair_links.py]}
   a pair warns of each bridged pulse that it misses: {status: todo, why: "an edge is not seen if the source was not read at the time, as on an exclusive link during a failover"}
   command ids survive a forced period and restarts around it: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py]}
   a forced gateway and its partner share ids without any contact: {status: exempt, why: "no message can carry them; the warning of `force` says so"}
   the role of a pair stays if both gateways have the same fault: {status: todo, why: "the standby can test only a TCP connection; for a serial line, or a peer that accepts but does not work, the role moves once as a trial"}
-  the gateways of a pair never use the same client id: {status: todo, why: "a cloud identity and the session of an exclusive MQTT link move with the role; another id would be rejected, or lose the queued messages"}
+  an exclusive MQTT link loses no message when its session moves: {status: done, proof: [tests/features/redundancy/test_pair_subscriptions.py]}
+  the gateways of a pair never use the same client id: {status: exempt, why: "a cloud service rejects another id; with two sessions, an exclusive MQTT link would lose the messages of a failover, or repeat all that the partner has received"}
   a standby delivers its backlog to Sparkplug and cloud receivers without a switch: {status: todo, why: "only the active gateway has the session, and records do not pass between the two"}
   simultaneous edits in a pair keep both dashboards, and report a replaced change to a user: {status: done, proof: [tests/features/redundancy/test_pair_state.py, tests/features/redundancy/test_replica_model.py]}
   a pair rolls an unconfirmed change back if its gateway dies: {status: todo, why: "the standby has committed it after its own health check, and keeps it until the partner returns"}
   a failover soon after a return repeats no notification: {status: todo, why: "an alarm that became active again while the gateway was down can cause one reminder"}
-  the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, why: "renewals, marks and heartbeats have a fixed cost; see docs/performance.md"}
+  the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, why: "renewals, marks and heartbeats have a fixed cost; see docs/development/figures.md"}
   shared inhibits during a rolling update: {status: todo, why: "a member with an older release ignores a confirmed inhibit if it becomes the leader"}
   no client can revoke the lease of a pair: {status: todo, why: "a revocation that is submitted between the grant and the claim, or through a member with an older release, is not checked"}
   other parts of the gateway are notified of the leader and of decisions: {status: done, proof: [tests/cluster/server/test_channels.py]}

@@ -49,6 +49,6 @@ def test_generated_backlog_is_a_valid_journal(tmp_path: Path) -> None:
 def test_report_includes_the_text_lines_of_a_row() -> None:
     row = Figures(row="journal", extra={"ratio 20": 1.2}, lines=["one", "two"])
     goals = evaluate_goals({"journal": row})
-    assert [goal.is_met for goal in goals if goal.name.startswith("journal")] == [True]
+    assert [goal.is_met for goal in goals] == [True]
     text = table({"journal": row}, goals, failed={}, machine="here")
     assert "journal: one\njournal: two\n" in text
