@@ -70,7 +70,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.uplink.congestion_window.CongestionWindow._probes": "PROBES_MAX round trips",
     "gateway.kit.mqtt.wire.incoming._Lane.order": "bounded by our Receive Maximum",
     "gateway.kit.mqtt.wire.outgoing.Outgoing.waiting": "a subset of the messages in flight",
-    "gateway.kit.mqtt.wire.outgoing.Outgoing.refusals": "messages in flight, emptied by the uplink",
+    "gateway.kit.mqtt.wire.publisher.Publisher.refusals": "messages in flight, emptied by the uplink",
     "gateway.kit.mqtt.wire.session.ClientSession.refusals": "the same queue",
     "gateway.features.records.message_recorder.MessageRecorder._waiting": (
         "WAITING_MAX, then the oldest is stored and counted as incomplete"

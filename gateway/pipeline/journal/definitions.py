@@ -7,9 +7,10 @@ from __future__ import annotations
 from gateway.core.errors import ConfigError, InvariantError
 from gateway.core.point import Layout
 from gateway.disk.log import Log
-from gateway.pipeline.journal import codec
-from gateway.pipeline.journal.codec import Layouts, RecordType
+from gateway.pipeline.journal import codec, layout_codec
+from gateway.pipeline.journal.codec import RecordType
 from gateway.pipeline.journal.lane_index import LaneIndex
+from gateway.pipeline.journal.layout_codec import Layouts
 
 
 class Definitions:
@@ -50,7 +51,7 @@ class Definitions:
     def layout(self, layout: Layout) -> bytes:
         """Write the definition of a layout, and return its ID."""
         content, digest = self._layouts.register(layout)
-        layout_id, body = codec.encode_definition(content, self.config_version)
+        layout_id, body = layout_codec.encode_definition(content, self.config_version)
         if self._layout_users.setdefault(layout_id, digest) != digest:
             raise InvariantError(
                 f"{layout!r}: its definition has the same checksum as another layout; rename its scan class"

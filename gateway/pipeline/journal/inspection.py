@@ -22,12 +22,13 @@ from gateway.disk.record import Damage, Position
 from gateway.disk.recovery import scan, superseded_segments
 from gateway.disk.segment import HEADER_BYTES, Segment, parse_name, read_footer, read_header
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.codec import CursorsRecord, Layouts
+from gateway.pipeline.journal.codec import CursorsRecord
 from gateway.pipeline.journal.columnar.records import columnar_records
 from gateway.pipeline.journal.history import RecoveredState, is_columnar
 from gateway.pipeline.journal.inventory import MissingRange
 from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.lanes.lane_inventory import LaneInventory
+from gateway.pipeline.journal.layout_codec import Layouts
 from gateway.pipeline.journal.reader import Reader, Record
 
 _READ_BYTES: Final = 1 << 20

@@ -23,7 +23,6 @@ from gateway.disk.record import Damage, Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import Group, Notify, State
 from gateway.pipeline.journal.boots import Boots
-from gateway.pipeline.journal.codec import RECONSTRUCTED_MAX, Layouts
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.columnar.scheduler import Compactor
 from gateway.pipeline.journal.copies import Copies
@@ -31,6 +30,7 @@ from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.jobs import Jobs, WriteMode
 from gateway.pipeline.journal.lanes.lane import Lane, StreamBatch
 from gateway.pipeline.journal.lanes.lane_recovery import LaneRecovery
+from gateway.pipeline.journal.layout_codec import RECONSTRUCTED_MAX, Layouts
 from gateway.pipeline.journal.losses import HistoryCounts, Loss
 from gateway.pipeline.journal.queries.historian import Historian
 from gateway.pipeline.journal.queries.lane_scan import HistoryLane

@@ -47,7 +47,7 @@ LAYOUTS: Final = Bound(
     what="cached layouts of tags that are no longer configured",
     beyond="the oldest is evicted and reloaded when needed",
     lost="forgotten",
-    holds=("codec.Layouts._reconstructed",),
+    holds=("layout_codec.Layouts._reconstructed",),
 )
 
 FOOTERS: Final = Bound(

@@ -13,13 +13,14 @@ from gateway.core.point import Layout
 from gateway.disk.filesystem import File, FileSystem
 from gateway.disk.record import Damage, Entry, Position
 from gateway.disk.segment import HEADER_BYTES, Scanner, Segment
-from gateway.pipeline.journal import codec
+from gateway.pipeline.journal import codec, layout_codec
 from gateway.pipeline.journal.acknowledged import Range, covers
 from gateway.pipeline.journal.boots import Boots
-from gateway.pipeline.journal.codec import Layouts, RecordType
+from gateway.pipeline.journal.codec import RecordType
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.lane_index import LaneIndex
+from gateway.pipeline.journal.layout_codec import Layouts
 from gateway.pipeline.journal.segment_index import SegmentIndex, definitions_at, entry_at
 
 READ_BYTES: Final = 1 << 18
@@ -268,7 +269,7 @@ class Reader:
     def _define(self, entry: Entry, segment: Segment) -> None:
         try:
             if entry.type == RecordType.LAYOUT:
-                layout_id, content, version = codec.decode_definition(entry.body)
+                layout_id, content, version = layout_codec.decode_definition(entry.body)
                 self._definitions[layout_id] = (self._layouts.get(content), version)
             elif entry.type == RecordType.STREAM:
                 tag, name = codec.decode_stream(entry.body)

@@ -6,7 +6,7 @@ import logging
 from typing import Final, TypeAlias
 
 from gateway.core.clock import NS_PER_S
-from gateway.kit.mqtt.wire.outgoing import Entry
+from gateway.kit.mqtt.wire.publisher import Entry
 from gateway.kit.mqtt.wire.reasons import UNCLEAR, describe
 from gateway.kit.mqtt.wire.session import ClientSession, State
 from gateway.pipeline.flow.rejected import Rejection, RejectionScope

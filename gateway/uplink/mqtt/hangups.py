@@ -6,7 +6,7 @@ from collections.abc import Callable, Container
 from typing import Final, Generic, TypeVar
 
 from gateway.core.clock import NS_PER_S
-from gateway.kit.mqtt.wire.outgoing import Entry
+from gateway.kit.mqtt.wire.publisher import Entry
 
 K = TypeVar("K")
 

@@ -11,7 +11,7 @@ import msgspec
 from gateway.aio.transport.close_cause import CloseCause
 from gateway.core.clock import Clock
 from gateway.kit.mqtt.wire.events import Rejected, TooLarge
-from gateway.kit.mqtt.wire.outgoing import REPEATED, Entry
+from gateway.kit.mqtt.wire.publisher import REPEATED, Entry
 from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
 from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection, RejectionScope

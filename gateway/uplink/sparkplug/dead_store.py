@@ -19,13 +19,8 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Entry as DiskRecord
 from gateway.pipeline.flow.outbox import Position
 from gateway.pipeline.flow.renamed_layout import as_recorded
-from gateway.pipeline.journal.codec import (
-    LAYOUT_ID_BYTES,
-    Layouts,
-    decode_batch,
-    encode_batch,
-    layout_content,
-)
+from gateway.pipeline.journal.codec import LAYOUT_ID_BYTES, decode_batch, encode_batch
+from gateway.pipeline.journal.layout_codec import Layouts, layout_content
 from gateway.uplink.sparkplug.deferred import DeferredBatches, Key
 
 _log = logging.getLogger("gateway.uplink")

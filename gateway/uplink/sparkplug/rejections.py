@@ -14,7 +14,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.outbox_entry import EntrySource
 from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection
-from gateway.pipeline.journal.codec import Layouts
+from gateway.pipeline.journal.layout_codec import Layouts
 from gateway.uplink.mqtt.hangups import HANG_UP, Denials
 from gateway.uplink.sparkplug.dead_store import decode_records, encode_records
 from gateway.uplink.sparkplug.undefined import UndefinedValues

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Point, Priority, Value, ValueType
 from gateway.disk.record import Entry
-from gateway.pipeline.journal import codec
-from gateway.pipeline.journal.codec import Layouts
+from gateway.pipeline.journal import codec, layout_codec
+from gateway.pipeline.journal.layout_codec import Layouts
 
 scalars = st.one_of(
     st.booleans(),
@@ -83,7 +83,7 @@ def test_batch_round_trips_with_the_same_types(batch: Batch) -> None:
 
 def test_structure_layout_round_trips_and_older_versions_read_it_as_strings() -> None:
     points = [Point(device="d", tag=kind.value, type=kind, unit="x") for kind in ValueType]
-    content = codec.layout_content(Layout(device="d", scan="", points=points))
+    content = layout_codec.layout_content(Layout(device="d", scan="", points=points))
     assert list(Layouts().get(content).points) == points
     stored = msgspec.msgpack.decode(content)[3]
     assert [point["type"] for point in stored] == ["bool", "int", "float", "string", "bytes", "string"]
@@ -134,8 +134,8 @@ def layout_with(**attributes: str) -> Layout:
 
 def test_layout_round_trips_with_all_fields_and_is_cached() -> None:
     layout = layout_with(site="north", link="l1")
-    _, body = codec.encode_definition(codec.layout_content(layout), "v7")
-    layout_id, content, version = codec.decode_definition(body)
+    _, body = layout_codec.encode_definition(layout_codec.layout_content(layout), "v7")
+    layout_id, content, version = layout_codec.decode_definition(body)
     layouts = Layouts()
     back = layouts.get(content)
     assert (back.device, back.scan, back.points, back.attributes, version) == (
@@ -148,18 +148,18 @@ def test_layout_round_trips_with_all_fields_and_is_cached() -> None:
 
 def test_configured_layout_is_decoded_as_the_same_object() -> None:
     layouts, live = Layouts(), layout_with(site="north")
-    content = codec.layout_content(layout_with(site="north"))
+    content = layout_codec.layout_content(layout_with(site="north"))
     layouts.get(content)
     layouts.register(live)
     assert layouts.get(content) is live
-    assert layouts.get(codec.layout_content(layout_with(site="south"))) is not live
+    assert layouts.get(layout_codec.layout_content(layout_with(site="south"))) is not live
 
 
 def test_reconstructed_layouts_are_bounded() -> None:
     layouts = Layouts()
-    for number in range(codec.RECONSTRUCTED_MAX + 10):
-        layouts.get(codec.layout_content(layout_with(site=str(number))))
-    assert len(layouts._reconstructed) == codec.RECONSTRUCTED_MAX
+    for number in range(layout_codec.RECONSTRUCTED_MAX + 10):
+        layouts.get(layout_codec.layout_content(layout_with(site=str(number))))
+    assert len(layouts._reconstructed) == layout_codec.RECONSTRUCTED_MAX
 
 
 def test_released_versions_read_history_values_as_interrogation_values() -> None:

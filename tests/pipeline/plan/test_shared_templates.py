@@ -10,7 +10,7 @@ from gateway.config.load import ConfigErrors, load
 from gateway.core.batch import Batch
 from gateway.core.point import DevicePoints, Layout, Point, SharedPoints, ValueType
 from gateway.pipeline.flow.reporting.report import Reporter, ReportPolicy
-from gateway.pipeline.journal.codec import layout_content
+from gateway.pipeline.journal.layout_codec import layout_content
 from gateway.pipeline.plan.calculated import expressions
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds

@@ -25,7 +25,7 @@ from gateway.kit.mqtt.wire.events import (
 from gateway.kit.mqtt.wire.fields import MqttProtocolError, protocol_error
 from gateway.kit.mqtt.wire.incoming import Incoming
 from gateway.kit.mqtt.wire.keepalive import KeepAlive
-from gateway.kit.mqtt.wire.outgoing import REPEATED, Entry, Outgoing
+from gateway.kit.mqtt.wire.outgoing import Outgoing
 from gateway.kit.mqtt.wire.packets import (
     Acknowledgement,
     Connack,
@@ -38,6 +38,7 @@ from gateway.kit.mqtt.wire.packets import (
     Will,
 )
 from gateway.kit.mqtt.wire.properties import NONE, Properties
+from gateway.kit.mqtt.wire.publisher import REPEATED, Entry
 from gateway.kit.mqtt.wire.reasons import FAILURE, ReasonCode
 from gateway.kit.mqtt.wire.requests import Requests
 from gateway.kit.mqtt.wire.settings import Settings

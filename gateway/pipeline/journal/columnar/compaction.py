@@ -20,7 +20,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Damage
 from gateway.disk.recovery import UNFINISHED
 from gateway.disk.segment import HEADER_BYTES, Segment, parse_name, read_footer
-from gateway.pipeline.journal import codec
+from gateway.pipeline.journal import codec, layout_codec
 from gateway.pipeline.journal.boots import Boot, Boots
 from gateway.pipeline.journal.codec import SegmentMetadata
 from gateway.pipeline.journal.columnar.file_format import VERSION, LayoutEntry, SlabEntry
@@ -175,7 +175,7 @@ def _interleaved_layouts(layouts: dict[bytes, list[tuple[ColumnarReader, LayoutE
         for digest in digests:
             reader, layout = layouts[digest][0]
             if slabs := [slab for _, entry in layouts[digest] for slab in slabs_of(entry)]:
-                names = codec.layout_identities(reader.read(layout.definition))
+                names = layout_codec.layout_identities(reader.read(layout.definition))
                 ranges[digest] = slabs[0].first, slabs[-1].last, names
         interleaved = interleaved_names(list(ranges.values()))
         shared |= {digest for digest, (_, _, names) in ranges.items() if not names.isdisjoint(interleaved)}

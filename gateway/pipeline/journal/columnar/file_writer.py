@@ -14,7 +14,7 @@ from gateway.disk.block import Compression, Packer
 from gateway.disk.filesystem import File
 from gateway.disk.record import Entry, Position
 from gateway.disk.segment import HEADER_BYTES, Segment, encode_footer, encode_header
-from gateway.pipeline.journal import codec
+from gateway.pipeline.journal import codec, layout_codec
 from gateway.pipeline.journal.codec import RecordType, SegmentMetadata
 from gateway.pipeline.journal.columnar.file_format import (
     Directory,
@@ -71,7 +71,7 @@ class ColumnarWriter:
         """
         digest = layout_digest(content)
         if digest not in self._layouts:
-            self._layouts[digest] = codec.layout_devices(content), self._add(content), []
+            self._layouts[digest] = layout_codec.layout_devices(content), self._add(content), []
         return digest
 
     def add_slab(self, digest: bytes, slab: Slab, *, may_elide: bool = True) -> None:

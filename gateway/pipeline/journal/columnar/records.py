@@ -14,10 +14,10 @@ from gateway.core.point import Layout
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Damage, Position
 from gateway.disk.segment import Segment
-from gateway.pipeline.journal.codec import Layouts
 from gateway.pipeline.journal.columnar.file_format import LayoutEntry, Origin
 from gateway.pipeline.journal.columnar.file_reader import ColumnarReader, DamagedRecordError, slabs_of
 from gateway.pipeline.journal.columnar.slab import IS_REPEATED, IS_STORED, Slab
+from gateway.pipeline.journal.layout_codec import Layouts
 from gateway.pipeline.journal.reader import Record
 from gateway.pipeline.journal.segment_index import SegmentIndex
 

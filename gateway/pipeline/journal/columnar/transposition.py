@@ -13,7 +13,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Damage, Entry, Position
 from gateway.disk.rewrite import read
 from gateway.disk.segment import Segment
-from gateway.pipeline.journal import codec
+from gateway.pipeline.journal import codec, layout_codec
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.codec import RecordType, StoredBatch
 from gateway.pipeline.journal.columnar.file_format import Origin, StoredGap
@@ -72,8 +72,8 @@ class Transposition:
 
     def _define(self, entry: Entry) -> None:
         try:
-            layout_id, content, version = codec.decode_definition(entry.body)
-            size = len(codec.layout_identities(content))
+            layout_id, content, version = layout_codec.decode_definition(entry.body)
+            size = len(layout_codec.layout_identities(content))
             self._layouts[layout_id] = self._writer.add_layout(content), size, version
         except (msgspec.DecodeError, ValueError):
             return  # each record with this layout is reported

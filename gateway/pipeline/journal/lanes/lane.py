@@ -26,7 +26,6 @@ from gateway.pipeline.journal.codec import (
     BootsRecord,
     CursorsRecord,
     EpochRecord,
-    Layouts,
     RecordType,
     SegmentMetadata,
 )
@@ -42,6 +41,7 @@ from gateway.pipeline.journal.lanes.lane_limits import LaneLimits
 from gateway.pipeline.journal.lanes.lane_startup import LaneStartup
 from gateway.pipeline.journal.lanes.lane_thinning import LaneThinning
 from gateway.pipeline.journal.lanes.lane_trimming import LaneTrimming
+from gateway.pipeline.journal.layout_codec import Layouts
 from gateway.pipeline.journal.losses import Loss, LossCause
 from gateway.pipeline.journal.record_counts import RecordCounts
 from gateway.pipeline.journal.segment_totals import DeliveredSegments, SegmentTotals

@@ -16,7 +16,7 @@ from gateway.core.point import Layout, Priority
 from gateway.disk import record
 from gateway.disk.block import Compression, Packer
 from gateway.pipeline.flow.stream import Stream
-from gateway.pipeline.journal import codec
+from gateway.pipeline.journal import codec, layout_codec
 from gateway.pipeline.journal.codec import CursorsRecord, RecordType, SavedCursor
 from gateway.pipeline.journal.held_segments import CARRIED_SHARE_MAX, GAIN_SHARE_MIN, MERGED_SHARE
 from gateway.pipeline.plan.compiled import Compiled
@@ -256,8 +256,8 @@ class _Sample:
 
     def definition(self, layout: Layout) -> int:
         """Return the size of a layout's definition record in bytes."""
-        content = codec.layout_content(layout)
-        return record.OVERHEAD_BYTES + len(codec.encode_definition(content, self._site.version)[1])
+        content = layout_codec.layout_content(layout)
+        return record.OVERHEAD_BYTES + len(layout_codec.encode_definition(content, self._site.version)[1])
 
     def cursors(self, names: list[str]) -> int:
         """Return the size of one cursor save in bytes."""

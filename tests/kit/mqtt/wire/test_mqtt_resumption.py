@@ -158,7 +158,7 @@ def test_identifier_that_a_resumed_server_may_still_hold_is_not_reused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A new QoS 2 publish with that identifier would be dropped as a duplicate (MQTT 5.0 §4.3.3)."""
-    monkeypatch.setattr("gateway.kit.mqtt.wire.outgoing.PACKET_ID_MAX", 99)  # wrap around early
+    monkeypatch.setattr("gateway.kit.mqtt.wire.publisher.PACKET_ID_MAX", 99)  # wrap around early
     script = Script()
     script.connect()
     script.publish("large", payload=b"x" * 100, qos=2)
