@@ -32,6 +32,15 @@ class RecallsRecords(Protocol):
         ...
 
 
+@runtime_checkable
+class PassesReplies(Protocol):
+    """An uplink whose responses to commands outlast it."""
+
+    def pass_replies_to(self, successor: Uplink) -> None:
+        """Send the unconfirmed responses, and all later ones, through the uplink that replaces this one."""
+        ...
+
+
 class PairedUplink:
     """Opens an uplink only when the duty allows it, and takes back live records that may be outdated.
 
@@ -84,7 +93,9 @@ class PairedUplink:
                 entry.outbox.requeue(entry)
             self._reset()
             self.generation += 1
-            self._uplink = self._create()
+            previous, self._uplink = self._uplink, self._create()
+            if implements(previous, PassesReplies):
+                previous.pass_replies_to(self._uplink)
             self._uplink.connect(self._feed)
 
     async def _until_replacement(self) -> None:

@@ -100,7 +100,7 @@ class CompiledMqtt:
                 return StatusConnection(gate, ports.position()[0], **settings)
 
             client_id = self._pair.client_id(client_id)
-            create = partial(PairedMqttUplink, gate, create_status) if status_topic else create
+            create = partial(PairedMqttUplink, gate, create_status if status_topic else None)
         return create(
             **connection(client_id, has_status=bool(status_topic) and create is MqttUplink),
             subscriptions=_subscriptions(ports.commands.filters(name)),

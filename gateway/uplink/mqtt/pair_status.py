@@ -20,7 +20,7 @@ from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.kit.mqtt.wire.events import Message
 from gateway.kit.mqtt.wire.packets import RetainHandling, Subscription
 from gateway.kit.mqtt.wire.session import State
-from gateway.pipeline.flow.uplink import UplinkReport
+from gateway.pipeline.flow.uplink import Uplink, UplinkReport
 from gateway.uplink.mqtt.uplink import MqttUplink
 
 HANDOVER_S: Final = 3.0  # the time for the partner's status to appear, before the pair is reported offline
@@ -71,15 +71,37 @@ class PairedMqttUplink(MqttUplink):
     """An uplink without a will, which has a `StatusConnection` while its gateway publishes."""
 
     def __init__(
-        self, gate: OutputGate, create_status: Callable[[], StatusConnection], **settings: Any
+        self, gate: OutputGate, create_status: Callable[[], StatusConnection] | None, **settings: Any
     ) -> None:
+        """`create_status` is None if there is no status topic."""
         super().__init__(**settings)
         self._gate: Final = gate
         self._create_status: Final = create_status
         self._status: StatusConnection | None = None
+        self._successor: MqttUplink | None = None
+
+    def pass_replies_to(self, successor: Uplink) -> None:
+        """As `PassesReplies.pass_replies_to`."""
+        assert isinstance(successor, MqttUplink)
+        self._successor = successor
+        for token, first, topic, _, payload, _ in self.session.unfinished():
+            if token is None and not first & 1:  # the other messages without a token are retained
+                successor.reply(topic, payload, qos=first >> 1 & 3)
+        for topic, payload, qos in self._messages.replies:
+            successor.reply(topic, payload, qos=qos)
+
+    def reply(self, topic: bytes, payload: bytes, *, qos: int, connection: int = 0) -> None:
+        """As `MqttUplink.reply`. A command may end after this uplink has been replaced."""
+        if self._successor is None:
+            super().reply(topic, payload, qos=qos, connection=connection)
+        else:
+            self._successor.reply(topic, payload, qos=qos)
 
     async def run(self) -> None:
         """Maintain both connections until cancelled."""
+        if self._create_status is None:
+            await super().run()
+            return
         gate = self._gate
         async with running(super().run()):
             while True:

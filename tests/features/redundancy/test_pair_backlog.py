@@ -238,3 +238,21 @@ def test_sparkplug_has_one_session_which_ends_at_the_partners_birth(tmp_path):
         rig.check(values, changes=4)
 
     scenario(tmp_path, play, SPARKPLUG)
+
+
+def test_a_retained_value_is_restored_after_a_delayed_message_of_the_former_active_gateway(tmp_path):
+    async def play(rig):
+        def setpoints():
+            return [payload["v"] for payload in rig.payloads("north/plc/setpoint") if not payload.get("h")]
+
+        rig.network.cut(1, BROKER)
+        rig.registers[1] = 1
+        await asyncio.sleep(2)
+        await rig.switch()
+        rig.registers[1] = 2
+        await asyncio.sleep(8)
+        rig.heal()
+        await asyncio.sleep(15)
+        assert setpoints()[-3:] == [2, 1, 2]
+
+    scenario(tmp_path, play)

@@ -206,3 +206,30 @@ def test_an_old_copy_that_arrives_long_after_a_reconnection_is_not_executed(tmp_
             assert await rig.outcome(1) == "sent"
 
     run(main())
+
+
+@pytest.mark.parametrize("is_finished", [False, True])
+def test_a_response_survives_the_recall_of_unconfirmed_values(tmp_path, is_finished):
+    site = command_site()
+    site["links"]["plc"]["timeout"] = "5s"
+
+    async def main():
+        async with CommandRig(tmp_path, site) as rig:
+            await rig.lead(1)
+            await rig[2].kill()
+            await asyncio.sleep(5)
+            rig.network.cut(1, BROKER)
+            await asyncio.sleep(3)
+            rig.responds_to_writes = is_finished
+            rig.send(7, "first")
+            await asyncio.sleep(1)
+            for stream in list(rig.network.streams):
+                if (stream.host, stream.peer.host) == (1, BROKER):
+                    stream.reset()
+                    stream.peer.reset()
+            rig.heal()
+            await asyncio.sleep(10)
+            assert rig.written() == [(1, 7)]
+            assert [reply["outcome"] for reply in rig.replies()] == ["sent" if is_finished else "unknown"]
+
+    run(main())

@@ -7,6 +7,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
+from gateway.core.batch import Cause
+from gateway.features.redundancy.backlog.readings import Readings
 from gateway.features.redundancy.backlog.verdicts import Verdict
 from gateway.pipeline.flow.outbox import Entry, Outbox, Position
 
@@ -46,6 +48,8 @@ class PairOutbox(Outbox):
         self.has_current_values = False  # its rule publishes the values of tags, not events or rows
         self.needs_current_values = False
         self.is_current_withheld = False  # the receiver may have got a current value only as history
+        self.overdue: dict[Readings, int] = {}  # the times of scans that were too old to be sent as current
+        self.has_recalled = False  # an earlier connection may still deliver live records
         self.on_recall: Callable[[], None] = lambda: None  # as `RecallsRecords.on_recall`
         self._screen: Final = screen
         self._wake_consumer: Final = wake
@@ -129,6 +133,10 @@ class PairOutbox(Outbox):
             self._wake_consumer()
         if self.needs_recall():
             self.on_recall()
+        if self.overdue:
+            waiting = {scan: at_ns for scan, at_ns in self.overdue.items() if scan.has_reading_of(at_ns)}
+            self.is_current_withheld |= waiting != self.overdue
+            self.overdue = waiting
         if self.is_current_withheld and self.is_online and not self.has_backlog:
             self.is_current_withheld, self.needs_current_values = False, True
         if self.is_server and self._sent is not None and not self._selected and not self.has_backlog:
@@ -149,6 +157,7 @@ class PairOutbox(Outbox):
 
     def requeue(self, entry: Entry) -> None:
         """As `Outbox.requeue`. The selected records return too, because they must not overtake it."""
+        self.has_recalled |= self.has_current_values and entry.batch.cause is not Cause.HISTORY
         for returned in (entry, *self._clear_selection()):
             super().requeue(returned)
 

@@ -135,6 +135,7 @@ class Backlog(PairPart):
     def _on_duty(self) -> None:
         self._screen.set_partner(self._read(self._pair.spec.partner))
         self._screen.follow_duty(self._hub.position)
+        self._screen.duty_change_ns = self._pair.ports.clock.monotonic_ns()
         self._republish_in_s = 0
         if self._pair.gate.duty in {Duty.ACTIVE, Duty.ISOLATED}:
             self._request_current_values()
@@ -147,11 +148,13 @@ class Backlog(PairPart):
 
     def each_second(self) -> None:
         """Apply the partner's latest report."""
-        before, report = self._screen.partner.duties[-1:], self._read(self._pair.spec.partner)
+        before, report = self._screen.partner, self._read(self._pair.spec.partner)
         self._screen.set_partner(report)
-        if self._screen.is_contested or report.duties[-1:] != before:
+        if has_changed := (report.duties[-1:], report.recalls) != (before.duties[-1:], before.recalls):
+            self._screen.duty_change_ns = self._pair.ports.clock.monotonic_ns()
+        if has_changed or self._screen.is_contested:
             self._screen.contested_upto = self._hub.position
-        if report.duties and report.duties[-1:] != before and report.duties[-1][1][1] != OPEN_END:
+        if has_changed and report.duties and report.duties[-1][1][1] != OPEN_END:
             self._republish_in_s = _REPUBLISH_AFTER_S  # both have published, and its values may be the last
         elif self._republish_in_s:
             self._republish_in_s -= 1
@@ -162,6 +165,9 @@ class Backlog(PairPart):
     def _sweep(self) -> None:
         for delivery, outbox in self._progress.outboxes():
             outbox.sweep()
+            if outbox.has_recalled and outbox.is_online:  # the receiver has dropped the earlier connection
+                outbox.has_recalled = False
+                self._progress.recalls += 1
             if outbox.needs_current_values and not self._hub.is_blocked():
                 outbox.needs_current_values = False
                 self._hub.resend(delivery.stream)

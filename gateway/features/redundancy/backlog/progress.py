@@ -7,7 +7,6 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from gateway.api.ports import Configuration, Ports
-from gateway.core.batch import Batch
 from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout, Priority
 from gateway.disk.record import Position
@@ -67,7 +66,7 @@ class Progress:
         self._keys: dict[Layout, str] = {}
         self._timed: Final[list[TimedMark]] = []
         self._duties: Final[list[tuple[Position, Position]]] = []
-        self._duty_ns = 0  # when the last duty began
+        self.recalls = 0  # as `Report.recalls`
         self._checkpoints: list[_Checkpoint] = []
         self._durable: Reads = {}
         self._streams: dict[str, Delivered] = {}
@@ -145,7 +144,6 @@ class Progress:
     def start_duty(self) -> None:
         """Record that this gateway publishes from now on."""
         self.trust_totals()
-        self._duty_ns = self._ports.clock.monotonic_ns()
         self._duties.append((self._hub.position, (self._journal.epoch, OPEN_END)))
         self._merge_duties()
 
@@ -163,13 +161,6 @@ class Progress:
         if position[0] != self._journal.epoch and (not self.marks or position <= self.marks[0].before):
             return True
         return any(after < position <= upto for after, upto in self._duties)
-
-    def was_polled_before_duty(self, batch: Batch) -> bool:
-        """Return whether a record of this run repeats a scan from before this gateway began to publish."""
-        if not 0 < batch.monotonic_ns < self._duty_ns:
-            return False
-        readings = self.readings.get(self.key_of(batch.layout))
-        return readings is not None and readings.every_ns is not None
 
     def sources(self, period: Period) -> Iterator[str]:
         """Yield the drivers' layouts that this gateway may have read in a period."""
@@ -225,7 +216,12 @@ class Progress:
         self._checkpoints = [checkpoint for checkpoint in self._checkpoints if checkpoint.position > oldest]
         self._merge_duties()
         return Report(
-            streams=self._streams, durable=self._durable, marks=self.marks, duties=self._duties, epoch=end[0]
+            streams=self._streams,
+            durable=self._durable,
+            marks=self.marks,
+            duties=self._duties,
+            epoch=end[0],
+            recalls=self.recalls,
         )
 
     def _checkpoint(self, upto: Position) -> _Checkpoint | None:

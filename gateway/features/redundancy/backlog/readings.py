@@ -65,6 +65,17 @@ class Readings:
             self.snapshot, self._since_ns = snapshot, None
             snapshot.watchers += (self._on_batch,)
 
+    def has_reading_of(self, read_ns: int) -> bool:
+        """Return whether any current value was read at this time."""
+        times = [] if self.snapshot is None else self.snapshot.monotonic_ns
+        return read_ns in times if isinstance(times, list) else read_ns == times
+
+    def was_overdue(self, batch: Batch, at_ns: int) -> bool:
+        """Return whether a successful scan should have been followed by another before a time."""
+        if self.every_ns is None or _lacks_reading(batch.quality):
+            return False
+        return batch.monotonic_ns + self.every_ns + _JITTER_NS < at_ns
+
     def _on_batch(self, batch: Batch) -> None:
         if batch.cause is Cause.HISTORY:
             return

@@ -47,6 +47,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     marks: Sequence[Mark] = ()
     duties: Sequence[tuple[Position, Position]] = ()  # the ranges (after, upto] in which it published
     epoch: int = 0
+    recalls: int = 0  # reconnections after which recalled live records can no longer arrive
 
 
 class _Stored(msgspec.Struct, frozen=True):
@@ -56,6 +57,7 @@ class _Stored(msgspec.Struct, frozen=True):
     marks: Sequence[Mark]
     duties: Sequence[tuple[Position, Position]]
     epoch: int
+    recalls: int = 0
 
 
 def encode_report(report: Report, layouts: Sequence[str]) -> bytes:
@@ -64,7 +66,7 @@ def encode_report(report: Report, layouts: Sequence[str]) -> bytes:
     indexes = {identity: index for index, identity in enumerate(tables)}
     streams = {key: (s.since, s.revision, indexes[id(s.reads)]) for key, s in report.streams.items()}
     rows = [list(map(reads.get, layouts)) for reads in tables.values()]
-    return pack(_Stored(1, rows, streams, report.marks, report.duties, report.epoch))
+    return pack(_Stored(1, rows, streams, report.marks, report.duties, report.epoch, report.recalls))
 
 
 def pack(value: object) -> bytes:
@@ -94,6 +96,7 @@ def decode_report(data: bytes, packed_layouts: bytes) -> Report:
             marks=stored.marks,
             duties=stored.duties,
             epoch=stored.epoch,
+            recalls=stored.recalls,
         )
     except (*DECODE_ERRORS, zlib.error, ValueError, IndexError) as error:
         raise RemoteProtocolError(f"invalid delivery report: {error}") from error

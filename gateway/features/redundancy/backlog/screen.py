@@ -12,7 +12,7 @@ from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.features.redundancy.backlog.marks import Period, period_of
 from gateway.features.redundancy.backlog.outbox import PairOutbox
 from gateway.features.redundancy.backlog.progress import Progress
-from gateway.features.redundancy.backlog.readings import has_no_reading
+from gateway.features.redundancy.backlog.readings import Readings, has_no_reading
 from gateway.features.redundancy.backlog.report import Report
 from gateway.features.redundancy.backlog.verdicts import Verdict, verdict_of
 from gateway.features.redundancy.ports import PairRole
@@ -27,6 +27,7 @@ class RecordScreen:
         self.released = 0
         self.backfilled = 0
         self.contested_upto: Position = (0, 0)  # until here, the partner may have been publishing
+        self.duty_change_ns = 0  # when the duty of either gateway last changed
         self._gate: Final = gate
         self._role: Final = role
         self._progress: Final = progress
@@ -121,14 +122,25 @@ class RecordScreen:
         if outbox.is_server:
             return
         if self._is_live(outbox, entry):
-            if not (entry.is_historical and self.may_be_overtaken(outbox, entry)):
-                if entry.batch.quality and self._progress.was_polled_before_duty(entry.batch):
-                    entry.batch = _without_stale_values(entry.batch)
+            batch = entry.batch
+            if entry.is_historical and self.may_be_overtaken(outbox, entry):
+                outbox.is_current_withheld = True
+            elif (
+                not 0 < batch.monotonic_ns < self.duty_change_ns or (readings := self._polled(batch)) is None
+            ):
                 return
-            outbox.is_current_withheld = True
+            elif outbox.has_current_values and readings.was_overdue(batch, self.duty_change_ns):
+                outbox.overdue[readings] = batch.monotonic_ns
+            else:
+                entry.batch = _without_stale_values(batch)
+                return
         self.backfilled += 1
         entry.is_historical = True
         entry.batch = msgspec.structs.replace(entry.batch, cause=Cause.HISTORY)
+
+    def _polled(self, batch: Batch) -> Readings | None:
+        readings = self._progress.readings.get(self._progress.key_of(batch.layout))
+        return None if readings is None or readings.every_ns is None else readings
 
 
 def _without_stale_values(batch: Batch) -> Batch:

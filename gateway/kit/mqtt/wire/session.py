@@ -11,11 +11,11 @@ from gateway.kit.mqtt.wire.connection import ClientConnection, State
 from gateway.kit.mqtt.wire.events import (
     Message,
 )
-from gateway.kit.mqtt.wire.outgoing import Entry
 from gateway.kit.mqtt.wire.packets import (
     Subscription,
 )
 from gateway.kit.mqtt.wire.properties import Properties
+from gateway.kit.mqtt.wire.publisher import Entry
 from gateway.kit.mqtt.wire.reasons import ReasonCode
 from gateway.kit.mqtt.wire.settings import Settings
 from gateway.kit.mqtt.wire.terms import Version
@@ -148,6 +148,10 @@ class ClientSession(ClientConnection):
         """Return the unacknowledged QoS 1 and 2 publishes sent on this connection, by packet identifier."""
         waiting = set(self._outgoing.waiting)
         return {key: entry for key, entry in self._outgoing.in_flight.items() if key not in waiting}
+
+    def unfinished(self) -> list[Entry]:
+        """Return all unacknowledged QoS 1 and 2 publishes, including those that wait for retransmission."""
+        return list(self._outgoing.in_flight.values())
 
     def send_waiting(self, count_max: int) -> int:
         """Resend up to `count_max` waiting publishes (for `Settings.is_paced`).
