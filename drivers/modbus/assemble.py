@@ -22,7 +22,6 @@ from drivers.modbus.polling.scan_parts import ScanCompiler, ScanParts, device_mo
 from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
-from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ADDRESS_COUNT
 from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
@@ -206,7 +205,11 @@ def _link(spec: LinkSpec) -> ModbusLink:
 
 def _is_broadcast(link: ModbusLink, device: DeviceSpec) -> bool:
     """Return whether the device is the serial broadcast address (MODBUS over Serial Line V1.02 §2.2)."""
-    return link.transport in SERIAL_FRAMING and device_model(device).unit == BROADCAST
+    if link.transport not in SERIAL_FRAMING:
+        return False
+    from drivers.modbus.wire.line import BROADCAST
+
+    return device_model(device).unit == BROADCAST
 
 
 def _broadcast_problems(link: LinkSpec, device: DeviceSpec) -> Iterable[Problem]:

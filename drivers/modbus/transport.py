@@ -5,26 +5,30 @@ and timing estimates.
 from __future__ import annotations
 
 import ssl
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from drivers.modbus.link import NETWORK, SERIAL_FRAMING, ModbusLink
 from drivers.modbus.planner import Cost
 from drivers.modbus.wire.client import ClientSession
-from drivers.modbus.wire.line import Mode, Timing
-from drivers.modbus.wire.line_client import LineClientSession
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
 from gateway.aio.transport.tcp import TcpOpener
 from gateway.config.keys.lines import Line
 from gateway.core.clock import Clock
 from gateway.kit.link_keys import backoff_of
 
-AnySession: TypeAlias = ClientSession | LineClientSession
+if TYPE_CHECKING:
+    from drivers.modbus.wire.line import Mode, Timing
+    from drivers.modbus.wire.line_client import LineClientSession
+
+AnySession: TypeAlias = "ClientSession | LineClientSession"
 _MBAP_OVERHEAD: Final = 7  # bytes of a Modbus TCP frame besides its PDU, as `planner.Cost` counts them
 _OPEN_S_MIN: Final = 1.0  # minimum connect timeout, however short the response timeout is
 
 
 def framing_mode(link: ModbusLink) -> Mode:
     """Return the framing mode, RTU or ASCII, of a link with serial framing."""
+    from drivers.modbus.wire.line import Mode
+
     return Mode.ASCII if link.transport.startswith("ascii") else Mode.RTU
 
 
@@ -37,6 +41,8 @@ def make_session(link: ModbusLink) -> AnySession:
             has_datagrams=is_udp,
             ignores_transaction=link.ignore_transaction_id,
         )
+    from drivers.modbus.wire.line_client import LineClientSession
+
     return LineClientSession(mode=framing_mode(link), timing=_timing(link), has_echo=link.echo)
 
 
@@ -78,6 +84,8 @@ def frame_bytes(link: ModbusLink, cost: Cost) -> int:
 
 def line_timing(mode: Mode, line: Line | None, *, turnaround_ns: int = 0) -> Timing:
     """Return the timing for a serial port, or for serial framing over TCP if `line` is None."""
+    from drivers.modbus.wire.line import Timing
+
     if line is None:
         return Timing.over_tcp(turnaround_ns=turnaround_ns)
     return Timing.serial(

@@ -16,7 +16,6 @@ from typing import Annotated, Any, Final
 
 from pydantic import BeforeValidator, Field
 
-from gateway.config.draft import DraftTag, tag_lines
 from gateway.config.faults import Collector, validate
 from gateway.config.kinds import Kinds
 from gateway.config.model import UID, takes_uid, uid_of
@@ -118,6 +117,8 @@ def parse_stored(data: bytes) -> StoredDevices:
 
 def format_stored(pattern: str, devices: StoredDevices) -> bytes:
     """Serialise a pattern's devices as the content of its file."""
+    from gateway.config.draft import DraftTag, tag_lines
+
     lines = tag_lines((DraftTag(name, keys) for name, keys in devices.items()), indent=2)
     return "\n".join([f"{_HEADER.format(pattern=pattern)}{DEVICES}:", *lines, ""]).encode()
 

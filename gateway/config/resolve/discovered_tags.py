@@ -14,7 +14,6 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from gateway.config.draft import DraftTag, tag_lines
 from gateway.config.faults import Collector
 from gateway.config.kinds import Kinds
 from gateway.config.model import UID
@@ -137,6 +136,8 @@ class DeviceDiscovery(msgspec.Struct, frozen=True):
 
     def text(self, device: str) -> bytes:
         """Serialise the tags as the content of the device's file."""
+        from gateway.config.draft import DraftTag, tag_lines
+
         lines = [_HEADER.format(device=device)]
         paths = {name: {"at": path} for name, path in self.paths.items()}
         for section, tags in ((TAGS, self.tags), (GONE, self.gone), (PATHS, paths)):

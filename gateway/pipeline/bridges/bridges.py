@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.bounded import Bound, Level
@@ -26,13 +26,15 @@ from gateway.core.tasks import Launch
 from gateway.pipeline.bridges.active_route import EDGES_MAX, ActiveRoute, Report
 from gateway.pipeline.bridges.backlog import CURRENT_NS, Backlog
 from gateway.pipeline.bridges.comparison import Comparison, DeviceHas, Read
-from gateway.pipeline.bridges.lane import Lane
 from gateway.pipeline.bridges.loop_detector import LoopDetector
 from gateway.pipeline.bridges.route import TARGET_STREAM, Bridge, BridgePlan, Route, TargetKind
-from gateway.pipeline.bridges.standby import BridgeStandby
 from gateway.pipeline.bridges.status import BridgeStatus, bridge_status, bridge_warnings
 from gateway.pipeline.flow.reporting.batch_rows import is_copy_of_misdated, item_at
 from gateway.pipeline.flow.service import FlowService, Subscription
+
+if TYPE_CHECKING:
+    from gateway.pipeline.bridges.lane import Lane
+    from gateway.pipeline.bridges.standby import BridgeStandby
 
 _log = logging.getLogger("gateway.bridge")
 
@@ -83,6 +85,8 @@ class Bridges(FlowService[BridgePlan]):
         self._standby: BridgeStandby | None = None
         self._unsubscribe: Callable[[], None] | None = None
         if gate is not None and gate.duty is not Duty.SINGLE:
+            from gateway.pipeline.bridges.standby import BridgeStandby
+
             self._standby = BridgeStandby(gate, read=read, device_has=device_has, clock=clock)
             self._unsubscribe = gate.on_change(self._on_duty)
 
@@ -207,6 +211,8 @@ class Bridges(FlowService[BridgePlan]):
         self._lanes = {name: lane for name, lane in self._lanes.items() if lane.routes}
 
     def _active_route(self, route: Route, previous: Mapping[Route, ActiveRoute]) -> ActiveRoute:
+        from gateway.pipeline.bridges.lane import Lane
+
         device = route.target.device
         if device not in self._lanes:
             self._lanes[device] = Lane(

@@ -13,9 +13,7 @@ from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.ageing import Ageing
 from gateway.pipeline.flow.calculated.counters import Count
-from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.expressions import BlockExpressions
 from gateway.pipeline.flow.frozen_values import FrozenValues
 from gateway.pipeline.flow.hub_view import Windows
 from gateway.pipeline.flow.image import Image
@@ -36,7 +34,9 @@ from gateway.pipeline.flow.times.source_times import SourceTimes
 
 if TYPE_CHECKING:
     from gateway.pipeline.flow.calculated.shared_totals import Total
+    from gateway.pipeline.flow.calculated.virtual import VirtualTags
     from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
+    from gateway.pipeline.flow.expressions import BlockExpressions
 
 
 HOLD_NS_MAX: Final = 20_000_000
@@ -167,6 +167,8 @@ class Hub:
 
             self._spans = VirtualTagsWithSpans(plan, now_ns=self._clock.monotonic_ns(), counts=counts)
         if plan.points:
+            from gateway.pipeline.flow.calculated.virtual import VirtualTags
+
             self.virtual = self._spans or VirtualTags(plan, now_ns=self._clock.monotonic_ns(), counts=counts)
             self._late_calculation = LateCalculation(self.virtual)
             self.virtual.adopt(before, self.image)

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.staleness import Staleness
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.calculated.virtual import VirtualTags
 
 
 class Windows(Protocol):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -13,7 +14,9 @@ from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.point import Value
 from gateway.core.ports import CommandTarget, RoundingTarget, SelectTarget, validate_command
 from gateway.core.values.raw_conversion import RawConversion
-from gateway.pipeline.flow.expressions import TagExpression, Write
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.expressions import TagExpression, Write
 
 
 class ScaledTarget:

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -24,7 +24,6 @@ from gateway.disk.segment import Segment
 from gateway.disk.writer import Group, Notify, State
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
-from gateway.pipeline.journal.columnar.scheduler import Compactor
 from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.jobs import Jobs, WriteMode
@@ -32,12 +31,14 @@ from gateway.pipeline.journal.lanes.lane import Lane, StreamBatch
 from gateway.pipeline.journal.lanes.lane_recovery import LaneRecovery
 from gateway.pipeline.journal.layout_codec import RECONSTRUCTED_MAX, Layouts
 from gateway.pipeline.journal.losses import HistoryCounts, Loss
-from gateway.pipeline.journal.queries.historian import Historian
-from gateway.pipeline.journal.queries.lane_scan import HistoryLane
 from gateway.pipeline.journal.reader import Reader
-from gateway.pipeline.journal.retention import ReferencedFiles, Retention, RetentionStats
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.journal.stats import JournalStats, lane_stats
+
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.columnar.scheduler import Compactor
+    from gateway.pipeline.journal.queries.historian import Historian
+    from gateway.pipeline.journal.retention import ReferencedFiles, Retention, RetentionStats
 
 QUARANTINE_LISTED_MAX: Final = 256  # corrupt ranges that are listed; further ones are only counted
 _QUARANTINE_KNOWN_MAX: Final = 65536  # corrupt ranges remembered, so that two readers do not count one twice
@@ -378,6 +379,9 @@ class Journal:
 
     def historian(self) -> Historian:
         """Return a `Historian` that runs history queries on one worker thread."""
+        from gateway.pipeline.journal.queries.historian import Historian
+        from gateway.pipeline.journal.queries.lane_scan import HistoryLane
+
         return Historian(
             [
                 HistoryLane(lane.priority.name.lower(), lane.log, lane.segment_indexes, self._boots)
@@ -412,6 +416,8 @@ class Journal:
         elif self.retention is not None:
             self.retention.set_limits(keep_ns=keep_ns, max_bytes=max_bytes)
         else:
+            from gateway.pipeline.journal.retention import Retention
+
             self.retention = Retention(
                 keep_ns=keep_ns,
                 max_bytes=max_bytes,
@@ -426,6 +432,8 @@ class Journal:
 
         Only the historian can read a compacted segment; a `Reader` finds only its undelivered records.
         """
+        from gateway.pipeline.journal.columnar.scheduler import Compactor
+
         self.set_history_limits(keep_ns=limits.longest_ns, max_bytes=limits.max_bytes)
         assert self.retention is not None
         self.retention.keeps_aggregates = bool(limits.aggregates_keep_ns)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import msgspec
 
 from gateway.disk.record import Damage, Position
 from gateway.disk.writer import State
 from gateway.pipeline.journal.lanes.lane import Lane
-from gateway.pipeline.journal.retention import RetentionStats
+
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.retention import RetentionStats
 
 
 class CursorStats(msgspec.Struct, frozen=True, kw_only=True):

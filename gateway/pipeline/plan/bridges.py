@@ -36,8 +36,6 @@ from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.flow.stream import Stream
 from gateway.pipeline.plan.flow_graph import shortest_path
 from gateway.pipeline.plan.subscriptions import to_report_policy
-from gateway.pipeline.translate.expressions.expression import KIND_OF, ExpressionError, compile_expression
-from gateway.pipeline.translate.expressions.expression_inverse import invert
 
 CYCLE_SHOWN_MAX: Final = 12  # maximum number of points listed for a cycle
 
@@ -210,6 +208,9 @@ def _inverses(site: Site, problems: list[Problem]) -> dict[tuple[str, str], Inve
 def _inverse(
     site: Site, model: CalculatedTag, point: ExposedPoint, problems: list[Problem]
 ) -> InverseMapping | None:
+    from gateway.pipeline.translate.expressions.expression import KIND_OF, ExpressionError, compile_expression
+    from gateway.pipeline.translate.expressions.expression_inverse import invert
+
     device, _, tag = model.source.partition("/")
     kind = site.devices[device].tags[tag].point.type
     assert model.expr is not None

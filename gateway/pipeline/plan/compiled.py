@@ -20,9 +20,11 @@ from gateway.config.parsing.bounded_read import digest_of_file
 from gateway.config.parsing.sources import Sources
 from gateway.config.plugins.packages import PluginError
 from gateway.config.resolve.devices import scan_names
+from gateway.config.resolve.loops import TopicLink
 from gateway.config.server_events import event_point, server_events
 from gateway.config.site import DeviceSpec, LinkSpec, Site
-from gateway.config.tags.device_tags import summary_of
+from gateway.config.tags.device_tags import filter_tags, summary_of
+from gateway.config.tags.virtual import is_instantaneous
 from gateway.core.driver import (
     AdaptingLink,
     CompiledLink,
@@ -46,10 +48,8 @@ from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.plan.bridges import compile_bridges
 from gateway.pipeline.plan.calculated.expressions import Expressions, compile_expressions
 from gateway.pipeline.plan.calculated.resettable_counters import resettable_counter_blocks
-from gateway.pipeline.plan.calculated.virtual import compile_virtual
 from gateway.pipeline.plan.disabled import DisabledLink, disabled_layouts
 from gateway.pipeline.plan.history_rule import history_copies, history_streams
-from gateway.pipeline.plan.loops import check_loops
 from gateway.pipeline.plan.partial_layouts import partial_layouts
 from gateway.pipeline.plan.planners import PlanInput, Planners
 from gateway.pipeline.plan.plugins import load_link_compiler, load_server_compiler
@@ -203,7 +203,7 @@ def compile_site(
     layouts_known = [layout for layout in layouts_known if not isinstance(layout.points, TemplatePoints)]
     read = [*layouts, *(group.layout for group in grouped)]
     reusable = [layout for layout in layouts_known if layout not in outdated]
-    virtual, virtual_problems = compile_virtual(site, read, known=reusable, windows=grouped)
+    virtual, virtual_problems = _compile_calculated(site, read, reusable, grouped)
     problems.extend(virtual_problems)
     layouts.extend(virtual.layouts)
     windows = None
@@ -220,7 +220,10 @@ def compile_site(
     current_layouts = [with_current_uids(with_current_labels(layout, site), site) for layout in layouts]
     problems.extend(check_rules(site, current_layouts))
     problems.extend(check_commands(site, current_layouts))
-    problems.extend(check_loops(site, links.values(), current_layouts, virtual, windows))
+    if topic_links := [link for link in links.values() if isinstance(link, TopicLink)]:
+        from gateway.pipeline.plan.loops import check_loops
+
+        problems.extend(check_loops(site, topic_links, current_layouts, virtual, windows))
     notes = tuple(note_layouts(site, layouts_known))
     servers: dict[str, CompiledServer] = {}
     for name, spec in site.links.items():
@@ -289,6 +292,16 @@ def _compile_link(site: Site, spec: LinkSpec, devices: Sequence[DeviceSpec]) -> 
 def _ignoring_disabled(parts: CompiledLink, site: Site) -> CompiledLink:
     devices = site.disabled_devices_of(parts.link.name)
     return parts.ignoring(devices) if devices and isinstance(parts, IgnoringLink) else parts
+
+
+def _compile_calculated(
+    site: Site, read: list[Layout], known: list[Layout], windows: Iterable[GroupedWindowTags]
+) -> tuple[VirtualPlan, list[Problem]]:
+    if not any(filter_tags(device.tags, is_instantaneous) for device in site.devices.values()):
+        return VirtualPlan(), []
+    from gateway.pipeline.plan.calculated.virtual import compile_virtual
+
+    return compile_virtual(site, read, known=known, windows=windows)
 
 
 def _grouped_windows(site: Site, previous: Iterable[Layout]) -> Sequence[GroupedWindowTags]:

@@ -62,15 +62,12 @@ class _Output(NamedTuple):
 
 def check_loops(
     site: Site,
-    links: Iterable[object],
+    topic_links: Sequence[TopicLink],
     layouts: Iterable[Layout],
     virtual: VirtualPlan,
     windows: WindowPlan | None,
 ) -> list[Problem]:
     """Return a problem for each rule or device whose messages would come back to their source."""
-    topic_links = [link for link in links if isinstance(link, TopicLink)]
-    if not topic_links:
-        return []
     commands = [output for link in topic_links for output in link.command_outputs()]
     graph = _Graph(site, IndexedLayouts.of(layouts), commands)
     graph.add_inputs(source for link in topic_links for source in link.topic_inputs())

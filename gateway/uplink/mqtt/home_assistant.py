@@ -10,7 +10,6 @@ from gateway.core.point import Layout
 from gateway.pipeline.commands.rules import command_spec
 from gateway.pipeline.plan.rules import map_input_of
 from gateway.pipeline.plan.subscriptions import rule_subscription
-from gateway.pipeline.translate.home_assistant import DiscoverySettings, Entity, discovery, step_buttons
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import attributes_of
 from gateway.pipeline.translate.payload import Format
@@ -31,6 +30,8 @@ def build_discovery(
     if not rules or not isinstance(model, MqttUplink):
         return {}, None
     listener = model.home_assistant
+    from gateway.pipeline.translate.home_assistant import DiscoverySettings, Entity, discovery, step_buttons
+
     settings = DiscoverySettings(
         prefix=listener.prefix,
         gateway=site.public_name,

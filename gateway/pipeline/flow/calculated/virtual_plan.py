@@ -10,8 +10,10 @@ import msgspec
 from gateway.core.aggregates.time_spans import SpanGrid
 from gateway.core.point import Layout, Value
 from gateway.pipeline.flow.calculated.redundant import RedundancyRule
-from gateway.pipeline.flow.expressions import TagExpression
 from gateway.pipeline.translate.expressions.expression_tags import Input
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.expressions import TagExpression
 
 if TYPE_CHECKING:  # a site without detectors does not load them
     from gateway.pipeline.flow.calculated.detection import DetectorSettings

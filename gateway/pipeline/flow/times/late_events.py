@@ -6,16 +6,18 @@ Each consumer gets the events and then the current values again, so it ends in t
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at, select_rows
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.calculated.virtual import VirtualTags
 
 _Results = dict[int, tuple[Value, Quality]]  # by column
 

@@ -14,7 +14,6 @@ from gateway.config.load import ConfigErrors, check
 from gateway.config.site import Site
 from gateway.core.changes.change_plan import Impact, Plan
 from gateway.core.point import Layout
-from gateway.pipeline.plan.advice.dead_ends import dead_ends
 from gateway.pipeline.plan.changes.change_facts import describe
 from gateway.pipeline.plan.compiled import Compiled, Link, compile_site
 from gateway.pipeline.plan.trial.staged_secrets import staged_kinds
@@ -105,6 +104,8 @@ def dry_run_config(
 def _dry_run(
     path: Path, kinds: Kinds, running: RunningSite | None, *, with_effect: bool
 ) -> ConfigDryRunResult:
+    from gateway.pipeline.plan.advice.dead_ends import dead_ends
+
     report = check(path, kinds, before=None if running is None else running.site)
     if report.site is None:
         return ConfigDryRunResult(errors=report.errors, warnings=report.warnings)

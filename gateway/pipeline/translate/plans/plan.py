@@ -13,7 +13,6 @@ from gateway.pipeline.translate.match import Match, select
 from gateway.pipeline.translate.nesting import check_paths
 from gateway.pipeline.translate.payload import SENML, Format
 from gateway.pipeline.translate.plans.plan_device import DevicePlan
-from gateway.pipeline.translate.plans.plan_tag import RawPlan, TagPlan
 from gateway.pipeline.translate.rename import apply_renames, receiver_name
 from gateway.pipeline.translate.rule import RuleSpec, check_rule, sources_of
 from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, placeholder_values
@@ -116,6 +115,8 @@ def _plan(
         return SenmlPlan(rule, layout, selected, topics, fields, gateway=gateway, site=site)
     if isinstance(topics, bytes):
         return DevicePlan(rule, layout, columns, topics, fields, gateway=gateway, site=site)
+    from gateway.pipeline.translate.plans.plan_tag import RawPlan, TagPlan
+
     if rule.format is Format.RAW:
         return RawPlan(layout, topics, binary=rule.binary)
     return TagPlan(rule, layout, topics, fields, gateway=gateway, site=site)
