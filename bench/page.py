@@ -1,1 +1,114 @@
-"""Writes the tables of docs/performance.md."""
+"""Writes the results of a headline run into docs/performance.md, between its `generated` comments."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+from bench.harness.rig import ROOT, RigError
+from bench.operation.costs import ALL, PARTS, THE_PLANT
+from bench.results_file import Results
+
+PAGE: Final = ROOT / "docs" / "performance.md"
+TIMES: Final = "\N{MULTIPLICATION SIGN}"
+_MAXIMUM: Final = ("device all", "floor", "telegraf")
+_PERIODIC: Final = ("10k tags 1s", "floor 1s", "telegraf 1s")
+THROUGHPUT: Final = (  # title, key, and the rows of the gateway and its peers
+    ("10,000 tags each second: CPU, % of a core", "cpu_percent", _PERIODIC),
+    ("… memory, MB", "rss_mb", _PERIODIC),
+    ("… device to subscriber (p99), ms", "p99 ms", _PERIODIC[:2]),
+    ("maximum rate, values/s delivered", "points_per_s", _MAXIMUM),
+    ("… memory, MB", "rss_mb", _MAXIMUM),
+    ("… CPU per value read, µs", "cpu_us_per_point", _MAXIMUM),
+    ("… the same with one request in flight, the default", "cpu_us_per_point", ("as shipped", *_MAXIMUM[1:])),
+)
+HISTORY: Final = (  # title, the gateway's key, the peer's key
+    ("a day of 10,000 tags: bytes per value", "day bytes", "day peer bytes"),
+    ("… CPU for a trend in spans of 3 min, ms", "day ms", "day peer ms"),
+    (
+        "30 days of 200 tags: CPU for a trend in spans of 2 h, ms",
+        "month in hours ms",
+        "month in hours peer ms",
+    ),
+    ("… in spans of 90 min, ms", "month ms", "month peer ms"),
+)
+OPERATIONS: Final = (  # title, row and key of a figure, then of what it is compared with
+    ("reading a value when a tenth change, µs", "device tenth", "cpu_us_per_point",
+     "all change", "device all", "cpu_us_per_point"),
+    ("exporting 96,000 aggregates, s", "history pages", "96,000 rows s",
+     "12,000 aggregates", "history pages", "12,000 rows s"),
+    ("PostgreSQL's work per value of a backlog, µs", "postgres backlog", "server us",
+     "a bare binary COPY", "postgres backlog", "COPY us"),
+    ("reloading 20,000 tags with one changed, s", "reload", "reload s", "a start", "reload", "start s"),
+    *((f"`gateway {name}`, s", "command line", f"{name} s", "`--version`", "command line", "--version s")
+      for name in ("--help", "read", "status")),
+)  # fmt: skip
+RELEASE: Final = {
+    "maximum rate": "all change, rate x",
+    "CPU, 10,000 tags each second": "every second, CPU x",
+    "memory": "every second, memory x",
+    "start-up CPU": "start x",
+}
+
+
+def render_blocks(results: Results) -> dict[str, str]:
+    """Return the text of each generated block. Raises `RigError` if a figure is missing or invalid."""
+    rows = results.rows
+
+    def read(row: str, key: str) -> float:
+        if row not in rows or (value := rows[row].get(key)) is None:
+            raise RigError(f"the results lack the figure {key!r} of the row {row!r}")
+        if rows[row].wrong:
+            raise RigError(f"the row {row!r} delivered wrong values")
+        return value
+
+    throughput = [[title, *_compare(*(read(row, key) for row in names))] for title, key, names in THROUGHPUT]
+    history = [[title, *_compare(*(read("history", key) for key in keys))] for title, *keys in HISTORY]
+    operations = []
+    for title, row, key, other, other_row, other_key in OPERATIONS:
+        own, compared, ratio = _compare(read(row, key), read(other_row, other_key))
+        operations.append([title, own, f"{other}: {compared}", ratio])
+    costs = [
+        [name, PARTS[name].beside if name in PARTS else "", f"{read('costs', f'{name} mb'):.0f}"]
+        + [f"{read('costs', f'{name} {key}'):.2f}" for key in ("start s", "percent")]
+        for name in (*PARTS, ALL, THE_PLANT)
+    ]
+    release = [f"{read('previous release', key):.2f} {TIMES}" for key in RELEASE.values()]
+    backlog_rate = _number(1000 * read("postgres backlog", "backlog k/s"))
+    return {
+        "throughput": _table(["", "gateway", "C program", "ratio", "Telegraf", "ratio"], throughput),
+        "release": _table(["compared with release", *RELEASE], [[rows["previous release"].note, *release]]),
+        "history": _table(["", "gateway", "VictoriaMetrics", "ratio"], history),
+        "operations": _table(["", "time", "compared with", "ratio"], operations),
+        "backlog": f"A backlog drains into PostgreSQL at {backlog_rate} values/s, besides the live values.",
+        "costs": _table(["part", "added to", "memory, MB", "start-up CPU, s", "CPU, % of a core"], costs),
+        "machine": f"The tables were measured with {results.machine}.",
+    }
+
+
+def write_tables(results: Results, page: Path = PAGE) -> None:
+    """Replace all generated blocks of the page, or raise `RigError` and change nothing."""
+    if results.caveat:
+        raise RigError(f"these results cannot be published: {results.caveat}")
+    text = page.read_text()
+    for name, block in render_blocks(results).items():
+        if not (match := re.search(rf"<!-- generated: {name} -->\n(.*?)<!-- end -->", text, re.DOTALL)):
+            raise RigError(f"{page} has no generated block {name!r}")
+        text = f"{text[: match.start(1)]}{block}\n{text[match.end(1) :]}"
+    page.write_text(text)
+
+
+def _number(value: float) -> str:
+    """Format a value with three significant digits."""
+    return f"{float(f'{value:.3g}'):,.10g}"
+
+
+def _compare(own: float, *peers: float) -> list[str]:
+    return [_number(own), *(cell for peer in peers for cell in (_number(peer), f"{own / peer:.2f} {TIMES}"))]
+
+
+def _table(head: Sequence[str], body: Iterable[Sequence[str]]) -> str:
+    lines = ["| " + " | ".join([*cells, *[""] * (len(head) - len(cells))]) + " |" for cells in (head, *body)]
+    return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]])

@@ -107,7 +107,12 @@ def _measure_site_reloads(site: Path, changing: Path, tags: int, folder: Path, p
         row="reload",
         rss_mb=usage.rss_mb,
         peak_mb=usage.peak_mb,
-        extra={"reload x": changed_s / start_s, "reload slowest ms": slowest_ms},
+        extra={
+            "reload s": changed_s,
+            "start s": start_s,
+            "reload x": changed_s / start_s,
+            "reload slowest ms": slowest_ms,
+        },
         lines=[
             f"{tags:,} tags: {cost} with one tag changed",
             f"slowest response: {slowest_ms:.0f} ms; {before_mb:.0f} MB, then {usage.rss_mb:.0f} MB",
