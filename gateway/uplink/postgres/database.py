@@ -94,6 +94,11 @@ class ServerError(GatewayError):
         return _BLAMES.get(self.sqlstate) or _BLAMES.get(self.sqlstate[:2], Blame.DATA)
 
     @property
+    def is_conflict(self) -> bool:
+        """Whether a row violates a unique or exclusion constraint, which ON CONFLICT would have handled."""
+        return self.sqlstate in {"23505", "23P01"}
+
+    @property
     def summary(self) -> str:
         """A description without the server's text."""
         code = f" (SQLSTATE {self.sqlstate:.5})" if self.sqlstate.isalnum() else ""

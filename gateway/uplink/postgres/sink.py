@@ -20,7 +20,7 @@ from gateway.uplink.postgres.rows import RowCodec, RowData
 from gateway.uplink.postgres.samples import Samples
 from gateway.uplink.postgres.schema import check_writable, create_missing
 from gateway.uplink.postgres.sql_text import stable_id
-from gateway.uplink.postgres.writer import Writer
+from gateway.uplink.postgres.writer import UnexpectedDuplicateError, Writer
 
 EXCHANGE_BYTES: Final = 60  # approximate size of a statement's protocol messages, in each direction
 _NO_CHANNEL_BINDING: Final = "channel binding is not supported; the server's certificate is verified instead"
@@ -87,9 +87,16 @@ class PostgresSink(Sink[RowData]):
 
     async def send(self, rows: Sequence[Row[RowData]]) -> Sequence[Refusal[RowData]]:
         assert self._writer is not None
-        self._database.sent_bytes += sum([row.size_bytes for row in rows])
+        size_bytes = sum([row.size_bytes for row in rows])
+        self._database.sent_bytes += size_bytes
         async with self._transaction():
-            refusals = await self._writer.write(rows)
+            try:
+                refusals = await self._writer.write(rows)
+            except UnexpectedDuplicateError:
+                await self._database.run("ROLLBACK")
+                await self._database.run(self._begin)
+                self._database.sent_bytes += size_bytes
+                refusals = await self._writer.write(rows)
         self._writer.committed()
         self.remark = "; ".join(filter(None, [self._login_remark, *self._writer.warnings.values()]))
         return refusals

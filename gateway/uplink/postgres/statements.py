@@ -30,12 +30,14 @@ _SAMPLE_COLUMNS: Final = (
 # The current value of a tag is the one that the gateway reported last, whatever the timestamps are. $18 is
 # the running epoch, and $19 identifies the run. A value of this run outranks all others, because epoch and
 # seq can repeat or decrease when the state directory is replaced. A backlog of earlier runs has `run_id` 0.
-# The result has the ids that `tags` lacks. Their current values are not updated.
+# The result is the number of new samples, and whether `tags` lacks an id. Such a tag gets no current value.
+# Samples are inserted in the order of their index, which is faster. So is an UPDATE, because an upsert locks
+# each row first. The lock in `begin` excludes other writers of these rows, such as a redundant partner.
 _INSERT_SAMPLES: Final = """
     WITH v AS (
         SELECT v.tag_id, b.time, b.epoch, b.seq, v.number, b.uncorrected_time, b.repeat, b.quality,
             b.time_quality, b.is_device_time, nullif(b.missing, 0) AS missing, v.exact::numeric, v.text,
-            v.bytes, b.is_snapshot, b.is_history
+            v.bytes, b.is_snapshot, b.is_history, block
         FROM unnest($1::int4[], $2::int8[], $3::float8[], $4::text[], $5::text[], $6::bytea[])
             v(block, tag_id, number, exact, text, bytes)
         JOIN (SELECT *, timestamptz 'epoch' + time_us * interval '1 microsecond' AS time,
@@ -45,17 +47,24 @@ _INSERT_SAMPLES: Final = """
             b(time_us, uncorrected_us, epoch, seq, repeat, quality, time_quality, is_device_time, missing,
                 is_snapshot, is_history, block)
             ) b USING (block)),
-    stored AS (INSERT INTO {table} ({columns}) SELECT {columns} FROM v {condition} ON CONFLICT DO NOTHING),
+    stored AS (
+        INSERT INTO {table} ({columns}) SELECT {columns} FROM v {condition}
+        ORDER BY tag_id, block {on_conflict} RETURNING 1),
+    newest AS (
+        SELECT DISTINCT ON (name_id) name_id, name_id IS NOT NULL AND NOT is_history AS is_current,
+            CASE WHEN epoch = $18::int8 THEN $19::int8 ELSE 0 END AS run_id, {columns}
+        FROM v LEFT JOIN {tags} t ON t.id = v.tag_id
+        ORDER BY name_id, is_history, epoch = $18 DESC, epoch DESC, seq DESC, repeat DESC),
     updated AS (
-        INSERT INTO {current} AS c (name_id, run_id, {columns})
-        SELECT DISTINCT ON (name_id) name_id, CASE WHEN epoch = $18::int8 THEN $19::int8 ELSE 0 END, {columns}
-        FROM v JOIN {tags} t ON t.id = v.tag_id WHERE NOT is_history
-        ORDER BY name_id, epoch = $18 DESC, epoch DESC, seq DESC, repeat DESC
-        ON CONFLICT (name_id) DO UPDATE SET run_id = excluded.run_id, {assignments}
-        WHERE (excluded.run_id = $19, excluded.epoch, excluded.seq, excluded.repeat)
-            > (c.run_id = $19, c.epoch, c.seq, c.repeat))
-    SELECT tag_id FROM (SELECT DISTINCT tag_id FROM v) d
-    WHERE NOT EXISTS (SELECT FROM {tags} t WHERE t.id = d.tag_id)"""
+        UPDATE {current} c SET run_id = n.run_id, {assignments}
+        FROM newest n WHERE c.name_id = n.name_id AND n.is_current
+            AND (n.run_id = $19, n.epoch, n.seq, n.repeat) > (c.run_id = $19, c.epoch, c.seq, c.repeat)
+        RETURNING 1),
+    added AS (
+        INSERT INTO {current} (name_id, run_id, {columns}) SELECT name_id, run_id, {columns} FROM newest
+        WHERE is_current AND (SELECT count(*) FROM updated) < (SELECT count(*) FROM newest)
+        ON CONFLICT (name_id) DO NOTHING)
+    SELECT count(*), EXISTS (SELECT FROM newest WHERE name_id IS NULL) FROM stored"""
 # `OFFSET 0` keeps the planner from reading all of the index for a join.
 _NOT_STORED_UNDER_ANOTHER_KEY: Final = """
     WHERE NOT EXISTS (SELECT FROM {table} s
@@ -109,11 +118,13 @@ class Statements:
             "tags": tags,
             "current": identifier(schema, "current_samples"),
             "columns": ", ".join(_SAMPLE_COLUMNS),
-            "assignments": ", ".join([f"{name} = excluded.{name}" for name in _SAMPLE_COLUMNS]),
+            "assignments": ", ".join([f"{name} = n.{name}" for name in _SAMPLE_COLUMNS]),
         }
-        self.insert_samples: Final = _INSERT_SAMPLES.format(condition="", **parts)
+        skip = "ON CONFLICT DO NOTHING"
+        self.insert_new_samples: Final = _INSERT_SAMPLES.format(condition="", on_conflict="", **parts)
+        self.insert_samples: Final = _INSERT_SAMPLES.format(condition="", on_conflict=skip, **parts)
         self.insert_samples_checked: Final = _INSERT_SAMPLES.format(
-            condition=_NOT_STORED_UNDER_ANOTHER_KEY.format(table=samples), **parts
+            condition=_NOT_STORED_UNDER_ANOTHER_KEY.format(table=samples), on_conflict=skip, **parts
         )
         self.insert_alarms: Final = f"""
             INSERT INTO {alarms} (time, site, gateway, name, state, priority, device, tag, condition, text,

@@ -7,12 +7,16 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from gateway.uplink.batching.sink import NotReadyError, Refusal, Row
-from gateway.uplink.postgres.database import Database
+from gateway.uplink.postgres.database import Database, ServerError
 from gateway.uplink.postgres.rows import AlarmChange, RowData
 from gateway.uplink.postgres.samples import Block, Samples, Tag, insert_parameters
 from gateway.uplink.postgres.sql_text import json_text, stable_id
 from gateway.uplink.postgres.statements import PREFER_INDEXES, Statements, insert_from_json
 from gateway.uplink.postgres.wide_rows import Table, WideRow
+
+
+class UnexpectedDuplicateError(Exception):
+    """The database already has a sample. The caller must roll back, and write the same rows again."""
 
 
 class Writer:
@@ -41,6 +45,9 @@ class Writer:
         self._known_ids: Final[set[int]] = set()  # committed rows of the table `tags`
         self._new_ids: list[int] = []  # added in the current transaction
         self._is_committed = True
+        # Skipping duplicates costs a second search of the index for each sample. They follow a crash or a
+        # lost response, so the search is omitted after a batch without any. The primary key still applies.
+        self._expects_duplicates = True
 
     async def write(self, rows: Sequence[Row[RowData]]) -> list[Refusal[RowData]]:
         """Insert the rows that the database does not have yet. Return the outdated ones that do not fit."""
@@ -68,6 +75,7 @@ class Writer:
             if await self._write_samples(blocks):
                 self._known_ids.clear()
                 await self._write_tags(blocks)
+                self._expects_duplicates = True
                 await self._write_samples(blocks)  # for their current values
         return refusals
 
@@ -103,14 +111,29 @@ class Writer:
                 snapshots.append(block)
             else:
                 (plain if block.stamp.uncorrected_us is None else correctable).append(block)
-        lacks_tags = bool(plain) and await self._insert(self._statements.insert_samples, plain)
+        lacks_tags = bool(plain) and await self._insert_plain(plain)
         for group in filter(None, (correctable, snapshots)):
             await self._database.run(PREFER_INDEXES)
-            lacks_tags |= await self._insert(self._statements.insert_samples_checked, group)
+            _, has_unknown_tag = await self._insert(self._statements.insert_samples_checked, group)
+            lacks_tags |= has_unknown_tag
         return lacks_tags
 
-    async def _insert(self, statement: str, blocks: Sequence[Block]) -> bool:
-        return bool(await self._database.fetch(statement, *insert_parameters(blocks), *self._run))
+    async def _insert_plain(self, blocks: Sequence[Block]) -> bool:
+        statements = self._statements
+        statement = statements.insert_samples if self._expects_duplicates else statements.insert_new_samples
+        try:
+            stored, lacks_tags = await self._insert(statement, blocks)
+        except ServerError as error:
+            if self._expects_duplicates or not error.is_conflict:
+                raise
+            self._expects_duplicates = True
+            raise UnexpectedDuplicateError from error
+        self._expects_duplicates = stored < sum([len(block.ids) for block in blocks])
+        return lacks_tags
+
+    async def _insert(self, statement: str, blocks: Sequence[Block]) -> tuple[int, bool]:
+        [(stored, lacks_tags)] = await self._database.fetch(statement, *insert_parameters(blocks), *self._run)
+        return stored, lacks_tags
 
     async def _write_alarms(self, changes: Sequence[AlarmChange]) -> None:
         columns = zip(

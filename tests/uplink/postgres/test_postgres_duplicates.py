@@ -1,0 +1,101 @@
+"""Samples and current values in a real PostgreSQL, when records arrive repeatedly and in any order."""
+
+import asyncio
+import random
+from contextlib import nullcontext
+
+import pytest
+
+from gateway.core.batch import Cause, Kind
+from gateway.uplink.batching.sink import BatchRefusedError
+from tests.support.postgres import pgbouncer
+from tests.uplink.postgres.sites import batch_of, layout_of
+
+pytestmark = pytest.mark.interop
+
+PRESS = layout_of(speed="float")
+LAYOUTS = [layout_of(**dict.fromkeys("abcdefgh", kind)) for kind in ("float", "int")]
+CONTENT = """SELECT ARRAY(SELECT value FROM gateway.readings ORDER BY 1),
+    ARRAY(SELECT value FROM gateway.latest ORDER BY tag)"""
+
+
+def random_record(rng, seq):
+    """Return a record of the running epoch 7 or another, whose values occur in no other record."""
+    columns = tuple(rng.choices(range(8), k=rng.randint(1, 4)))
+    return batch_of(
+        rng.choice(LAYOUTS), *range(10 * seq, 10 * seq + len(columns)), seq=seq, columns=columns,
+        epoch=rng.choice([3, 7, 9]), kind=Kind.EVENT, cause=rng.choice([Cause.EVENT] * 3 + [Cause.HISTORY]),
+    )  # fmt: skip
+
+
+def expected_content(records):
+    latest = {}
+    for record in sorted(records, key=lambda record: (record.epoch == 7, record.epoch, record.seq)):
+        if record.cause is not Cause.HISTORY:
+            latest.update(zip(record.columns, record.values, strict=True))
+    values = {value for record in records for value in record.values}
+    return [(sorted(values), [value for _, value in sorted(latest.items())])]
+
+
+@pytest.mark.parametrize(("seed", "is_pooled"), [(1, False), (2, True)])
+def test_the_tables_depend_only_on_the_set_of_records(server, database, make_driver, seed, is_pooled):
+    rng, sent = random.Random(seed), []
+    records = [random_record(rng, seq) for seq in range(100)]
+    with pgbouncer(server) if is_pooled else nullcontext() as port:
+        driver = make_driver(url=database.url(port)).open()
+        for _ in range(25):
+            batch = rng.choices(records, k=rng.randint(1, 4))
+            driver.write(*batch)
+            sent += batch
+            assert database.query(CONTENT) == expected_content(sent)
+
+
+def test_only_the_first_of_unexpected_duplicates_costs_a_second_attempt(server, database, make_driver):
+    driver = make_driver().open()
+
+    def failed_attempts(*seqs):
+        before = server.log.count("duplicate key")
+        for seq in seqs:
+            driver.write(batch_of(PRESS, float(seq), seq=seq))
+        return server.log.count("duplicate key") - before
+
+    assert failed_attempts(1, 2, 3) == 0
+    driver.open()
+    assert failed_attempts(2, 3, 4) == 0
+    assert failed_attempts(1, 2, 3, 5) == 1
+    assert database.query(CONTENT) == [([1, 2, 3, 4, 5], [5])]
+
+
+def test_the_second_attempt_has_all_rows_and_can_be_rejected(database, make_driver):
+    database.execute("CREATE TABLE runs (speed real)", as_owner=True)
+    driver = make_driver().open()
+    database.execute("ALTER TABLE gateway.samples ADD CHECK (number < 9)")
+    first = batch_of(PRESS, 1.0)
+    driver.write(first)
+    with pytest.raises(BatchRefusedError, match="23514"):
+        driver.write(first, batch_of(PRESS, 9.0, seq=9))
+    driver.write(batch_of(PRESS, 2.0, seq=2))
+    wide_rows = make_driver({"table": "runs"}).encode(first)
+    driver.send([*wide_rows, *driver.encode(first, batch_of(layout_of(torque="float"), 3.0, seq=3))])
+    assert database.query(CONTENT) == [([1, 2, 3], [2, 3])]
+    assert database.query("TABLE runs") == [(1,)]
+
+
+def test_both_gateways_of_a_pair_write_at_once(database, make_driver):
+    first, second = make_driver().open(), make_driver()
+    second.epoch = 8
+    second.open()
+
+    async def write(driver):
+        for seq in range(5):
+            own = batch_of(PRESS, 10.0 * driver.epoch + seq, epoch=driver.epoch, seq=seq)
+            shared = batch_of(PRESS, float(seq), epoch=3, seq=seq)
+            assert not await driver.sink.send(driver.encode(own, shared))
+
+    async def overlap():
+        await asyncio.gather(write(first), write(second))
+
+    first.run(overlap())
+    [(values, latest)] = database.query(CONTENT)
+    assert values == [*range(5), *range(70, 75), *range(80, 85)]
+    assert latest in ([74], [84])
