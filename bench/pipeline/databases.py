@@ -81,6 +81,21 @@ class PostgresReceiver:
         rows = [row for name in devices for (row,) in query(f"SELECT to_json(t) FROM {name} t")]
         return [_registers(json.loads(row)) for row in rows]
 
+    def copy_cpu_us(self) -> float:
+        """Empty `samples`, and return the server's CPU time per row for one binary COPY of the same rows.
+
+        They are in the order in which the gateway recorded them.
+        """
+        database = self._database
+        file = f"'{database.server.folder}/samples.copy' (FORMAT binary)"
+        rows = "SELECT s.* FROM gateway.samples s JOIN gateway.tags ON id = tag_id ORDER BY epoch, seq, tag"
+        [(count,)] = database.query("SELECT count(*) FROM gateway.samples")
+        database.execute(f"COPY ({rows}) TO {file}; TRUNCATE gateway.samples")
+        database.execute("CHECKPOINT")
+        before_s = _server_cpu_s(self.server_pid)
+        database.execute(f"COPY gateway.samples FROM {file}")
+        return 1e6 * (_server_cpu_s(self.server_pid) - before_s) / int(count)
+
 
 class InfluxReceiver:
     """Both programs write a line for each scan, without compression."""
@@ -125,6 +140,22 @@ def measure_postgres(programs: Programs, folder: Path, plan: Plan) -> Figures:
         return _measure(lambda: PostgresReceiver(server), programs, folder, plan)
 
 
+def measure_postgres_backlog(programs: Programs, folder: Path, plan: Plan) -> Figures:
+    """Measure the rate at which a backlog drains, and the server's CPU time compared with a bare COPY."""
+    _require("postgresql")
+    folder.mkdir(parents=True, exist_ok=True)
+    with postgres(settings="") as server:
+        receiver = PostgresReceiver(server)
+        with plant(programs, folder, mode=Mode.ALL, units=plan.devices, registers=plan.registers,
+                   ports=plan.connections, logs_reads=False) as load:  # fmt: skip
+            figures = _backlog(receiver, load, folder / "gateway", plan, BACKLOG_BYTES_QUICK)
+        server_us, copy_us = figures.extra["server us"], receiver.copy_cpu_us()
+    figures.row = "postgres backlog"
+    figures.extra |= {"COPY us": copy_us, "COPY x": server_us / copy_us}
+    figures.lines.append(f"the server's CPU time per value: {server_us:.1f} µs; with COPY: {copy_us:.1f} µs")
+    return figures
+
+
 def measure_influx(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure the InfluxDB uplink."""
     _require("influxd")
@@ -150,7 +181,8 @@ def _measure(create: Callable[[], Receiver], programs: Programs, folder: Path, p
         start_spread = gateway(_site(staggered, spread_folder, plan, is_spread=True))
         spread = _live("gateway", start_spread(load, 0, spread_folder), staggered, load, spread_folder, plan)
         other = _live("telegraf", telegraf(load, 0, folder), theirs, load, folder, plan)
-        figures = _backlog(later, load, folder / "backlog", plan)
+        size_bytes = BACKLOG_BYTES if plan.window_s > 10 else BACKLOG_BYTES_QUICK
+        figures = _backlog(later, load, folder / "backlog", plan, size_bytes)
     figures.row, figures.seconds = folder.name, plan.window_s
     figures.read_points_per_s = figures.points_per_s = live.values_per_s
     figures.cpu_percent, figures.cpu_us_per_point = (
@@ -200,13 +232,12 @@ def _live(
     )
 
 
-def _backlog(receiver: Receiver, load: Plant, folder: Path, plan: Plan) -> Figures:
+def _backlog(receiver: Receiver, load: Plant, folder: Path, plan: Plan, size_bytes: int) -> Figures:
     """Measure the delivery of a backlog while the devices are being read. The start-up is not included."""
     subject = Gateway(folder)
     config = write_site(
         subject.config_dir, _site(receiver, folder, plan), modbus_ports=load.ports, mqtt_port=0
     )
-    size_bytes = BACKLOG_BYTES if plan.window_s > 10 else BACKLOG_BYTES_QUICK
     records, _ = journal.write_backlog(config, subject.state, size_bytes=size_bytes)
     try:
         os.kill(receiver.server_pid, signal.SIGSTOP)  # so that delivery starts with the measurement
@@ -214,7 +245,7 @@ def _backlog(receiver: Receiver, load: Plant, folder: Path, plan: Plan) -> Figur
             subject.start()
             wait_for("the backlog in the status", lambda: subject.uplink()["backlog"] >= records)
             waiting, before = subject.uplink()["backlog"], usage_of(subject.running.pid)
-            server_before = _cpu_by_process(receiver.server_pid)
+            server_before_s = _server_cpu_s(receiver.server_pid)
         finally:
             os.kill(receiver.server_pid, signal.SIGCONT)
         wait_for(
@@ -223,8 +254,9 @@ def _backlog(receiver: Receiver, load: Plant, folder: Path, plan: Plan) -> Figur
             within_s=BACKLOG_WITHIN_S,
             every_s=0.1,
         )
-        after, server_after = usage_of(subject.running.pid), _cpu_by_process(receiver.server_pid)
+        after = usage_of(subject.running.pid)
         subject.stop()
+        server_s = _server_cpu_s(receiver.server_pid) - server_before_s  # for all stored values
     finally:
         subject.kill()
     scans = receiver.scans(_devices(plan))
@@ -232,22 +264,25 @@ def _backlog(receiver: Receiver, load: Plant, folder: Path, plan: Plan) -> Figur
         raise RigError(f"the database has only {len(scans)} of {records} scans of the backlog")
     seconds = (after.t_ns - before.t_ns) / 1e9
     rate, cpu_percent = waiting * plan.registers / seconds, 100 * (after.cpu_s - before.cpu_s) / seconds
-    server_s = sum(cpu_s - server_before.get(pid, 0.0) for pid, cpu_s in server_after.items())
     line = (
         f"a backlog of {waiting * plan.registers:,} values in {seconds:.1f} s: {rate:,.0f} values/s. The "
         f"gateway used {cpu_percent:.0f} % of a core, and the server {100 * server_s / seconds:.0f} %"
     )
-    return Figures(row="", wrong=_count_wrong(scans), extra={"backlog k/s": rate / 1000}, lines=[line])
+    extra = {"backlog k/s": rate / 1000, "server us": 1e6 * server_s / sum(map(len, scans))}
+    return Figures(row="", wrong=_count_wrong(scans), extra=extra, lines=[line])
 
 
-def _cpu_by_process(pid: int) -> dict[int, float]:
-    """Return the CPU seconds of a server and of each of its children."""
-    children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    cpu_s = {}
-    for process in (pid, *map(int, children)):
-        with contextlib.suppress(RigError, OSError, KeyError):  # it has just ended
-            cpu_s[process] = usage_of(process).cpu_s
-    return cpu_s
+def _server_cpu_s(pid: int) -> float:
+    """Return the CPU seconds of a server and its children, including those that have ended."""
+    children = Path(f"/proc/{pid}/task/{pid}/children")
+    while True:  # until no child ends in between, which would be counted twice or not at all
+        before, ticks = children.read_text(), 0
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            for process in (str(pid), *before.split()):
+                fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
+                ticks += sum(map(int, fields[11:15]))  # utime, stime, cutime, cstime
+        if children.read_text() == before:
+            return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def _devices(plan: Plan) -> list[str]:
