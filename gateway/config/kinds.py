@@ -14,6 +14,8 @@ if TYPE_CHECKING:  # every driver's plugin may import this module, and models ar
     from gateway.config.models import Device, Exposed, Exposure, Link, ServerLink, Uplink
     from gateway.config.tag import Tag
     from gateway.core.documents.document import DocumentKind
+else:  # `help()` evaluates the annotations of structs
+    DestinationModel = Device = Exposed = Exposure = Link = ServerLink = SourceModel = Tag = object
 
 
 class ServerModels(msgspec.Struct, frozen=True, kw_only=True):

@@ -55,6 +55,8 @@ if TYPE_CHECKING:  # needed only for annotations
     from gateway.core.contracts.connection_test import Tester
     from gateway.core.contracts.map_discovery import MapDiscovery
     from gateway.core.contracts.trust import TrustStore
+else:  # `help()` evaluates the annotations of structs
+    Draft = click = object
 
 CONTRACT: Final = 1
 """Version of the interfaces in `gateway.core.driver` and in this module."""

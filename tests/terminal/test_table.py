@@ -201,7 +201,7 @@ def test_server_shows_its_clients_or_why_it_is_down() -> None:
     )
     text = draw(populated_view(status=plant_status(servers=(up, down))), width=120)
     expected = (
-        "hmi up 0.0.0.0:502  clients 3/64  12 points  7 requests  5 rejected requests  2 rejected clients"
+        "hmi up 0.0.0.0:502  clients 3/64  12 tags  7 requests  5 rejected requests  2 rejected clients"
     )
     assert expected in text
     assert "bus down /dev/ttyS9  no such port  0 tags  0 requests" in text

@@ -23,6 +23,8 @@ if TYPE_CHECKING:  # for annotations only
     from pathlib import Path
 
     from gateway.config.site import DeviceSpec, LinkSpec
+else:  # `help()` evaluates the annotations of structs
+    DeviceSpec = LinkSpec = Path = object
 
 
 class BrowseParameter(msgspec.Struct, frozen=True, kw_only=True):

@@ -20,6 +20,8 @@ if TYPE_CHECKING:  # for annotations only
     from pathlib import Path
 
     from gateway.config.site import DeviceSpec, Site
+else:  # `help()` evaluates the annotations of structs
+    DeviceSpec = Path = Site = object
 
 WAIT_S: Final = 5.0
 """The longest time that a test should wait for one connection attempt or one response."""

@@ -11,6 +11,8 @@ from gateway.core.contracts.browse import Browser
 
 if TYPE_CHECKING:
     from gateway.config.draft import Draft
+else:  # `help()` evaluates the annotations of structs
+    Draft = object
 
 
 class MapDiscovery(msgspec.Struct, frozen=True, kw_only=True):

@@ -67,6 +67,8 @@ from gateway.pipeline.plan.uplink_plugins import compile_uplink
 if TYPE_CHECKING:
     from gateway.pipeline.plan.calculated.window_groups import GroupedWindowTags
     from gateway.pipeline.windows.plan import WindowPlan
+else:  # `help()` evaluates the annotations of structs
+    WindowPlan = object
 
 Plan = TypeVar("Plan")
 
