@@ -11,8 +11,10 @@ from tests.support.source_files import ROOT, project_files, text_of
 TERMS = {
     "reject": (
         r"refus(?:es|ed|ing|als?)",
-        r"connection|refused(?:[:)]|\", | \()|(?:uplinks|outcome|or|and) refused|fhir refusal|refuses the probe"
-        r'|"refusals that|"refused requests"',  # names of counters
+        (
+            r"connection|(?:uplinks|outcome|or|and) refused|fhir refusal|refuses the probe"
+            r'|refused(?:[:)]|", | \()|"refusals that|"refused requests"'  # released values and counters
+        ),
     ),
     "directory": (
         r"(?:sub)?folders?",

@@ -21,7 +21,7 @@ PLUGIN = HwmonPlugin()
 Commands are those of click. `scan()` returns `gateway scan hwmon …`:
 
 ```python
-    def scan(self) -> click.Command:
+    def scan(self) -> Command:
         from hwmon.sensors import scan
 
         return scan
@@ -45,7 +45,7 @@ from gateway.core.validation import CustomValidator, Validate
 if TYPE_CHECKING:  # needed only for annotations
     from pathlib import Path
 
-    import click
+    from click import Command, Option
 
     from gateway.config.draft import Draft
     from gateway.config.kinds import DocumentModels, DriverModels
@@ -56,7 +56,7 @@ if TYPE_CHECKING:  # needed only for annotations
     from gateway.core.contracts.map_discovery import MapDiscovery
     from gateway.core.contracts.trust import TrustStore
 else:  # `help()` evaluates the annotations of structs
-    Draft = click = object
+    Draft = Command = Option = object
 
 CONTRACT: Final = 1
 """Version of the interfaces in `gateway.core.driver` and in this module."""
@@ -109,7 +109,7 @@ class ImportFormat(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     note: str = ""  # shown after the name in the help
     read: Callable[..., Draft]
-    options: Sequence[click.Option] = ()
+    options: Sequence[Option] = ()
     asks_device: bool = False
 
 
@@ -194,11 +194,11 @@ class DriverPlugin:
 
     # Commands for commissioning
 
-    def probe(self) -> click.Command | None:
+    def probe(self) -> Command | None:
         """Return the command `gateway probe KIND …`, which queries one device manually."""
         return None
 
-    def scan(self) -> click.Command | None:
+    def scan(self) -> Command | None:
         """Return the command `gateway scan KIND …`, which finds devices and their addresses without writing
         to them.
 
@@ -206,7 +206,7 @@ class DriverPlugin:
         """
         return None
 
-    def simulate(self) -> click.Command | None:
+    def simulate(self) -> Command | None:
         """Return the command `gateway simulate KIND …`, which simulates devices."""
         return None
 
@@ -237,7 +237,7 @@ class DriverPlugin:
         """
         return False
 
-    def command(self) -> click.Command | None:
+    def command(self) -> Command | None:
         """Return the command `gateway KIND …`, usually a group of further commands for this protocol."""
         return None
 
