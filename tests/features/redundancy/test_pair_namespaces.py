@@ -72,6 +72,9 @@ class Shift(NamespaceSite):
         self.until(is_written, "a write")
         return self.rounds
 
+    def await_all_rows(self):
+        self.until(lambda: set(range(1, self.count + 1)) <= set(self.rows("plc")), "all rows")
+
     def await_single_copies(self):
         """Count until five values in a row have reached the subscriber and the database exactly once."""
         start = self.count
@@ -85,7 +88,7 @@ class Shift(NamespaceSite):
         self.until(has_overlap_ended, "the end of the overlap")
 
 
-def test_a_kill_leaves_no_gap_in_the_database_and_repeats_no_command(tmp_path):
+def test_a_pause_and_a_kill_leave_no_gap_in_the_database_and_repeat_no_command(tmp_path):
     """Every assertion also holds if a stalled machine moves the role or rejects a command."""
     with ExitStack() as stack:
         site = Shift(tmp_path, stack)
@@ -96,15 +99,26 @@ def test_a_kill_leaves_no_gap_in_the_database_and_repeats_no_command(tmp_path):
         site.step(1, 2)
         site.until(lambda: site.count in site.rows("plc"), "the first row")
         before = site.write_to_station()
-        site.members[first].kill()
-        site.count_until_active(second, second)
+
+        site.members[first].running.send_signal(signal.SIGSTOP)
+        try:
+            site.count_until_active(second, second)
+            during = site.write_to_station()  # the command also waits in the socket of the paused gateway
+        finally:
+            site.members[first].running.send_signal(signal.SIGCONT)
+        site.step(1, 2)
+        site.await_all_rows()
+
+        site.members[second].kill()
+        site.count_until_active(first, first)
         after = site.write_to_station()
         site.resend_until_answered(before)
+        site.resend_until_answered(during)
         site.devices["station"].set("scaled", 2, 77, "good")
         site.until(lambda: 77 in site.rows("station"), "a value of the exclusive link")
-        site.until(lambda: set(range(1, site.count + 1)) <= set(site.rows("plc")), "all rows")
+        site.await_all_rows()
         written = [value for _, value in site.devices["station"].take_commands()]
-        assert {before, after} <= set(written)
+        assert {before, during, after} <= set(written)
         assert len(written) == len(set(written))
 
 
@@ -156,6 +170,6 @@ def test_a_pair_survives_a_kill_a_pause_a_one_way_partition_and_a_switch(tmp_pat
 
         expected = set(range(1, site.count + 1))
         site.until(lambda: expected <= set(site.values["plc"]), "all values at the subscriber")
-        site.until(lambda: expected <= set(site.rows("plc")), "all values in the database")
+        site.await_all_rows()
         assert not any(device.take_commands() for device in site.devices.values())
         no_tracebacks(site.members.values())
