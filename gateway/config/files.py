@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -31,37 +34,63 @@ def main_file(path: Path) -> Path:
 
 
 def read_files(
-    path: Path, errors: Collector, paths_read: list[Path] | None = None, sources: Sources | None = None
+    path: Path,
+    errors: Collector,
+    paths_read: list[Path] | None = None,
+    sources: Sources | None = None,
+    reader: TableReader | None = None,
 ) -> Mapping:
     """Read the main file and everything it includes. Raise `ConfigError` if the main file cannot be read.
 
     The path of each file is appended to `paths_read`, and its content is recorded in `sources`.
     """
     sources = Sources() if sources is None else sources
-    files = _Files(errors, [] if paths_read is None else paths_read, sources)
+    files = _Files(errors, [] if paths_read is None else paths_read, sources, reader or TableReader())
     try:
         data = sources.read(path, may_be_pipe=path.name != MAIN_FILE)  # as in `gateway check /dev/stdin`
     except OSError as error:
         raise ConfigError(
             f"{path}: found no readable file ({describe_os_error(error, 'read')}), expected a configuration"
         ) from error
+    files.claim(path)
     files.add_file(path, data)
     return files.root
 
 
+def link_resolver() -> Callable[[Path], Path]:
+    """Return a function like `os.path.realpath` that resolves each directory only once."""
+    real_path = cache(lambda path: Path(os.path.realpath(path)))
+
+    def resolve(path: Path) -> Path:
+        path = real_path(path.parent) / path.name
+        is_link = os.path.islink(path)  # noqa: PTH114 - unlike `is_symlink`, it never raises
+        return real_path(path) if is_link or path.name == ".." else path
+
+    return resolve
+
+
 class _Files:
-    def __init__(self, errors: Collector, paths_read: list[Path], sources: Sources) -> None:
+    def __init__(
+        self, errors: Collector, paths_read: list[Path], sources: Sources, reader: TableReader
+    ) -> None:
         self._errors = errors
         self._sources = sources
         self._paths_read = paths_read
-        self._reader = TableReader()
+        self._reader = reader
         self._seen: set[Path] = set()
+        self._resolve = link_resolver()
         self._keys: TopLevelKeys = top_level_keys()
         self.root = Mapping(FilePosition("", 1, 1))
 
+    def claim(self, path: Path) -> bool:
+        """Record that a file is read. Return False if it has been read before, under any name."""
+        identity = self._resolve(path)
+        is_new = identity not in self._seen
+        self._seen.add(identity)
+        return is_new
+
     def add_file(self, path: Path, data: bytes) -> None:
         """Merge one file into the tree, then the files that it includes."""
-        self._seen.add(_identity(path))
         self._paths_read.append(path)
         cached = self._sources.cached_tree(path, data)
         node, parse_errors = self._reader.read(data, str(path)) if cached is None else (cached, [])
@@ -79,7 +108,8 @@ class _Files:
         if LEFT_OUT.encode() in data:
             _warn_omitted_secrets(node, self._errors)
         if cached is None:
-            reject_variables(node, self._errors)
+            if b"$" in data or b"\\" in data:  # an escape can spell it too
+                reject_variables(node, self._errors)
             if not parse_errors:
                 self._sources.remember(path, node)
         for key, child in node.items.items():
@@ -152,9 +182,9 @@ class _Files:
         else:
             paths = [directory / pattern]
         for path in paths:
-            if _identity(path) in self._seen:
+            if not self.claim(path):
                 continue
-            if len(self._seen) >= FILES_MAX:
+            if len(self._seen) > FILES_MAX:
                 self._errors.add((position, f"more than {FILES_MAX} files", "fewer, larger files"))
                 return
             try:
@@ -167,7 +197,6 @@ class _Files:
                         "a readable file",
                     )
                 )
-                self._seen.add(_identity(path))
                 continue
             self.add_file(path, data)
 
@@ -218,11 +247,3 @@ def _shape(node: Node) -> str:
     if isinstance(node, Scalar):
         return format_value(node.value)
     return "a mapping" if isinstance(node, Mapping) else "a list"
-
-
-def _identity(path: Path) -> Path:
-    """Return the canonical path of a file, so that each file is read only once."""
-    try:
-        return path.resolve()
-    except (OSError, RuntimeError):  # symbolic link loop; the error is reported when the file is read
-        return path.absolute()

@@ -80,7 +80,7 @@ class Model(BaseModel):
 
 def defaults(model: type[ModelT]) -> Callable[[], ModelT]:
     """Return a `Field(default_factory=…)` factory for a nested section that the user omitted."""
-    return lambda: model.model_validate({})
+    return cache(lambda: model.model_validate({}))  # models are frozen
 
 
 def cede_key(model: type[Model], key: str, common: type[Model]) -> bool:

@@ -7,7 +7,7 @@ They are read from the parsed files with all includes, so they are known even if
 from __future__ import annotations
 
 import os
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from collections.abc import Mapping as MappingOf
 from pathlib import Path
 from typing import Final
@@ -16,7 +16,7 @@ import msgspec
 
 from gateway.config.credentials import FOLDER, credential_name, credential_path
 from gateway.config.faults import Collector
-from gateway.config.files import read_files
+from gateway.config.files import link_resolver, read_files
 from gateway.config.kinds import Kinds
 from gateway.config.parsing.sources import Sources
 from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
@@ -91,11 +91,11 @@ def read_access_settings(
     except ConfigError:  # without a main file there are no settings; validation reports it
         root = Mapping(FilePosition(str(main), 1, 1))
     values = {key: value for start, node in _settings(root) for key, value in _leaves(start, node)}
-    drivers = {str(scalar.value) for _, scalar, _ in _texts((), root, root, {"driver"})}
+    drivers = {str(scalar.value) for _, scalar, _ in _texts((), root, root, frozenset({"driver"}))}
     is_secret = file_keys(kinds, drivers)
     files: dict[Key, tuple[Path, ...]] = {}
     others = []
-    for key, scalar, parent in _texts((), root, root, _DIRECTORY_KEYS | is_secret.keys()):
+    for key, scalar, parent in _texts((), root, root, _DIRECTORY_KEYS.union(is_secret)):
         is_directory = key[0] in {"documents", "journal"} and key[-1] in _DIRECTORY_KEYS
         if key[-1] not in is_secret and not is_directory:
             continue
@@ -105,7 +105,7 @@ def read_access_settings(
         else:
             others.append(_Reference(key, path, parent))
     secrets = {path: key[-1] for key, paths in files.items() if is_secret.get(key[-1]) for path in paths}
-    included = [real_path(path) for path in sources.digests]
+    included = list(map(link_resolver(), sources.digests))
     guarded = {state, *included, *sources.directories, *(path for paths in files.values() for path in paths)}
     config_dir = real_path(main.parent)
 
@@ -123,8 +123,10 @@ def read_access_settings(
 
     exposures: dict[Key, object] = {ref.key: to_python(ref.parent) for ref in others if is_exposed(ref)}
     for path in (*included, *sources.directories):
-        is_in_state = path.is_relative_to(state) and not config_dir.is_relative_to(state)
-        if path in secrets or is_in_state or _is_state_secret(path, state):
+        is_in_state = path.parts[: len(state.parts)] == state.parts  # `is_relative_to` is much slower
+        if path in secrets or (
+            is_in_state and (not config_dir.is_relative_to(state) or _is_state_secret(path, state))
+        ):
             exposures["include", path.name] = path
     return AccessSettings(values=values, files=files, exposures=exposures)
 
@@ -181,19 +183,23 @@ def _leaves(key: Key, node: Node) -> Iterator[tuple[Key, object]]:
 
 
 def _texts(
-    key: Key, node: Node, parent: Mapping, names: Container[str]
+    key: Key, node: Node, parent: Mapping, names: frozenset[str]
 ) -> Iterator[tuple[Key, Scalar, Mapping]]:
     """Yield each string that could be a path, and whose key is one of `names`.
 
     An entry of a list of mappings has its index in the key.
     """
     if isinstance(node, TagTable):  # parsing a table is slow, and its few shapes have all its keys
-        shapes = (shape.filled("-", "-") for shape in set(node.shapes))
-        if not any(any(_texts(key, shape, node, names)) for shape in shapes):
+        has_texts = node.columns.derived
+        if (_texts, names) not in has_texts:
+            shapes = (shape.filled("-", "-") for shape in set(node.shapes))
+            has_texts[_texts, names] = any(any(_texts(key, shape, node, names)) for shape in shapes)
+        if not has_texts[_texts, names]:
             return
     if isinstance(node, Mapping):
         for name, child in node.items.items():
-            yield from _texts((*key, str(name)), child, node, names)
+            if name in names or not isinstance(child, Scalar):
+                yield from _texts((*key, str(name)), child, node, names)
     elif isinstance(node, Sequence):
         for index, child in enumerate(node.items):
             yield from _texts(key if isinstance(child, Scalar) else (*key, str(index)), child, parent, names)

@@ -185,7 +185,7 @@ class Document:
     def __init__(self, name: str, text: str) -> None:
         """`text` has no byte order mark."""
         self.name: Final = name
-        self.newline: Final = "\r\n" if text.count("\r\n") * 2 > text.count("\n") else "\n"
+        self.newline: Final = "\r\n" if "\r" in text and text.count("\r\n") * 2 > text.count("\n") else "\n"
         self.lacks_newline: Final = bool(text) and not text.endswith("\n")
         self.text: Final = text + self.newline if self.lacks_newline else text
         try:

@@ -43,7 +43,7 @@ _FIRST_NESTED_KEY: Final = re.compile(
 _STEP: Final = 2
 
 
-def edited_text(document: Document) -> str:
+def edited_text(document: Document, reader: TableReader | None = None) -> str:
     """Return the text with the document's changes.
 
     Raises `EditError` unless the gateway's own reader finds exactly the intended data in it.
@@ -53,7 +53,7 @@ def edited_text(document: Document) -> str:
     text = splices.text()
     if document.lacks_newline:
         text = text.removesuffix(document.newline)
-    if splices.replacements and not _reads_as(text, document):
+    if splices.replacements and not _reads_as(text, document, reader or TableReader()):
         reason = "the YAML here has a form that cannot be changed safely: change it in the editor"
         if "\r" in document.text.replace("\r\n", ""):
             reason = "lines end with CR alone, which cannot be changed safely: save the file with LF"
@@ -65,8 +65,8 @@ def edited_text(document: Document) -> str:
     return text
 
 
-def _reads_as(text: str, document: Document) -> bool:
-    if (root := TableReader().read_tables(text.encode(errors="surrogatepass"), document.name)) is not None:
+def _reads_as(text: str, document: Document, reader: TableReader) -> bool:
+    if (root := reader.read_tables(text.encode(errors="surrogatepass"), document.name)) is not None:
         return _has_same_data(root, document.root)
     node, errors = read_text(text, document.name)
     data = None if node is None else to_python(node)

@@ -24,6 +24,7 @@ from gateway.config.parsing.tree import Key, Mapping, Node, Sequence, to_python,
 from gateway.config.plugins.feature_sections import top_level_keys
 from gateway.config.plugins.features import HOST_NAMED
 from gateway.config.site import Site
+from gateway.config.tags.tag_tables import TableReader
 from gateway.core.errors import ConfigError
 
 _BOM: Final = b"\xef\xbb\xbf"
@@ -63,10 +64,11 @@ class Workspace:
         self._names: Final[dict[str, str]] = {}
         self._documents: Final[dict[str, Document]] = {}
         sources = _RecordingSources({self._directory / name: data for name, data in changes.items()})
+        self._reader: Final = TableReader(keeps_files=True)  # an edit reads the files several times
         paths: list[FilePath] = []
         errors = Collector()
         try:
-            self.root: Final = read_files(main_file, errors, paths, sources)
+            self.root: Final = read_files(main_file, errors, paths, sources, self._reader)
         except ConfigError as error:
             raise EditError(str(error), file=main_file.name) from error
         self.contents: Final = {self.name_of(str(path)): sources.contents[path] for path in paths}
@@ -145,7 +147,9 @@ class Workspace:
         for name, document in self._documents.items():
             if document.root.is_changed:
                 before = self.contents[name]
-                data = (_BOM if before.startswith(_BOM) else b"") + edited_text(document).encode()
+                data = (_BOM if before.startswith(_BOM) else b"") + edited_text(
+                    document, self._reader
+                ).encode()
                 if data != before:
                     files[name] = data
         return files

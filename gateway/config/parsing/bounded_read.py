@@ -53,8 +53,11 @@ def read_bounded(path: Path, bytes_max: int = CONFIG_BYTES_MAX) -> bytes:
     """
     with open(path, "rb", opener=_open_nonblocking) as file:
         first = _start_reading(file.fileno(), path)
-        data = first + file.read(bytes_max + 1) if _may_fit(path, bytes_max) else None
-    if data is None or len(data) > bytes_max:
+        size = os.fstat(file.fileno()).st_size
+        data = first + file.read(size + 1) if size <= bytes_max else b""
+        if len(data) > size:  # a pipe, a device or a growing file; `read` allocates as much as it may return
+            data += file.read(bytes_max)
+    if max(size, len(data)) > bytes_max:
         raise OSError(
             errno.EFBIG, f"exceeds the size limit of {bytes_max / 1e6:g} MB for this kind of file", path
         )
@@ -94,11 +97,3 @@ def _start_reading(descriptor: int, path: Path) -> bytes:
                     raise OSError(errno.ENXIO, "is a pipe without a writer", path)
     os.set_blocking(descriptor, True)
     return first
-
-
-def _may_fit(path: Path, bytes_max: int) -> bool:
-    """Return whether the file's reported size is within the limit.
-
-    Devices and pipes report no size and always pass.
-    """
-    return path.stat().st_size <= bytes_max

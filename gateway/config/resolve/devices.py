@@ -152,7 +152,7 @@ class Devices:
                 nodes += _tag_of_each_shape(written.items["tags"], as_mapping(written.items.get("defaults")))
                 continue
             if spec is not None and device in self._reused_devices:
-                names.update(*(tag.model.attributes for tag in spec.tags.values() if tag.model.attributes))
+                names.update(summary_of(spec.tags, _attribute_names))
                 continue
             tags = as_mapping(as_mapping(node).items.get("tags")).items
             if tags and id(tags) not in seen:
@@ -313,6 +313,10 @@ def scan_names(specs: MappingOf[str, TagSpec]) -> set[str]:
 
 def _tag_uids(specs: MappingOf[str, TagSpec]) -> dict[str, str]:
     return {name: uid for name, spec in specs.items() if (uid := uid_of(spec.model))}
+
+
+def _attribute_names(tags: MappingOf[str, TagSpec]) -> tuple[str, ...]:
+    return tuple({name for tag in tags.values() for name in tag.model.attributes})
 
 
 def _tag_of_each_shape(table: Node, defaults: Mapping) -> list[Node]:

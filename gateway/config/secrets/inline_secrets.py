@@ -6,7 +6,7 @@ import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from difflib import get_close_matches
-from functools import cached_property
+from functools import cache, cached_property
 from typing import Final
 
 import msgspec
@@ -171,6 +171,7 @@ class _SecretSearch:
     def __init__(self, text: str, root: Shape) -> None:
         self._text: Final = text
         self._root: Final = root
+        self._has_webhooks: Final = cache(_has_webhooks)
         self._seen: Final[set[tuple[int, object, object]]] = set()  # aliases can form loops
         self.found: Final[list[InlineSecret]] = []
 
@@ -216,13 +217,15 @@ class _SecretSearch:
         """Return the shape of the value of a key, which may be misplaced or misspelled."""
         child = shape.child(name)
         if child is not None:
-            is_misplaced = _has_webhooks(path) and child is shape.entries and not _matches_shape(item, child)
+            is_misplaced = (
+                self._has_webhooks(path[:1]) and child is shape.entries and not _matches_shape(item, child)
+            )
             return self._marked_shapes.get(name, child) if is_misplaced else child
         if name.lower() in self._marked_shapes:
             return self._marked_shapes[name.lower()]
         if SECRET_NAME.fullmatch(name) and (isinstance(item, Leaf) or not item.is_mapping):
             return _BY_NAME
-        if _has_webhooks(path):
+        if self._has_webhooks(path[:1]):
             keys = [key for model in shape.models for key in fields_of(model)]
             for closest_key in get_close_matches(name.lower(), keys, n=1, cutoff=0.8):
                 return self._marked_shapes.get(closest_key, _UNKNOWN)
@@ -230,7 +233,7 @@ class _SecretSearch:
 
     def _leaf(self, leaf: Leaf, shape: Shape, path: tuple[str, ...]) -> None:
         is_unexpected = shape is _UNKNOWN or (shape.models and not shape.is_text and shape.mark is None)
-        if is_unexpected and _has_webhooks(path) and any(web_paths(leaf.value)):
+        if is_unexpected and self._has_webhooks(path[:1]) and any(web_paths(leaf.value)):
             shape = _BY_NAME
         mark = shape.mark
         if mark is None and "://" not in leaf.value and leaf.value != LEFT_OUT:

@@ -13,13 +13,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from functools import cache
-from itertools import accumulate
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
 from gateway.config.parsing.reader import FILE_BYTES_MAX, PositionedError, read, read_text
 from gateway.config.parsing.scalars import KEYWORDS, ScalarError, resolve
-from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, to_python, without
+from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, Sequence, to_python, without
 from gateway.config.values import NAME_SIZE_MAX
 
 AT: Final = "at"
@@ -72,10 +71,20 @@ class Shape:
 class Columns:
     """The content of a table, which does not depend on its position. It does not change once it is read."""
 
-    __slots__ = ("__weakref__", "addresses", "derived", "descriptions", "names", "shapes", "text")
+    __slots__ = (
+        "__weakref__",
+        "addresses",
+        "derived",
+        "descriptions",
+        "line_feeds",
+        "names",
+        "shapes",
+        "text",
+    )
 
     def __init__(self, text: str) -> None:
         self.text: Final = text
+        self.line_feeds: Final = text.count("\n")
         self.names: Final[list[str]] = []
         self.shapes: Final[list[Shape]] = []
         self.addresses: Final[list[Cell]] = []
@@ -115,7 +124,7 @@ class TagTable(Mapping):
 
     def lines(self) -> range:
         """Return the numbers of the table's lines."""
-        return range(self.place.line, self.place.line + self.columns.text.count("\n") + 1)
+        return range(self.place.line, self.place.line + self.columns.line_feeds + 1)
 
     def position_of(self, name: object) -> FilePosition | None:
         """Return the position of a tag's name without parsing the table, or None if there is no such tag."""
@@ -135,10 +144,22 @@ class TagTable(Mapping):
         return getattr(self, name)
 
 
+class _ParsedFile:
+    __slots__ = ("__weakref__", "root")
+
+    def __init__(self, root: Node) -> None:
+        self.root: Final = root  # callers get copies, because they change their trees
+
+
+_PARSED: Final = WeakValueDictionary[bytes, _ParsedFile]()
+
+
 class TableReader:
     """Reads the files of one configuration. Tables of all files share their shapes."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, keeps_files: bool = False) -> None:
+        """With `keeps_files`, no reader parses this reader's files again while it exists."""
+        self._kept: Final[list[_ParsedFile] | None] = [] if keeps_files else None
         self._shapes: dict[int, dict[tuple[str, ...], Shape | None]] = {}  # by indentation, then by text
         self._addresses: dict[str, Cell] = {}  # by text
         # A new shape costs about as much extra time as a row with a known shape saves. Without credit, tables
@@ -152,8 +173,15 @@ class TableReader:
 
     def read_tables(self, data: bytes, file: str) -> Node | None:
         """Return the tree of a file, or None if it has no tables or needs the ordinary reader."""
-        text = _plain_text(data) if b"tags:" in data else None
-        return None if text is None else self._read_with_tables(text, file)
+        if (parsed := _PARSED.get(data)) is None:
+            text = _plain_text(data) if b"tags:" in data else None
+            root = None if text is None else self._read_with_tables(text, file)
+            if root is None or self._kept is None:
+                return root
+            parsed = _PARSED[data] = _ParsedFile(root)
+        if self._kept is not None:
+            self._kept.append(parsed)
+        return _copy(parsed.root, file)
 
     def _read_with_tables(self, text: str, file: str) -> Node | None:
         """Parse the text with `{}` in place of each table, then insert the tables."""
@@ -168,7 +196,7 @@ class TableReader:
                 self._credit += text.count("\n", start, end) / _RETRY_ROWS
             else:
                 tables[FilePosition(file, key_line, key_indent + 1)] = table
-                line_count = text.count("\n", key_start, end)
+                line_count = place.line - key_line + table.columns.line_feeds
                 outline += text[done:key_start], "tags: {}", "\n" * line_count
                 done, line = end, key_line + line_count
         if not tables:
@@ -240,28 +268,47 @@ def tables_in(text: str) -> list[tuple[TagTable, int, int]]:
     devices = root.items["devices"] if isinstance(root, Mapping) else None
     if not isinstance(devices, Mapping):
         return []
-    lengths = [0, *accumulate(map(len, text.split("\n")))]  # without the line feeds
+    tables, end, line = [], 0, 1
+    for device in devices.items.values():
+        if isinstance(device, Mapping) and isinstance(table := device.items.get("tags"), TagTable):
+            start, columns = _skip_lines(text, end, table.place.line - line), table.columns
+            if text.startswith(columns.text, start):
+                end = start + len(columns.text)
+            else:  # it has CRLF line ends
+                end = (
+                    _skip_lines(text, start, columns.line_feeds) if columns.text.endswith("\n") else len(text)
+                )
+            line = table.place.line + columns.line_feeds
+            tables.append((table, start, end))
+    return tables
 
-    def start_of(line: int) -> int:
-        return lengths[line - 1] + line - 1
 
-    tags = (device.items.get("tags") for device in devices.items.values() if isinstance(device, Mapping))
-    return [
-        (
-            table,
-            start_of(table.place.line),
-            start_of(table.lines()[-1]) if table.columns.text.endswith("\n") else len(text),
-        )
-        for table in tags
-        if isinstance(table, TagTable)
-    ]
+def _skip_lines(text: str, offset: int, count: int) -> int:
+    for _ in range(count):
+        offset = text.index("\n", offset) + 1
+    return offset
+
+
+def _copy(node: Node, file: str) -> Node:
+    """Return a deep copy of a tree, with its positions in `file`. Tables share their columns."""
+    place = FilePosition(file, node.place.line, node.place.column)
+    if isinstance(node, Scalar):
+        return Scalar(node.value, place)
+    if isinstance(node, TagTable):
+        return TagTable(place, node.columns)
+    if isinstance(node, Sequence):
+        return Sequence(place, (_copy(item, file) for item in node.items))
+    copy = Mapping(place)
+    for key, position in node.places.items():
+        copy.put(key, FilePosition(file, position.line, position.column), _copy(node.items[key], file))
+    return copy
 
 
 def _plain_text(data: bytes) -> str | None:
     """Return the text with LF line ends, or None if it has tabs, other line ends or forbidden characters."""
     if len(data) > FILE_BYTES_MAX:
         return None
-    data = data.replace(b"\r\n", b"\n")
+    data = data.replace(b"\r\n", b"\n") if b"\r" in data else data
     try:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError:

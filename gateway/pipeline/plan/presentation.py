@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
 from gateway.config.site import DeviceSpec, Site, TagSpec
-from gateway.config.tags.device_tags import DeviceTags
+from gateway.config.tags.device_tags import DeviceTags, summary_of
 from gateway.core.identity import NO_UIDS
 from gateway.core.point import DevicePoints, Layout, Point, TemplatePoints
 
@@ -79,10 +79,7 @@ def with_current_labels(layout: Layout, site: Site) -> Layout:
             0
         ]  # window tags have the configuration's points, unlike stored layouts
         is_current = first.tag in specs and specs[first.tag].point is first
-    if device.attributes == layout.attributes and (
-        is_current
-        or all(_has_current_labels(point, specs.get(point.tag)) for point in layout.declared_points)
-    ):
+    if device.attributes == layout.attributes and (is_current or _has_labels_of(layout, specs)):
         return layout
     points = tuple([_relabelled_point(point, specs.get(point.tag)) for point in layout.points])
     return Layout(
@@ -117,6 +114,20 @@ def keeps_identities(layout: Layout, site: Site) -> bool:
     if device is None or device.uids == layout.uids:
         return True
     return all(device.uids.identity(layout.device, tag) == layout.identity(tag) for tag in layout.index)
+
+
+def _has_labels_of(layout: Layout, specs: Mapping[str, TagSpec]) -> bool:
+    verified, points = summary_of(specs, _verified_points), layout.declared_points
+    if verified.get(layout.scan) is not points:
+        if not all(_has_current_labels(point, specs.get(point.tag)) for point in points):
+            return False
+        verified[layout.scan] = points
+    return True
+
+
+def _verified_points(_: object) -> dict[str, Sequence[Point]]:
+    """Create the cache of the points that were last found to have a device's labels, by scan class."""
+    return {}
 
 
 def _has_current_labels(point: Point, spec: TagSpec | None) -> bool:

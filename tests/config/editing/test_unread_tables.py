@@ -9,8 +9,10 @@ from hypothesis import strategies as st
 from gateway.config.editing.document import Document, Leaf
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.workspace import Workspace
+from gateway.config.parsing.reader import read
+from gateway.config.parsing.tree import Mapping, Scalar
 from gateway.config.secrets.inline_secrets import find_suspects
-from gateway.config.tags.tag_tables import tables_in
+from gateway.config.tags.tag_tables import TableReader, tables_in
 from gateway.pipeline.plan.kinds import kinds
 
 BODIES = (
@@ -72,3 +74,23 @@ def test_an_edit_parses_only_its_own_table(tmp_path, newline):
     }
     entries = workspace.document("gateway.yaml").root.find("devices").value.entries
     assert [entry.key for entry in entries if entry.value.find("tags").value.unread is None] == ["d2"]
+
+
+def positioned(node):
+    if isinstance(node, Scalar):
+        return node
+    if isinstance(node, Mapping):
+        return node.place, [(key, node.places[key], positioned(child)) for key, child in node.items.items()]
+    return node.place, [positioned(child) for child in node.items]
+
+
+@given(files())
+def test_a_kept_file_is_not_parsed_again_and_each_reader_gets_its_own_tree(text):
+    data = ("include: [a.yaml]\n" + text).encode()
+    keeper = TableReader(keeps_files=True)
+    first = keeper.read_tables(data, "first")
+    first.items["devices"].items["d0"].items["tags"].items.clear()
+    first.items["include"].items[0].value = "changed"
+    with mock.patch.object(TableReader, "_read_with_tables", side_effect=AssertionError):
+        second = TableReader().read_tables(data, "second")
+    assert positioned(second) == positioned(read(data, "second")[0])
