@@ -56,6 +56,11 @@ def test_documented_modules_keep_their_old_names(old):
     assert module is sys.modules[module.__name__]
 
 
+def test_module_that_moved_within_a_moved_package_keeps_its_first_name():
+    assert "gateway.translate.plan" not in MOVED
+    assert import_module("gateway.translate.plan") is import_module("gateway.pipeline.translate.plans.plan")
+
+
 def test_unknown_module_error_names_the_imported_path():
     with pytest.raises(ModuleNotFoundError, match=r"'gateway\.flow\.nothing'"):
         import_module("gateway.flow.nothing")

@@ -19,7 +19,7 @@ class S7Plugin(DriverPlugin):
     probe = lazy_part("drivers.s7.tools.commands:probe")
     import_formats = lazy_part("drivers.s7.tools.commands:FORMATS")
     simulate = lazy_part("drivers.s7.tools.commands:simulate")
-    site_simulator = lazy_part("drivers.s7.tools.simulated_site:simulate_site")
+    site_simulator = lazy_part("drivers.s7.tools.simulate:simulate_site")
     connection_tester = lazy_part("drivers.s7.connection_test:TESTER")
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Iterator
 from ipaddress import IPv4Address
@@ -20,7 +19,7 @@ from drivers.bacnet.values import to_value, to_wire
 from drivers.bacnet.wire import values as wire
 from gateway.aio.clock import SystemClock
 from gateway.aio.host.loop import run
-from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.process import run_until_stopped
 from gateway.config.load import load
 from gateway.config.site import DeviceSpec, Site
 from gateway.core.clock import Clock
@@ -35,6 +34,7 @@ from gateway.kit.simulate.simulated_values import (
     integer_limits,
 )
 from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stepping import step_devices, step_site
 from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.5
@@ -165,10 +165,7 @@ async def simulate_site(plant: SimulatedSite) -> None:
     """Simulate a site's BACnet devices (a `SiteSimulator`), and report their values to the witness."""
     building = SimulatedBuilding(plant.site, plant.clock)
     with building.listening():
-        while True:
-            for name, value in building.move(plant.second()).items():
-                plant.witness.shows(name, value)
-            await asyncio.sleep(plant.step_ns / 1e9)
+        await step_site([building], plant)
 
 
 def run_simulator(directory: Path, *, for_s: float | None) -> None:
@@ -176,18 +173,13 @@ def run_simulator(directory: Path, *, for_s: float | None) -> None:
     building = SimulatedBuilding(load(directory, kinds()), SystemClock())
     if not building.ports:
         raise ConfigError(f"{directory}: found no device on a link with `driver: bacnet`, expected one")
-    run(_run(building, for_s))
+    run(run_until_stopped(_run(building, for_s), for_s=None))
 
 
 async def _run(building: SimulatedBuilding, for_s: float | None) -> None:
-    loop, stop = asyncio.get_running_loop(), asyncio.Event()
-    on_stop_signal(stop.set)
     with building.listening():
         for (host, port), network in building.ports.items():
             for device in network.devices:
                 route = f", network {device.network}, MAC {device.mac.hex(':')}" if device.network else ""
                 print_line(f"device {device.instance}: listening on {host}:{port}{route}")
-        started_s = loop.time()
-        while not stop.is_set() and (for_s is None or loop.time() < started_s + for_s):
-            building.move(loop.time() - started_s)
-            await asyncio.sleep(TICK_S)
+        await step_devices([building], TICK_S, for_s)

@@ -34,6 +34,7 @@ from gateway.kit.simulate.local_address import local_address
 from gateway.kit.simulate.screen import print_line
 from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
 from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stepping import step_site
 from gateway.pipeline.plan.kinds import kinds
 
 _LIMITS: Final = {
@@ -173,11 +174,7 @@ async def simulate_site(plant: SimulatedSite) -> None:
     async with asyncio.TaskGroup() as tasks:
         for link in links:
             tasks.create_task(link.run(step_s, lambda _text: None))
-        while True:
-            for link in links:
-                for name, value in link.move(plant.second()).items():
-                    plant.witness.shows(name, value)
-            await asyncio.sleep(step_s)
+        await step_site(links, plant)
 
 
 def run_simulator(directory: Path, *, for_s: float | None) -> None:

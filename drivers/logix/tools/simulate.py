@@ -17,7 +17,7 @@ from drivers.logix.tools.project import PREDEFINED, CipError
 from drivers.logix.tools.server import serve
 from drivers.logix.variable import STRUCTURES, Variable
 from drivers.logix.wire.types import BY_NAME
-from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.process import run_until_stopped
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.config.tags.tag_spec import point_of
@@ -26,6 +26,7 @@ from gateway.core.point import Value, ValueType
 from gateway.kit.simulate.screen import print_line
 from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
 from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stepping import step_devices, step_site
 from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.2
@@ -158,11 +159,7 @@ async def _listening(site: Site) -> AsyncIterator[Sequence[SimulatedLink]]:
 async def simulate_site(plant: SimulatedSite) -> None:
     """Simulate a site's Logix controllers (a `SiteSimulator`), and report their values to the witness."""
     async with _listening(plant.site) as links:
-        while True:
-            for link in links:
-                for name, value in link.move(plant.second()).items():
-                    plant.witness.shows(name, value)
-            await asyncio.sleep(plant.step_ns / 1e9)
+        await step_site(links, plant)
 
 
 def run_controllers(directory: Path, *, for_s: float | None) -> None:
@@ -170,17 +167,11 @@ def run_controllers(directory: Path, *, for_s: float | None) -> None:
     site = load(directory, kinds())
 
     async def main() -> None:
-        stop, loop = asyncio.Event(), asyncio.get_running_loop()
-        on_stop_signal(stop.set)
         async with _listening(site) as links:
             if not links:
                 raise ConfigError(f"{site.directory}: found no link with `driver: logix`, expected one")
             for link in links:
                 print_line(f"{link.name}: listening on {link.link.host}")
-            started_s = loop.time()
-            while not stop.is_set() and (for_s is None or loop.time() < started_s + for_s):
-                await asyncio.sleep(TICK_S)
-                for link in links:
-                    link.move(loop.time() - started_s)
+            await step_devices(links, TICK_S, for_s)
 
-    asyncio.run(main())
+    asyncio.run(run_until_stopped(main(), for_s=None))

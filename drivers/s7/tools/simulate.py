@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
@@ -16,7 +15,7 @@ from drivers.s7.link_plan import LinkPlan
 from drivers.s7.models import S7Link
 from drivers.s7.tools.controller import Controller
 from drivers.s7.variable import Variable
-from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.process import run_until_stopped
 from gateway.aio.transport.pump import explain
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, LinkError
@@ -25,6 +24,8 @@ from gateway.core.values.raw_conversion import RawConversion
 from gateway.kit.simulate.raw_values import raw_generator
 from gateway.kit.simulate.screen import print_line
 from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, integer_limits
+from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stepping import step_devices, step_site
 from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.2
@@ -139,12 +140,10 @@ def run_controllers(directory: Path, *, for_s: float | None, pdu_bytes: int) -> 
     ]
     if not controllers:
         raise ConfigError(f"{site.directory}: found no link with `driver: s7`, expected one")
-    asyncio.run(_run(controllers, math.inf if for_s is None else for_s))
+    asyncio.run(run_until_stopped(_run(controllers, for_s), for_s=None))
 
 
-async def _run(controllers: list[tuple[str, S7Link, SimulatedController]], for_s: float) -> None:
-    stop = asyncio.Event()
-    on_stop_signal(stop.set)
+async def _run(controllers: list[tuple[str, S7Link, SimulatedController]], for_s: float | None) -> None:
     async with contextlib.AsyncExitStack() as stack:
         for name, link, controller in controllers:
             try:
@@ -155,8 +154,20 @@ async def _run(controllers: list[tuple[str, S7Link, SimulatedController]], for_s
                     "try `host: 127.0.0.1:1102` for this link"
                 ) from error
             print_line(f"{name}: listening on {link.host}")
-        started_s = time.monotonic()
-        while not stop.is_set() and (second := time.monotonic() - started_s) < for_s:
-            for _, _, controller in controllers:
-                controller.move(second)
-            await asyncio.sleep(TICK_S)
+        await step_devices([controller for _, _, controller in controllers], TICK_S, for_s)
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """Simulate a site's S7 controllers (a `SiteSimulator`).
+
+    The values of read-only tags are reported to the witness.
+    """
+    controllers = []
+    async with contextlib.AsyncExitStack() as stack:
+        for link, model in plant.links(S7Link):
+            controller = SimulatedController(
+                LinkPlan(link, plant.site.devices_of(link.name), plant.site.scans)
+            )
+            await stack.enter_async_context(controller.listening(model.host.host, model.host.port))
+            controllers.append(controller)
+        await step_site(controllers, plant)

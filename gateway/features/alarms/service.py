@@ -7,7 +7,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +14,7 @@ from msgspec.structs import replace
 
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.api.ports import Ports
-from gateway.core.alarms import AlarmAction, AlarmState, Fault
+from gateway.core.alarms import AlarmState, Fault
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -28,11 +27,11 @@ from gateway.core.service import ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.ownerless import Ownerless
-from gateway.features.alarms.actions import Request
 from gateway.features.alarms.alarm import ClockReading
 from gateway.features.alarms.events import AlarmEvents, is_quality_change
 from gateway.features.alarms.history import AlarmChange, AlarmHistory
 from gateway.features.alarms.layout_alarms import LayoutAlarms
+from gateway.features.alarms.named_actions import NamedActions
 from gateway.features.alarms.no_data import LayoutState, NoDataWatch
 from gateway.features.alarms.operator_actions import OperatorActions
 from gateway.features.alarms.ownership import AlarmOwners, with_current_owners
@@ -42,7 +41,8 @@ from gateway.features.alarms.register import AlarmRegister
 from gateway.features.alarms.removal import listed_as
 from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults
 from gateway.features.alarms.restatement import Restatement
-from gateway.features.alarms.run_marks import RunMarks, can_mark
+from gateway.features.alarms.run_marks import RunMarks
+from gateway.features.alarms.saver import AlarmSaver
 from gateway.features.alarms.search import AlarmSearch
 from gateway.features.alarms.sequence_clock import SequenceClock
 from gateway.features.alarms.storage import AlarmStorage, SavedAlarms
@@ -52,11 +52,7 @@ from gateway.pipeline.flow.service import FlowService, Subscription
 
 _log = logging.getLogger("gateway.alarms")
 
-SAVE_NS_MIN: Final = 1_000_000_000  # minimum interval between saves of process-driven changes
-SAVE_NS_PER_BYTE: Final = 10_000  # a long list is saved less often: at most 100 kB per second
 _UNSAVED_CHANGES: Final = 1_000_000  # sequence numbers that a run may have used after its last save
-_MARKS_PER_SAVE: Final = 100  # each is a file; a larger burst of new faults saves the list instead
-_MARK_WAIT_S: Final = 0.5  # longest time for which publishing waits for a mark
 FAULTS: Final = Bound(
     noun="alarm_reported",
     unit="faults",
@@ -66,7 +62,7 @@ FAULTS: Final = Bound(
 )
 
 
-class AlarmService(FlowService[AlarmPlan]):
+class AlarmService(NamedActions, FlowService[AlarmPlan]):
     """The alarm service. Implements `Alarms`, `ReportedAlarms` and `AlarmSource`."""
 
     def __init__(
@@ -89,9 +85,8 @@ class AlarmService(FlowService[AlarmPlan]):
         self._launch: Final = launch
         self._storage: Final = AlarmStorage(filesystem, state)
         self._history: Final = AlarmHistory(filesystem, state)
-        self._storage_error = ""
         self._marks: Final = RunMarks(filesystem, state)
-        stored = self._read()
+        stored, load_error = self._read()
         self._saved_state: SavedAlarms | None = self._marks.complete(stored)
         self._unsaved_sources: Final = [
             state.source for state in self._saved_state.alarms[len(stored.alarms) :]
@@ -107,9 +102,8 @@ class AlarmService(FlowService[AlarmPlan]):
             self._register.sequence_floor = self.sequence_clock.now
         self._reported: Final = ReportedFaults(self._register)
         self._events: Final = AlarmEvents(note=hub.put_server_event, is_blocked=hub.is_blocked, clock=clock)
-        self._first_sequence: Final = first
         self.restatement: Final = Restatement(self._register, self._events)
-        self._requests: Final = OperatorActions(
+        self._requests = OperatorActions(
             self._register,
             self._storage,
             now=self._now,
@@ -123,27 +117,36 @@ class AlarmService(FlowService[AlarmPlan]):
         self.no_data_watches: list[NoDataWatch] = []
         self._listeners: list[Callable[[AlarmState], None]] = []
         self._watched_layouts: set[Layout] = set()
-        self._loop: Final = asyncio.get_running_loop()
-        self._timer: Final = DeadlineTimer(loop=self._loop, clock=clock, fire=self._on_deadline)
+        self._timer: Final = DeadlineTimer(
+            loop=asyncio.get_running_loop(), clock=clock, fire=self._on_deadline
+        )
         self._fault_sources: Collection[str] = ()
-        self._is_flushing = self._is_stopped = False
-        self._is_saved = True
-        self._marked: set[str] = set()  # faults that were raised since the last save
-        self._to_mark: list[AlarmState] = []
-        self._mark_wait: asyncio.TimerHandle | None = None  # set while publishing waits for marks
-        self._save_ns = 0  # earliest time for the next save
+        self._saver: Final = AlarmSaver(
+            storage=self._storage,
+            marks=self._marks,
+            register=self._register,
+            reported=self._reported,
+            events=self._events,
+            first_sequence=first,
+            to_save=self._to_save,
+            write_lock=self._requests.write_lock,
+            is_blocked=hub.is_blocked,
+            clock=clock,
+            run_in_thread=run_in_thread,
+            launch=launch,
+        )
+        self._saver.error = load_error
 
-    def _read(self) -> SavedAlarms:
+    def _read(self) -> tuple[SavedAlarms, str]:
+        """Return the saved list, or an empty one and a warning."""
         try:
-            return self._storage.read()
+            return self._storage.read(), ""
         except StorageError as error:
-            self._storage_error = (
-                f"{error}: the acknowledged, shelved and out-of-service states of alarms are lost"
-            )
+            warning = f"{error}: the acknowledged, shelved and out-of-service states of alarms are lost"
             _log.error(
                 "cannot load the alarm list: starting with an empty list", extra={"reason": str(error)}
             )
-            return SavedAlarms()
+            return SavedAlarms(), warning
 
     # Service lifecycle
 
@@ -153,8 +156,8 @@ class AlarmService(FlowService[AlarmPlan]):
         saved, self._saved_state = self._saved_state, None
         self._events.select((saved or self._events).selections, section.selections)
         arriving, changed = self._reassign(saved, section, now)
-        if section.events is not None and self._events.layout is None and not self._storage_error:
-            self._is_saved = False  # the next run needs the sequence number if its clock is behind
+        if section.events is not None and self._events.layout is None and not self._saver.error:
+            self._saver.is_saved = False  # the next run needs the sequence number if its clock is behind
         self._events.layout = section.events
         self._fault_sources = section.fault_devices
         self._requests.shelve_max_ns = self._register.shelve_max_ns = section.shelve_max_ns
@@ -206,7 +209,7 @@ class AlarmService(FlowService[AlarmPlan]):
         else:
             before = with_current_owners(saved, self._unsaved_sources, plan)
         states, faults, changed = self._owners.reassign(before, plan, now.wall_ns)
-        self._is_saved &= not (before.alarms or before.kept)  # the owners may have changed
+        self._saver.is_saved &= not (before.alarms or before.kept)  # the owners may have changed
         if saved is None:
             states = {name: states[name] for name in changed if name in states}
             for alarm in filter(None, map(self._register.find, changed)):
@@ -216,7 +219,7 @@ class AlarmService(FlowService[AlarmPlan]):
         return states, changed
 
     def _save_later(self) -> None:
-        self._is_saved = False
+        self._saver.is_saved = False
 
     def _record_removed(self, saved: Iterable[AlarmState], now: ClockReading) -> None:
         """Record and publish the listed alarms that were removed or renamed while the gateway was stopped."""
@@ -225,7 +228,7 @@ class AlarmService(FlowService[AlarmPlan]):
                 final = replace(state, is_active=False, value=None, changed_ns=now.wall_ns)
                 self._history.add(final, removed_while=reasons)
                 self._events.add(self._register.final_state(state, now), state)
-                self._is_saved = False
+                self._saver.is_saved = False
 
     def _create_layout_alarms(self, planned: PlannedLayout) -> LayoutAlarms:
         alarms = [[self._register.get(spec.name) for spec in column_specs] for column_specs in planned.specs]
@@ -234,12 +237,12 @@ class AlarmService(FlowService[AlarmPlan]):
     async def start(self, section: AlarmPlan) -> None:  # noqa: ARG002 - `connect` has applied it
         """Start evaluating values."""
         self._watch_values()
-        await self._mark_run()
+        await self._saver.mark_run()
 
     async def reload(self, section: AlarmPlan) -> bool:  # noqa: ARG002 - `connect` has applied it
         """Start evaluating the values of the new plan's layouts."""
         self._watch_values()
-        self._launch("mark unsaved alarms", self._mark_run())
+        self._launch("mark unsaved alarms", self._saver.mark_run())
         return True
 
     def _watch_values(self) -> None:
@@ -268,10 +271,10 @@ class AlarmService(FlowService[AlarmPlan]):
         self._timer.cancel()
         self._layouts = {}
         self._watch_values()
-        self._end_mark_wait()
-        self._is_stopped = True
-        self._is_saved &= not self.restatement.names and self._events.layout is None
-        await self._save()
+        self._saver.end_mark_wait()
+        self._saver.is_stopped = True
+        self._saver.is_saved &= not self.restatement.names and self._events.layout is None
+        await self._saver.save()
         await self._run_in_thread(self._history.close)
         self._storage.close()
 
@@ -286,16 +289,11 @@ class AlarmService(FlowService[AlarmPlan]):
         for watch in self.no_data_watches:
             watch.check(self._register, self._layout_state, now, is_standby=is_standby)
         if not is_standby and self.restatement.publish(self.no_data_watches, now):
-            self._is_saved = False
+            self._saver.is_saved = False
         self._after_change()
         if self._history.has_pending:
             self._launch("history of alarms", self._write_history())
-        if (
-            not self._is_saved
-            and now.monotonic_ns >= self._save_ns
-            and not self._requests.write_lock.locked()
-        ):
-            self._launch("save alarms", self._save())
+        self._saver.save_if_due(now.monotonic_ns)
 
     # Process values and device faults
 
@@ -337,28 +335,15 @@ class AlarmService(FlowService[AlarmPlan]):
     def _after_change(self) -> None:
         """After any change, reset the timer for the next delay and schedule publishing to uplinks."""
         self._timer.set(self._register.deadline_ns())
-        if self._events.has_pending and not self._is_flushing:
-            self._is_flushing = True
-            self._loop.call_soon(self._flush)
-
-    def _flush(self) -> None:
-        self._is_flushing = False
-        if self._mark_wait is None or not self._events.can_wait:
-            self._events.flush()
-
-    def _end_mark_wait(self) -> None:
-        if self._mark_wait is not None:
-            self._mark_wait.cancel()
-            self._mark_wait = None
-        self._events.flush()
+        self._saver.publish_soon()
 
     def _on_change(self, state: AlarmState, before: AlarmState) -> None:
-        self._is_saved = False
+        self._saver.is_saved = False
         # A standby's first reading would otherwise publish the state that it saved before its start.
         if self._gate.duty is not Duty.STANDBY or not is_quality_change(state, before):
             self._events.add(state, before)
         if state.is_active and not before.is_active:
-            self._mark_soon(state, is_new=not listed_as(before))
+            self._saver.mark_soon(state, is_new=not listed_as(before))
         if self._register.find(state.name) is None:
             self._history.add(state, removed_while=listed_as(before))
         elif state.is_active is not before.is_active:
@@ -396,77 +381,13 @@ class AlarmService(FlowService[AlarmPlan]):
     def _to_save(self, proposed: Iterable[AlarmState] = ()) -> SavedAlarms:
         alarms = tuple(self._register.persistent_states(proposed))
         flood = self._register.flood.to_saved(self._clock.wall_ns() - self._clock.monotonic_ns())
-        to_restate = self.restatement.names if self._is_stopped else ()
+        to_restate = self.restatement.names if self._saver.is_stopped else ()
         saved = SavedAlarms(self._register.last, alarms, self._reported.to_saved(), flood, to_restate)
         unsent = tuple([state for state in self._events.unsent() if not self._is_configured(state.name)])
         return self._owners.annotate(replace(saved, selections=self._events.selections, unsent=unsent))
 
     def _is_configured(self, name: str) -> bool:
         return (alarm := self._register.find(name)) is not None and alarm.spec.check is not None
-
-    async def _mark_run(self) -> None:
-        async with self._requests.write_lock:
-            if self._events.layout is not None and not self._is_stopped:
-                await self._run_in_thread(partial(self._marks.write, self._first_sequence, self._to_save()))
-
-    def _mark_soon(self, state: AlarmState, *, is_new: bool) -> None:
-        """Mark a fault before it is published: the next run can clear it only if it knows the name."""
-        alarm = self._register.find(state.name)
-        if self._events.layout is None or alarm is None or alarm.spec.check is not None:
-            return
-        if state.name not in self._marked and (is_new or len(self._marked) < _MARKS_PER_SAVE):
-            self._marked.add(state.name)
-            self._to_mark.append(state)
-            if len(self._to_mark) == 1:
-                self._mark_wait = self._mark_wait or self._loop.call_later(_MARK_WAIT_S, self._end_mark_wait)
-                self._launch("mark unsaved alarms", self._mark_faults())
-
-    async def _mark_faults(self) -> None:
-        async with self._requests.write_lock:
-            states, self._to_mark = tuple(self._to_mark), []
-            if not self._is_saved and not self._is_stopped:
-                unsaved = SavedAlarms(self._register.last, states, self._reported.to_saved())
-                if max(len(self._marked), len(states)) <= _MARKS_PER_SAVE and can_mark(unsaved):
-                    await self._run_in_thread(partial(self._marks.add, self._first_sequence, unsaved))
-                else:
-                    await self._save_locked()
-        if not self._to_mark and not self._is_stopped:
-            self._end_mark_wait()
-
-    def _write(self, saved: SavedAlarms, *, is_publishing: bool) -> int:
-        """Save the list and update the marks. Blocks."""
-        try:
-            size = self._storage.save(saved)
-        except StorageError:
-            self._marks.write(self._first_sequence, saved)
-            raise
-        self._marks.write(self._first_sequence if is_publishing else None)
-        return size
-
-    async def _save(self) -> None:
-        async with self._requests.write_lock:
-            if not self._is_saved:
-                await self._save_locked()
-
-    async def _save_locked(self) -> None:
-        self._is_saved = True  # later changes are included in the next save
-        self._marked.clear()
-        saved, size = self._to_save(), [0]
-        # Changes that a blocked journal has not written are lost at a stop.
-        is_publishing = self._events.layout is not None and (not self._is_stopped or self._hub.is_blocked())
-        try:
-            await self._run_in_thread(lambda: size.append(self._write(saved, is_publishing=is_publishing)))
-            self._storage_error = ""
-        except StorageError as error:
-            self._is_saved = False
-            if not self._storage_error:
-                _log.error(
-                    "cannot save the alarm list: it will not survive a restart",
-                    extra={"reason": str(error)},
-                )
-            self._storage_error = f"cannot save the alarm list: {error}"
-        pause_ns = max(SAVE_NS_MIN, size[-1] * SAVE_NS_PER_BYTE)
-        self._save_ns = self._clock.monotonic_ns() + pause_ns
 
     # The `Alarms` interface
 
@@ -492,49 +413,6 @@ class AlarmService(FlowService[AlarmPlan]):
                 self._listeners.remove(listener)
 
         return unsubscribe
-
-    async def acknowledge(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
-        """Acknowledge an alarm. Return the rejection reason, or "" on success."""
-        return await self._execute_action(
-            name, Request(action=AlarmAction.ACKNOWLEDGE, by=by, comment=comment, sequence=sequence)
-        )
-
-    async def confirm(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
-        """Confirm that an alarm's cause is resolved. Return the rejection reason, or "" on success."""
-        return await self._execute_action(
-            name, Request(action=AlarmAction.CONFIRM, by=by, comment=comment, sequence=sequence)
-        )
-
-    async def comment(self, name: str, text: str, *, by: str) -> str:
-        """Add a comment to an alarm. Return the rejection reason, or "" on success."""
-        return await self._execute_action(name, Request(action=AlarmAction.COMMENT, by=by, comment=text))
-
-    async def shelve(
-        self, name: str, *, for_ns: int | None, by: str, comment: str = "", once: bool = False
-    ) -> str:
-        """Shelve an alarm, for the maximum time if `for_ns` is None. Return the rejection reason, or ""."""
-        for_ns = self._requests.shelve_max_ns if for_ns is None else for_ns
-        request = Request(action=AlarmAction.SHELVE, by=by, comment=comment, for_ns=for_ns, once=once)
-        return await self._execute_action(name, request)
-
-    async def unshelve(self, name: str, *, by: str, comment: str = "") -> str:
-        """Unshelve an alarm. Return the rejection reason, or "" on success."""
-        return await self._execute_action(name, Request(action=AlarmAction.UNSHELVE, by=by, comment=comment))
-
-    async def take_out_of_service(self, name: str, *, by: str, comment: str = "") -> str:
-        """Take an alarm out of service. Return the rejection reason, or "" on success."""
-        return await self._execute_action(
-            name, Request(action=AlarmAction.OUT_OF_SERVICE, by=by, comment=comment)
-        )
-
-    async def return_to_service(self, name: str, *, by: str, comment: str = "") -> str:
-        """Return an alarm to service. The result is the rejection reason, or "" on success."""
-        return await self._execute_action(
-            name, Request(action=AlarmAction.IN_SERVICE, by=by, comment=comment)
-        )
-
-    async def _execute_action(self, name: str, request: Request) -> str:
-        return (await self._requests.execute(request, [name]))[name]
 
     # For `/v1/alarms` and uplink commands
 
@@ -567,7 +445,7 @@ class AlarmService(FlowService[AlarmPlan]):
         """Report storage errors only as warnings, because reading and publishing values do not depend on
         alarms.
         """
-        return ServiceHealth(warnings=(self._storage_error,) if self._storage_error else ())
+        return ServiceHealth(warnings=(self._saver.error,) if self._saver.error else ())
 
     def status(self) -> object:
         """Return the alarm counts."""
