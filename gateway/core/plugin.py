@@ -21,7 +21,7 @@ PLUGIN = HwmonPlugin()
 Commands are those of click. `scan()` returns `gateway scan hwmon …`:
 
 ```python
-    def scan(self) -> Command:
+    def scan(self) -> click.Command:
         from hwmon.sensors import scan
 
         return scan

@@ -33,7 +33,7 @@ def lines_of(text: str) -> list[str]:
 
 
 PICTURE_80_BY_26 = """\
- demo  plant · up 42 s · 17 points 14 good 1 uncertain 2 bad
+ demo  plant · up 42 s · 17 tags 14 good 1 uncertain 2 bad
 
  tag               value       unit  quality         age
  boiler/burner          45.1   %     good          0.2 s

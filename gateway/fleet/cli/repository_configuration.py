@@ -121,8 +121,8 @@ class PreparedConfiguration:
                 )
         if unknown and newcomers:
             echo(
-                f"{_title(manifest)} is encrypted and was not added on this host, so the directory and the "
-                "table cannot be checked against that version (warning)",
+                f"{_title(manifest)} is encrypted and was not added on this machine, so the directory and "
+                "the table cannot be checked against that version (warning)",
                 err=True,
             )
         return newcomers
