@@ -192,9 +192,6 @@ class Board:
             if completed is not None and not completed.done():
                 completed.set_result(request)
 
-    def link_closing(self) -> None:
-        """Do nothing before the link closes. See `Owner.link_closing`."""
-
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - required by Owner
         """Mark the link as down. The session fails each pending request."""
         self._is_open = False

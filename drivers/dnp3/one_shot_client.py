@@ -118,9 +118,6 @@ class OneShotClient:
             ):
                 self._pending.set_result(event)
 
-    def link_closing(self) -> None:
-        """Do nothing, because DNP3 has no disconnect message."""
-
     def link_down(self, reason: str) -> None:
         """Fail the pending request if the session does not, as happens when the `tell`
         callback has raised.

@@ -111,8 +111,5 @@ class Connection:
                 self._has_unreadable_frame |= not is_receipt(message)
                 _log.warning("an HL7 receiver sent a message that is not an acknowledgement")
 
-    def link_closing(self) -> None:
-        """Do nothing, because MLLP has no closing handshake."""
-
     def link_down(self, reason: str) -> None:
         """Do nothing: callers that wait for an acknowledgement watch `pump.lost`."""

@@ -89,9 +89,6 @@ class InboundConnection:
             return Phase.ANSWERING
         return Phase.RECEIVING if self.session.buffered_bytes else Phase.IDLE
 
-    def link_closing(self) -> None:
-        """Do nothing, because MLLP has no closing handshake."""
-
     def link_down(self, reason: str) -> None:
         """Discard the queued messages after the connection has closed.
 

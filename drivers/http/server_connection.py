@@ -55,8 +55,6 @@ class Handler(Protocol):
 class ServerConnection:
     """The `Owner` and the `Session` of a connection. It handles one request at a time."""
 
-    ignores_sent: Final = True
-
     def __init__(
         self, connection: Connection, handler: Handler, *, tasks: asyncio.TaskGroup, clock: Clock
     ) -> None:
@@ -134,11 +132,9 @@ class ServerConnection:
         queued, self._outgoing = self._outgoing, []
         return queued
 
-    def sent(self, now_ns: int) -> list[Any]:  # noqa: ARG002
+    def lost(self, now_ns: int) -> list[Any]:  # noqa: ARG002
         """Return no events."""
         return []
-
-    lost = sent
 
     def deadline_ns(self) -> int | None:
         """Return the deadline of the request that is being received."""
@@ -166,9 +162,6 @@ class ServerConnection:
 
     def link_events(self, events: list[Any]) -> None:
         """Do nothing: there are no events."""
-
-    def link_closing(self) -> None:
-        """Send nothing before closing."""
 
     def link_down(self, reason: str) -> None:
         """Let a complete request finish: some senders close without waiting for the response."""

@@ -146,9 +146,6 @@ class OneShotClient:
             elif isinstance(event, NoResponse):
                 self._drop(f"no {event.expected} within {event.waited_ns / 1e9:.0f} s")
 
-    def link_closing(self) -> None:
-        """Send nothing before closing."""
-
     def link_down(self, reason: str) -> None:
         """Pass the reason for the disconnect to any waiting caller."""
         if self._started is not None and not self._started.done():

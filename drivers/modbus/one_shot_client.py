@@ -48,9 +48,6 @@ class _Traced:
         self.sent_bytes += b"".join(out)
         return out
 
-    def sent(self, now_ns: int) -> list[Any]:
-        return list(self.inner.sent(now_ns))
-
     def lost(self, now_ns: int) -> list[Any]:
         return list(self.inner.lost(now_ns))
 
@@ -166,9 +163,6 @@ class OneShotClient:
                 if event.token is future:
                     with contextlib.suppress(asyncio.InvalidStateError):
                         future.set_result(event)
-
-    def link_closing(self) -> None:
-        """Do nothing: Modbus has no closing message."""
 
     def link_down(self, reason: str) -> None:
         """Do nothing: pending requests fail through the `Lost` events that follow."""

@@ -88,8 +88,6 @@ class ChannelSecurity(Protocol):
 class ServerChannel:
     """The server side of one client's secure channel."""
 
-    ignores_sent = True
-
     def __init__(
         self,
         *,
@@ -152,9 +150,6 @@ class ServerChannel:
         out, self._out = self._out, []
         self._unsent_bytes = 0
         return out
-
-    def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - never called
-        return []
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - required by the protocol
         self._is_over = True

@@ -56,7 +56,6 @@ class ClientChannel:
         self.security: Final = security
         self.token = NULL_NODE_ID  # the session's authentication token, sent in each request header
         self._url: Final = url
-        self._random: Final = random
         self._conversation: Final = Conversation(message_size_max=MESSAGE_SIZE_MAX, chunks_max=CHUNKS_MAX)
         self._reader: Final = ChunkReader(CHUNK_SIZE)
         self._nonce: Final = random(NONCE_SIZE)

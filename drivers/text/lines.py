@@ -23,8 +23,6 @@ class Line(NamedTuple):
 class LineSession:
     """The lines of one link. It is a `Session`, and its own `Owner`."""
 
-    ignores_sent: Final = True
-
     def __init__(
         self, link: TextLink, on_lines: Callable[[list[Line]], None], on_lost: Callable[[str], None]
     ) -> None:
@@ -91,9 +89,6 @@ class LineSession:
             self._deadline_ns = now_ns + _QUIET_NS + 40 * 10**9 // self._link.serial.baud
         outgoing, self.outgoing = self.outgoing, []
         return outgoing
-
-    def sent(self, now_ns: int) -> list[Line]:  # noqa: ARG002
-        return []
 
     def lost(self, now_ns: int) -> list[Line]:  # noqa: ARG002
         return self._abandon("the connection closed before its end")

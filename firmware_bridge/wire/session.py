@@ -74,8 +74,6 @@ class Request(msgspec.Struct, eq=False, kw_only=True):
 class SmpSession:
     """A `Session` whose events are finished requests."""
 
-    ignores_sent: Final = True
-
     def __init__(self, *, line_byte_ns: int | None = None, first_number: int = 0) -> None:
         """Create the session.
 
@@ -165,10 +163,6 @@ class SmpSession:
         line = self._lines.popleft()
         self._next_line_ns = now_ns + len(line) * self._line_byte_ns
         return [line]
-
-    def sent(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - required by Session
-        """Never called: see `ignores_sent`."""
-        return []
 
     def lost(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - as above
         """Mark all unfinished requests as lost when the connection closes, and return them."""

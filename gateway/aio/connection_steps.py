@@ -41,8 +41,6 @@ class RawConnection:
     It is both the pump's `Owner` and its `Session`.
     """
 
-    ignores_sent: Final = True
-
     def __init__(self, address: str) -> None:
         self.address: Final = address
         self.session: Final = self
@@ -88,11 +86,11 @@ class RawConnection:
         chunks, self._outgoing = self._outgoing, []
         return chunks
 
-    def sent(self, now_ns: int) -> list[Any]:  # noqa: ARG002
+    def lost(self, now_ns: int) -> list[Any]:  # noqa: ARG002
         """Return no events."""
         return []
 
-    lost = on_deadline = sent
+    on_deadline = lost
 
     def deadline_ns(self) -> int | None:
         """Return None: the caller sets its own timeouts."""
@@ -105,9 +103,6 @@ class RawConnection:
 
     def link_events(self, events: list[Any]) -> None:
         """Do nothing: there are no events."""
-
-    def link_closing(self) -> None:
-        """Send nothing before closing."""
 
     def link_down(self, reason: str) -> None:
         """Wake the reader."""

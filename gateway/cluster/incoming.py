@@ -262,9 +262,6 @@ class _IncomingConnection:
         """Return whether the connection is in use."""
         return Phase.ANSWERING if self.session.is_busy else Phase.IDLE
 
-    def link_closing(self) -> None:
-        """Do nothing, because the protocol has no closing message."""
-
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - peers reconnect
         """Release the client's slot."""
         self._incoming.clients -= self._is_client

@@ -109,9 +109,6 @@ class _Peer:
                     self._on_handshake()
                 self.endpoint.drop(event.reason)
 
-    def link_closing(self) -> None:
-        """Do nothing, because the protocol has no closing message."""
-
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint logs it
         """Report the member as unreachable, because messages in flight may be lost."""
         self._lost(self.node)
@@ -136,9 +133,6 @@ class _SnapshotConnection:
                 self.is_taken = isinstance(event, SnapshotAcknowledged)
                 assert self.pump is not None
                 self.pump.drop("done")
-
-    def link_closing(self) -> None:
-        """Do nothing, because the protocol has no closing message."""
 
     def link_down(self, reason: str) -> None:
         """Do nothing, because the sending task waits for the connection to close."""

@@ -14,7 +14,9 @@ class Session(Protocol[EventT]):
 
     `receive` raises `RemoteProtocolError` if the peer violated the protocol beyond repair; the link is then
     closed. A session's own methods raise `LocalProtocolError` if the caller violated it.
-    With `ignores_sent = True`, `sent` is never called. This saves one event loop iteration per message.
+
+    An optional method `sent(now_ns)` is called when everything that `to_send` returned has left the machine,
+    and returns events. It costs one event loop iteration per message, unless `ignores_sent` is true.
     """
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[EventT]:
@@ -23,10 +25,6 @@ class Session(Protocol[EventT]):
 
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return the bytes to send now. Each item is returned once, and is one datagram over UDP."""
-        ...
-
-    def sent(self, now_ns: int) -> list[EventT]:
-        """Called when everything that `to_send` returned has left the machine."""
         ...
 
     def lost(self, now_ns: int) -> list[EventT]:

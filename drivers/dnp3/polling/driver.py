@@ -87,7 +87,6 @@ class Dnp3Driver:
         self.select: Final = executor.select
         self.cancel: Final = executor.cancel
         self._renewals: Final = make_renewals(self)
-        self._sink: Final = sink
         self._clock: Final = clock
         self._ignored: Final = IgnoredInput(name, clock)
         self._is_dropped: Final = is_dropped

@@ -123,9 +123,6 @@ class Line:
             return Phase.ANSWERING
         return Phase.RECEIVING if self.session.is_receiving else Phase.IDLE
 
-    def link_closing(self) -> None:
-        """Do nothing, because DNP3 has no disconnect message."""
-
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - counted by the endpoint
         """Take the masters offline. Their events are kept for the next connection."""
         for master in self._masters.values():

@@ -72,8 +72,6 @@ class Channel:
     The output of one station stays together. Each item is one frame and fits in one datagram.
     """
 
-    ignores_sent: Final = True
-
     def __init__(
         self,
         settings: ChannelSettings | None = None,
@@ -204,10 +202,6 @@ class Channel:
                     self.frames.add(now_ns, "sent", octets, b"")
             out += frames
         return out
-
-    def sent(self, now_ns: int) -> list[StationEvent]:  # noqa: ARG002
-        """Return no events, because nothing depends on transmission completing."""
-        return []
 
     def lost(self, now_ns: int) -> list[StationEvent]:
         """Stop all stations after the connection was lost, and return their events."""

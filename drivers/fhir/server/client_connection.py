@@ -65,9 +65,6 @@ class ClientConnection:
             return Phase.ANSWERING
         return Phase.RECEIVING if self.session.is_receiving else Phase.IDLE
 
-    def link_closing(self) -> None:
-        """Do nothing, because HTTP has no closing handshake."""
-
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - required by the interface
         """Record that the client has disconnected. A write in progress is still completed."""
         self._is_disconnected = True

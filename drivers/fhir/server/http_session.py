@@ -63,8 +63,6 @@ class ServerSession:
     The next request is delivered after the previous response.
     """
 
-    ignores_sent = True
-
     def __init__(self, *, checks_token: bool = False) -> None:
         """Create a session.
 
@@ -131,10 +129,6 @@ class ServerSession:
         """Return the queued responses."""
         queued, self._to_send = self._to_send, []
         return queued
-
-    def sent(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - required by the interface
-        """Never called: see `ignores_sent`."""
-        return []
 
     def lost(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - required by the interface
         """Return no events: after a disconnect there is nothing to respond to."""

@@ -76,7 +76,6 @@ class FhirRequests:
         self._thread: Final = thread
         self._access: Final = access
         self._intake: Final = intake
-        self._clock: Final = clock
         self._writes: Final = writes
         self._since_ns: Final = clock.wall_ns()
         self._read_audit: Final = read_audit

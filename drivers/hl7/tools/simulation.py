@@ -138,9 +138,6 @@ class _SimulatedConnection:
         for message in events:
             self._tasks.create_task(self._handle_message(message))
 
-    def link_closing(self) -> None:
-        """Do nothing, because MLLP has no closing handshake."""
-
     def link_down(self, reason: str) -> None:
         echo(f"{self._connection.peer} disconnected: {reason}")
 

@@ -47,8 +47,6 @@ def frame_message(message: bytes) -> bytes:
 class MllpSession:
     """MLLP framing for either end of a connection. Its events are complete messages without their frame."""
 
-    ignores_sent: Final = True
-
     def __init__(self, *, size_max: int, on_growth: Callable[[], None] | None = None) -> None:
         """Create a session. Receiving a message of more than `size_max` bytes raises `RemoteProtocolError`.
 
@@ -122,10 +120,6 @@ class MllpSession:
         """Return the queued frames."""
         queued, self._to_send, self.queued_bytes = self._to_send, [], 0
         return [b"".join(queued)] if queued else []
-
-    def sent(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - required by the interface
-        """Never called: see `ignores_sent`."""
-        return []
 
     def lost(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - required by the interface
         """Discard all buffered data.

@@ -85,8 +85,6 @@ class Session:
     acknowledge are returned in `Lost`, and the owner decides whether to resend them on the next connection.
     """
 
-    ignores_sent = True
-
     def __init__(
         self,
         role: Role,
@@ -293,10 +291,6 @@ class Session:
             for frame in out:
                 self.frames.add(now_ns, "sent", frame, self.codec, self._name)
         return out
-
-    def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """Return no events, because this protocol does not depend on when sending completes."""
-        return []
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002
         """End the connection and reset for `on_connect`.

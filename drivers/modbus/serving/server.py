@@ -258,9 +258,6 @@ class Client:
             return Phase.ANSWERING
         return Phase.RECEIVING if isinstance(session, ServerSession) and session.is_receiving else Phase.IDLE
 
-    def link_closing(self) -> None:
-        """Do nothing: Modbus has no closing message."""
-
     def link_down(self, reason: str) -> None:
         """Do nothing: commands that were already accepted continue."""
 

@@ -184,8 +184,6 @@ class ClientSession:
     quarantined until the connection ends, so that a late response cannot match a later request.
     """
 
-    ignores_sent: Final = True
-
     def __init__(
         self,
         *,
@@ -297,10 +295,6 @@ class ClientSession:
         if out:
             self._out = []
         return out
-
-    def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """Return no events: this session ignores send completion."""
-        return []
 
     def lost(self, now_ns: int) -> list[Event]:
         """Fail all pending requests and reset the session for a new connection."""

@@ -96,7 +96,6 @@ def _may_repeat(expected: ExpectedResponse) -> bool:
 class LineClientSession:
     """A client session for one serial line with any number of slaves. Same interface as `ClientSession`."""
 
-    ignores_sent: Final = True
     may_mismatch: Final = False  # always false: the session itself waits for outstanding responses
     in_flight_max: Final = 1
 
@@ -211,10 +210,6 @@ class LineClientSession:
         if self.frames.until_ns:
             self.frames.add(now_ns, "sent", expected.unit, expected.request, None, "")
         return [pending.frame]
-
-    def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """Return no events: this session ignores send completion."""
-        return []
 
     def lost(self, now_ns: int) -> list[Event]:
         """Fail the pending request and reset the session for a new connection.

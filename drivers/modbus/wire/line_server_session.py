@@ -66,8 +66,6 @@ class LineServerSession:
     `counters.late` counts responses dropped because a newer frame arrived.
     """
 
-    ignores_sent: Final = True
-
     def __init__(
         self,
         station: Station,
@@ -144,10 +142,6 @@ class LineServerSession:
             self._clear_ns = now_ns + len(frame) * timing.character_ns + timing.silence_ns
             out.append(frame)
         return out
-
-    def sent(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
-        """Return no events: this session ignores send completion."""
-        return []
 
     def lost(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
         """Discard partial frames and unsent responses after the line is lost."""

@@ -54,8 +54,6 @@ class ServerSession:
     requests remain available from `to_send`.
     """
 
-    ignores_sent: Final = True
-
     def __init__(
         self,
         responder: RequestHandler,
@@ -118,10 +116,6 @@ class ServerSession:
         out, self._out = self._out, []
         self._queued = 0
         return out
-
-    def sent(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
-        """Return no events: this session ignores send completion."""
-        return []
 
     def lost(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
         """Discard unsent responses and reset the session after the connection is lost."""

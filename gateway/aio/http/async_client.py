@@ -150,8 +150,5 @@ class _Receiver:
         if events and not self.response.done():
             self.response.set_result(events[0])
 
-    def link_closing(self) -> None:
-        """Do nothing: HTTP has no closing message."""
-
     def link_down(self, reason: str) -> None:
         """Do nothing: the request waits for `pump.lost`."""

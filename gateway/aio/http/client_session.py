@@ -39,8 +39,6 @@ class HttpResponse(msgspec.Struct, frozen=True, kw_only=True):
 class ClientSession:
     """Implements `Session`, whose events are responses."""
 
-    ignores_sent = True
-
     def __init__(self, *, body_bytes_max: int) -> None:
         """A response body above `body_bytes_max` raises `RemoteProtocolError`."""
         self._http: Final = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEADER_BYTES_MAX)
@@ -104,10 +102,6 @@ class ClientSession:
         if queued:
             self.on_taken()
         return queued
-
-    def sent(self, now_ns: int) -> list[HttpResponse]:  # noqa: ARG002 - as above
-        """Never called: see `ignores_sent`."""
-        return []
 
     def lost(self, now_ns: int) -> list[HttpResponse]:  # noqa: ARG002 - as above
         """Return the response that the close completes, if any: one without a length ends with its connection

@@ -32,8 +32,6 @@ class ServerStream:
     They raise `ClientGoneError`. Those that read also raise `BadRequestError`.
     """
 
-    ignores_sent: Final = True
-
     def __init__(self, connection: Connection, *, timeout_s: float, may_stay_idle: bool = False) -> None:
         """`timeout_s` limits the wait for a request's head, and each pause in a body.
 
@@ -180,11 +178,11 @@ class ServerStream:
             self._changed.set()
         return queued
 
-    def sent(self, now_ns: int) -> list[Any]:  # noqa: ARG002
+    def lost(self, now_ns: int) -> list[Any]:  # noqa: ARG002
         """Return no events."""
         return []
 
-    lost = on_deadline = sent
+    on_deadline = lost
 
     def deadline_ns(self) -> int | None:
         """Return None: the coroutines run the timeouts."""
@@ -210,9 +208,6 @@ class ServerStream:
         self._is_half_closed = True
         self._changed.set()
         return self._phase is not Phase.IDLE or bool(self._unparsed_bytes)
-
-    def link_closing(self) -> None:
-        """Send nothing before closing."""
 
     def link_down(self, reason: str) -> None:  # noqa: ARG002
         """Wake the task."""

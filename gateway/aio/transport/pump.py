@@ -49,7 +49,10 @@ _TCP_NOTSENT_LOWAT: Final = 25  # linux/tcp.h; Python has no name for it
 
 
 class Owner(Protocol):
-    """The owner of a session. It receives link state changes and the session's events."""
+    """The owner of a session. It receives link state changes and the session's events.
+
+    An optional method `link_closing()` queues a final message before the gateway closes the link.
+    """
 
     @property
     def session(self) -> Session[Any]:
@@ -65,10 +68,6 @@ class Owner(Protocol):
 
         Anything queued on the session here is sent right afterwards.
         """
-        ...
-
-    def link_closing(self) -> None:
-        """Queue any final message before the gateway closes the link."""
         ...
 
     def link_down(self, reason: str) -> None:
@@ -138,7 +137,8 @@ class Pump(Receiver):
         self.error: Exception | None = None
         self._owner = owner
         self._session = owner.session
-        self._reports_drain = not getattr(owner.session, "ignores_sent", False)
+        ignores_sent = getattr(owner.session, "ignores_sent", False)
+        self._reports_drain = hasattr(owner.session, "sent") and not ignores_sent
         # Optional `on_send_progress(now_ns)`: notifies a session with its own liveness check that its data is
         # still being delivered.
         self._on_send_progress: Callable[[int], None] | None = getattr(
@@ -226,7 +226,8 @@ class Pump(Receiver):
         """
         if self._transport is None:
             return
-        self._owner.link_closing()
+        if link_closing := getattr(self._owner, "link_closing", None):
+            link_closing()
         self._flush()
         self._set_reason(reason, cause)
         transport = self._transport
@@ -464,7 +465,7 @@ class Pump(Receiver):
             return
         self._is_drain_due = False
         try:
-            events = self._session.sent(self._clock.monotonic_ns())
+            events = self._session.sent(self._clock.monotonic_ns())  # type: ignore[attr-defined]  # optional
             if events:
                 self._owner.link_events(events)
                 self._flush()

@@ -133,9 +133,6 @@ class Link:
         else:
             self.pump.drop(f"no response for {timeout_ns / 1e9:.2g} s")
 
-    def link_closing(self) -> None:
-        """Do nothing, because the protocol has no closing message."""
-
     def link_down(self, reason: str) -> None:
         """Complete all pending requests with an unknown outcome."""
         self.is_lost = True

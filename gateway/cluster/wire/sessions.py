@@ -107,8 +107,6 @@ Event: TypeAlias = (
 class BaseSession:
     """The base class of these sessions, with no deadlines and no reaction to a drained send buffer."""
 
-    ignores_sent = True
-
     def __init__(self) -> None:
         self._reader = FrameReader()
         self._out: list[bytes] = []
@@ -117,10 +115,6 @@ class BaseSession:
         """Return and clear the pending output. See `Session.to_send`."""
         output, self._out = self._out, []
         return output
-
-    def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """Handle a drained send buffer, which produces no events. See `Session.sent`."""
-        return []
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002
         """Reset the state after the connection is lost. See `Session.lost`."""
@@ -229,8 +223,6 @@ class SnapshotSender(BaseSession):
             self._until_ns = now_ns + TIMEOUT_NS
             self._out.append(encode_frame(Part(part)))
         return super().to_send(now_ns)
-
-    ignores_sent = False
 
     def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
         """Report that more parts follow: the pump calls `to_send` again only after an event."""

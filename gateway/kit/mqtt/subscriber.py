@@ -273,9 +273,6 @@ class Subscriber:
             self._accept(messages, now_ns)
         self._advance()
 
-    def link_closing(self) -> None:
-        """Do nothing: `run` has already sent DISCONNECT."""
-
     def link_down(self, reason: str) -> None:
         """Forget the unacknowledged messages, which the broker sends again."""
         self._acknowledger.is_closed = True

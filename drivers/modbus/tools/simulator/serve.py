@@ -159,9 +159,6 @@ class _Owner:
     def link_events(self, events: list[Any]) -> None:
         """Do nothing: the gate has already reported the requests."""
 
-    def link_closing(self) -> None:
-        """Do nothing: Modbus has no closing message."""
-
     def link_down(self, reason: str) -> None:
         """Do nothing: clients may disconnect at any time."""
 

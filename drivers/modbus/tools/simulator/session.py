@@ -73,14 +73,14 @@ class FaultySession:
             out.append(self._waiting.pop(0)[2])
         return out
 
-    def sent(self, now_ns: int) -> list[Indication]:
+    def sent(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
         """Notify the session.
 
         Close a connection that received invalid data once all its responses are sent.
         """
         if self._garbage and not self._waiting:
             self._close(self._garbage)
-        return self._inner.sent(now_ns)
+        return []
 
     def lost(self, now_ns: int) -> list[Indication]:
         """Discard the delayed responses and notify the session."""

@@ -66,7 +66,6 @@ class Upkeep:
         self._clock: Final = clock
         self.chunks = 0  # chunks on this disk at the last sweep
         self.lost = 0  # chunks that objects reference but no member has, at the last sweep
-        self.scrubbed = 0  # chunks that have been read to verify them
 
     async def run(self) -> None:
         """Run the maintenance tasks until cancelled."""
@@ -236,5 +235,4 @@ class Upkeep:
             for digest in await disk.reader.run(partial(disk.files.digests, range(folder, folder + 1))):
                 if await disk.read(digest) is None and digest in disk.damaged:
                     await self._replicas.read(digest)
-                self.scrubbed += 1
                 await asyncio.sleep(CHUNK_BYTES / SCRUB_BYTES_PER_S)

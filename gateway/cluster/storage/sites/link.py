@@ -228,9 +228,6 @@ class SiteLink:
         """Return whether the connection is in use. Heartbeats end it if the other site is gone."""
         return Phase.ANSWERING if self.is_up or not self.is_idle else Phase.IDLE
 
-    def link_closing(self) -> None:
-        """Do nothing: the protocol has no closing message."""
-
     def link_down(self, reason: str) -> None:
         """Fail all requests in flight, whose outcome is now unknown, and report the lost connection."""
         self.is_up = False

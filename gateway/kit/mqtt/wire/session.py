@@ -38,7 +38,7 @@ class ClientSession(ClientConnection):
     `publish(topic, payload, *, qos, retain, token, properties=b"") -> bool` queues one message. It returns
     False while disconnected, while publishes from a lost connection are being resent, or when the window is
     full (the server's Receive Maximum, `Settings.in_flight_max`, and in 3.1.1 `qos_2_in_flight_max`).
-    `properties` come from `publish_properties`. The token is returned exactly once, in `Acknowledged`,
+    `properties` come from `properties.encode`. The token is returned exactly once, in `Acknowledged`,
     `Rejected`, `TooLarge` or (QoS 0) `Unsent`. The two kinds of local rejection are returned by the next call
     that returns events, which `deadline_ns` makes due at once. An ill-formed topic, QoS or property raises
     LocalProtocolError. `publish_block` is a faster way to queue several messages with the same QoS and token.

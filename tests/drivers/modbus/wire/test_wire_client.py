@@ -65,7 +65,6 @@ def response_frame(transaction: int, response_hex: str, unit: int = 10) -> bytes
 
 def test_implements_the_session_protocol() -> None:
     session: Session[Event] = ClientSession()
-    assert session.sent(0) == []
     assert session.deadline_ns() is None
     assert session.on_deadline(0) == []
 

@@ -68,7 +68,7 @@ def send_request(session: ServerSession, request_hex: str, *, unit: int = 10) ->
 
 def test_implements_the_session_protocol() -> None:
     session: Session[Indication] = ServerSession(Responder(Plant()))
-    assert session.sent(0) == session.lost(0) == session.on_deadline(0) == []
+    assert session.lost(0) == session.on_deadline(0) == []
     assert session.deadline_ns() is None
 
 

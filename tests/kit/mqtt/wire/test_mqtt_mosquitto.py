@@ -23,11 +23,11 @@ from gateway.kit.mqtt.wire.events import (
     Unsubscribed,
 )
 from gateway.kit.mqtt.wire.packets import RetainHandling, Subscription, Will
-from gateway.kit.mqtt.wire.properties import publish_properties
 from gateway.kit.mqtt.wire.reasons import ReasonCode
 from gateway.kit.mqtt.wire.session import State
 from gateway.kit.mqtt.wire.settings import Settings
 from gateway.kit.mqtt.wire.terms import Version
+from tests.kit.mqtt.wire.publish_properties import publish_properties
 from tests.kit.mqtt.wire.pump import Paho, Pump
 from tests.support.peers import Broker, mosquitto, require
 

@@ -43,12 +43,12 @@ from gateway.kit.mqtt.wire.properties import (
     Carrier,
     Properties,
     decode_block,
-    publish_properties,
 )
 from gateway.kit.mqtt.wire.properties import encode as encode_properties
 from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
 from gateway.kit.mqtt.wire.terms import VARINT_MAX, PacketType, Version
 from tests.kit.mqtt.wire.dissect import dissect, fields
+from tests.kit.mqtt.wire.publish_properties import publish_properties
 
 relaxed = settings(deadline=None)  # other tests share the machine
 TEXT = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=12)

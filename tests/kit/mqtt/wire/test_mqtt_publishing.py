@@ -21,10 +21,11 @@ from gateway.kit.mqtt.wire.packets import (
     Publish,
     Subscription,
 )
-from gateway.kit.mqtt.wire.properties import Properties, publish_properties
+from gateway.kit.mqtt.wire.properties import Properties
 from gateway.kit.mqtt.wire.reasons import ReasonCode
 from gateway.kit.mqtt.wire.settings import Settings
 from gateway.kit.mqtt.wire.terms import PacketType, Version
+from tests.kit.mqtt.wire.publish_properties import publish_properties
 from tests.kit.mqtt.wire.script import Script, ack, flat, packets_in
 
 relaxed = settings(deadline=None)  # other tests share the machine

@@ -229,7 +229,7 @@ class LineSession:
         return _ENCODER.encode(heartbeat)
 
     def sent(self, now_ns: int) -> list[Event]:
-        """Update the bandwidth estimate after the send buffer has drained. See `Session.sent`."""
+        """Update the bandwidth estimate after the send buffer has drained. See `Session`."""
         self._is_draining = False
         took_s = (now_ns - self._sent_at_ns) / 1e9
         if self._sent_bytes < self._burst_bytes() // 2:
