@@ -1,5 +1,5 @@
 # Made of the OPC Foundation's Opc.Ua.Types.bsd: do not edit.
-# `python -m drivers.opcua.tools.type_tables` makes it again.
+# `python -m script.opcua.type_tables` makes it again.
 #
 # Copyright (c) 2005-2024 The OPC Foundation, Inc., MIT licence: OPC-FOUNDATION-LICENSE.txt.
 

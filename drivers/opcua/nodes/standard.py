@@ -46,7 +46,7 @@ class OptionalAttributes(msgspec.Struct, frozen=True, gc=False):
 
 
 class StandardNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One line of the node table, which `drivers.opcua.tools.node_table` generates."""
+    """One line of the node table, which `script.opcua.node_table` generates."""
 
     number: int
     node_class: int

@@ -1,7 +1,7 @@
 """The structures and enumerations of OPC UA. `structure_source` reads them.
 
 Made of the OPC Foundation's Opc.Ua.Types.bsd and NodeIds.csv: do not edit.
-`python -m drivers.opcua.tools.type_tables` makes it again.
+`python -m script.opcua.type_tables` makes it again.
 
 Copyright (c) 2005-2024 The OPC Foundation, Inc., MIT licence: OPC-FOUNDATION-LICENSE.txt.
 """

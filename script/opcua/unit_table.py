@@ -1,7 +1,7 @@
 """Generate `nodes/units.tsv` from the OPC Foundation's list of units.
 
 git clone https://github.com/OPCFoundation/UA-Nodeset
-python -m drivers.opcua.tools.unit_table UA-Nodeset/Schema
+python -m script.opcua.unit_table UA-Nodeset/Schema
 """
 
 from __future__ import annotations

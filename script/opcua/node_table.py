@@ -1,7 +1,7 @@
 """Generate `nodes/standard_nodes.jsonl` from the OPC Foundation's node set.
 
     git clone https://github.com/OPCFoundation/UA-Nodeset
-    python -m drivers.opcua.tools.node_table UA-Nodeset/Schema
+    python -m script.opcua.node_table UA-Nodeset/Schema
 
 The table has one line per node, sorted by numeric identifier: `[number, class, name, references, more]`.
 References are pairs of type and target; the type is negative for an inverse reference. `more` holds the
@@ -20,7 +20,7 @@ from xml.etree.ElementTree import Element, parse
 
 SCHEMA: Final = "{http://opcfoundation.org/UA/2011/03/UANodeSet.xsd}"
 TYPES: Final = "{http://opcfoundation.org/UA/2008/02/Types.xsd}"
-OUTPUT: Final = Path(__file__).parent.parent / "nodes" / "standard_nodes.jsonl"
+OUTPUT: Final = Path(__file__).parents[2] / "drivers" / "opcua" / "nodes" / "standard_nodes.jsonl"
 CLASSES: Final = {
     "UAObject": 1,
     "UAVariable": 2,

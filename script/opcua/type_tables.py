@@ -1,7 +1,7 @@
 """Generate `wire/structure_table.py` and `structures.pyi` from the OPC Foundation's schema.
 
 git clone https://github.com/OPCFoundation/UA-Nodeset
-python -m drivers.opcua.tools.type_tables UA-Nodeset/Schema
+python -m script.opcua.type_tables UA-Nodeset/Schema
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Final
 from xml.etree import ElementTree
 
 OPC: Final = "{http://opcfoundation.org/BinarySchema/}"
-HERE: Final = Path(__file__).parent.parent
+HERE: Final = Path(__file__).parents[2] / "drivers" / "opcua"
 BUILT_IN: Final = {"CharArray": "String"}
 
 NUMBERS: Final = ("SByte", "Byte", "Int16", "UInt16", "Int32", "UInt32", "Int64", "UInt64", "StatusCode")
@@ -47,7 +47,7 @@ IMPORTED: Final = (
 
 CREDIT: Final = """\
 Made of the OPC Foundation's {file}: do not edit.
-`python -m drivers.opcua.tools.type_tables` makes it again.
+`python -m script.opcua.type_tables` makes it again.
 
 Copyright (c) 2005-2024 The OPC Foundation, Inc., MIT licence: OPC-FOUNDATION-LICENSE.txt.
 """

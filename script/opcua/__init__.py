@@ -1,0 +1,1 @@
+"""Generators of the OPC UA driver's tables. Run them in a checkout."""
