@@ -13,12 +13,12 @@ import msgspec
 from drivers.can.database.model import Database, Signal
 from drivers.can.j1939.address import ParameterAddress
 from drivers.can.link_plan import J1939, SIGNALS, LinkPlan
-from drivers.can.models import CanDevice, CanLink, CanTag
+from drivers.can.models import CanDevice, CanLink
 from drivers.can.protocol import CompiledProtocol, CompileProtocol, ProtocolDevice
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.lookup import message_named, named_signal
 from drivers.can.signals.outgoing import declarations_of
-from drivers.can.signals.plan import MessagePlan
+from drivers.can.signals.plan import MessagePlan, tag_model
 from drivers.can.signals.send_checks import declaration_problems, first_command_problem
 from drivers.can.signals.tag_warnings import HasMessages, tag_warnings
 from gateway.config.parsing.scalars import choice
@@ -72,7 +72,7 @@ def compile_link(
         columns: dict[str, list[int]] = {}
         for column, tag in enumerate(device.tags.values()):
             protocol = tags[device.name, tag.name] = protocol_of(link, device, tag, database)
-            classes.setdefault(_model_of(tag).scan, []).append(_build_point(tag, database, protocol))
+            classes.setdefault(tag_model(tag).scan, []).append(_build_point(tag, database, protocol))
             columns.setdefault(protocol, []).append(column)
         layouts += [
             Layout(device=device.name, scan=name, points=points, attributes=device.attributes)
@@ -146,7 +146,7 @@ def protocol_of(link: LinkSpec, device: DeviceSpec, tag: TagSpec, database: Data
     """
     assert isinstance(link.model, CanLink)
     assert isinstance(device.model, CanDevice)
-    address = _model_of(tag).at
+    address = tag_model(tag).at
     if isinstance(address.place, BitField):
         return J1939 if address.place.is_pgn else SIGNALS
     if isinstance(address.place, NamedSignal):
@@ -160,7 +160,7 @@ def _build_point(tag: TagSpec, database: Database, protocol: str) -> Point:
     """Return a tag's point with the unit and state names from the database, unless overridden
     or calculated.
     """
-    point, model = tag.point, _model_of(tag)
+    point, model = tag.point, tag_model(tag)
     signal = None if model.is_calculated else _find_signal(model.at.place, database, protocol)
     if signal is None:
         return point
@@ -201,18 +201,13 @@ def _load_database(link: LinkSpec) -> tuple[Database, list[Problem]]:
         return Database(), [Problem((*link.path, "database"), str(error), "a readable file")]
 
 
-def _model_of(tag: TagSpec) -> CanTag:
-    assert isinstance(tag.model, CanTag)
-    return tag.model
-
-
 def _write_problems(
     link: LinkSpec, device: DeviceSpec, repeated: Collection[tuple[str, str]]
 ) -> list[Problem]:
     assert isinstance(link.model, CanLink)
     problems = []
     for tag in device.tags.values():
-        write = _model_of(tag).write
+        write = tag_model(tag).write
         if write is None:
             continue
         if write.has_for and write.every_ns is None and (device.name, tag.name) not in repeated:

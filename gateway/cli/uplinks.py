@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 import click
 import msgspec
 
-from gateway.core.formatting import size
+from gateway.core.formatting import format_count, size
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
 from gateway.terminal.text import echo, table, write_out
 from gateway.terminal.url_option import gateway_options
@@ -213,8 +213,4 @@ def change_rejected(state: Path | None, fields: Mapping[str, str | Sequence[str]
     from gateway.terminal.control_client import call
 
     done = msgspec.json.decode(call("PUT", PATH, state, fields), type=RejectedActionResult)
-    return f"{_count(done.messages, 'message')} of {_count(done.topics, 'topic')}"
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+    return f"{format_count(done.messages, 'message')} of {format_count(done.topics, 'topic')}"

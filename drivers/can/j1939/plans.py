@@ -18,10 +18,9 @@ from drivers.can.models import CanDevice, CanTag
 from drivers.can.protocol import ProtocolDevice
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.lookup import message_named
-from drivers.can.signals.plan import MessagePlan, plan_messages
+from drivers.can.signals.plan import MessagePlan, plan_messages, tag_model
 from drivers.can.wire.frame import EXTENDED
 from drivers.can.wire.j1939.identifier import NULL, has_destination, join
-from gateway.config.site import TagSpec
 from gateway.core.errors import Problem
 
 REQUEST_NS: Final = 60_000_000_000
@@ -69,7 +68,7 @@ def plan_devices(
         other: dict[int, _NonSignalAddress] = {}
         for column in device.columns:
             tag = device.spec.tags[device.layout.points[column].tag]
-            model = _model(tag)
+            model = tag_model(tag)
             problem = _tag_error(model, merged, has_address=has_address) or _identifier_error(model, database)
             if problem is not None:
                 key, found, expected = problem
@@ -81,7 +80,7 @@ def plan_devices(
         readable.append(msgspec.structs.replace(device, columns=tuple(signals)))
         others.append(other)
     messages, message_problems = plan_messages(
-        readable, merged, lambda tag: _signal_of(_model(tag).at.place, merged)
+        readable, merged, lambda tag: _signal_of(tag_model(tag).at.place, merged)
     )
     plans = [
         _device_plan(device, other, [plan for plan in messages if plan.device == device.spec.name], merged)
@@ -98,7 +97,7 @@ def _device_plan(
 ) -> DevicePlan:
     assert isinstance(device.spec.model, CanDevice)
     tags = [point.tag for point in device.layout.points]
-    models = {column: _model(device.spec.tags[tags[column]]) for column in device.columns}
+    models = {column: tag_model(device.spec.tags[tags[column]]) for column in device.columns}
     request_ns = {column: model.request_ns for column, model in models.items() if model.request_ns}
     return DevicePlan(
         name=device.spec.name,
@@ -136,11 +135,6 @@ def is_sent_on_request(message: Message) -> bool:
     """Return whether devices usually send this message only on request."""
     common = common_parameters().by_pgn.get(message.pgn)
     return common is not None and not common.cycle_ns and not message.cycle_ns
-
-
-def _model(tag: TagSpec) -> CanTag:
-    assert isinstance(tag.model, CanTag)
-    return tag.model
 
 
 def _tag_error(model: CanTag, database: Database, *, has_address: bool) -> tuple[str, str, str] | None:
@@ -194,7 +188,7 @@ def _parameter(address: ParameterAddress, database: Database) -> NamedSignal | N
 
 
 def _fields(devices: Sequence[ProtocolDevice]) -> list[BitField]:
-    addresses = [_model(tag).at.place for device in devices for tag in device.spec.tags.values()]
+    addresses = [tag_model(tag).at.place for device in devices for tag in device.spec.tags.values()]
     return [address for address in addresses if isinstance(address, BitField) and address.is_pgn]
 
 

@@ -91,7 +91,7 @@ class MessagePlan(msgspec.Struct, frozen=True, kw_only=True):
 
 def signal_address(tag: TagSpec) -> NamedSignal | BitField:
     """Return the signal address of a raw CAN tag."""
-    address = _model(tag).at.place
+    address = tag_model(tag).at.place
     assert isinstance(address, NamedSignal | BitField)  # other address types belong to other protocols
     return address
 
@@ -116,7 +116,7 @@ def plan_messages(
     protections: dict[str, dict[str, ProtectionPlan]] = {}
     for device in devices:
         for tag, column in _tags(device):
-            model = _model(tag)
+            model = tag_model(tag)
             resolved = find_signal(database, find(tag))
             if isinstance(resolved[0], str):
                 problems.append(Problem((*tag.path, "at"), resolved[0], str(resolved[1])))
@@ -214,7 +214,8 @@ def _tags(device: ProtocolDevice) -> Iterator[tuple[TagSpec, int]]:
         yield device.spec.tags[device.layout.points[column].tag], column
 
 
-def _model(tag: TagSpec) -> CanTag:
+def tag_model(tag: TagSpec) -> CanTag:
+    """Return the CAN settings of a tag."""
     assert isinstance(tag.model, CanTag)
     return tag.model
 
@@ -229,13 +230,13 @@ def _message_plan(
     writable = {}
     same_message_tags = {None, *(tag.name for tag, _ in entries)}
     for tag, tag_signal in entries:
-        write = _model(tag).write
+        write = tag_model(tag).write
         if write is not None:
             repetition = _repetition(write, _period_ns(declaration))
             # The gateway's own frame must not count as the device's readback.
             shows_sent_value = write.verify == "none" or write.answer not in same_message_tags
             writable[tag.name] = WritableSignal(tag_signal.signal, repetition, shows_sent_value)
-    models = [_model(tag) for tag, _ in entries]
+    models = [tag_model(tag) for tag, _ in entries]
     configured = [model.fast_packet for model in models if model.fast_packet is not None]
     return MessagePlan(
         device=device,

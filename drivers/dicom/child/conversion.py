@@ -29,7 +29,16 @@ from drivers.dicom.child.anonymising.clean_copy import (
     Encoding,
 )
 from drivers.dicom.wire import parser
-from drivers.dicom.wire.parser import DEFLATED, IMPLICIT, ITEM, ITEM_END, MAGIC, PREAMBLE_BYTES, SEQUENCE_END
+from drivers.dicom.wire.parser import (
+    DEFLATED,
+    IMPLICIT,
+    ITEM,
+    ITEM_END,
+    MAGIC,
+    PREAMBLE_BYTES,
+    SEQUENCE_END,
+    format_tag,
+)
 
 NESTED_MAX: Final = 64
 _BITS_ALLOCATED, _PIXEL_REPRESENTATION, _PIXEL_DATA = 0x0028_0100, 0x0028_0103, 0x7FE0_0010
@@ -119,7 +128,7 @@ def _data_set(reader: _Reader, scope: _Scope, end: int | None) -> Iterator[bytes
         if tag == ITEM_END and scope.depth and end is None:
             return
         if tag >> 16 == 0xFFFE:
-            raise ConversionError(f"found {_name(tag)}, expected an attribute")
+            raise ConversionError(f"found {format_tag(tag)}, expected an attribute")
         vr = vr or _implicit_vr(tag, length, scope)
         if vr == "SQ" or (vr == "UN" and length == UNDEFINED):
             yield _header(tag, vr, UNDEFINED, is_implicit=scope.is_target_implicit)
@@ -128,7 +137,7 @@ def _data_set(reader: _Reader, scope: _Scope, end: int | None) -> Iterator[bytes
                 inner.source, inner.is_target_implicit = Encoding.from_syntax(IMPLICIT), True
             yield from _items(reader, inner, reader.end_offset(length))
         elif length == UNDEFINED:
-            raise ConversionError(f"{_name(tag)} has undefined length, expected an uncompressed value")
+            raise ConversionError(f"{format_tag(tag)} has undefined length, expected an uncompressed value")
         elif tag & 0xFFFF == 0 and length == 4:  # a group length, which would be wrong afterwards
             reader.read(length)
         else:
@@ -154,7 +163,7 @@ def _items(reader: _Reader, scope: _Scope, end: int | None) -> Iterator[bytes]:
 def _value(reader: _Reader, scope: _Scope, tag: int, vr: str, length: int) -> Iterator[bytes]:
     code = None if scope.source.is_little else _SWAP_TYPE_CODES.get(vr)
     if code and length % array(code).itemsize:
-        raise ConversionError(f"the length of {_name(tag)} is not valid for {vr}")
+        raise ConversionError(f"the length of {format_tag(tag)} is not valid for {vr}")
     if code and tag == _PIXEL_DATA and scope.bits_allocated > 16 and scope.needs_pixels:
         # Some writers swap 16-bit words and others whole pixels. A wrong guess would corrupt the values.
         raise ConversionError(
@@ -211,10 +220,6 @@ def _implicit_vr(tag: int, length: int, scope: _Scope) -> str:
     if vr not in STANDARD_VR:
         vr = "OW" if "OW" in vr else scope.signed_or_unsigned
     return vr if vr in EXPLICIT_VR_LENGTH_32 or length < 0xFFFF else "UN"
-
-
-def _name(tag: int) -> str:
-    return f"({tag >> 16:04X},{tag & 0xFFFF:04X})"
 
 
 def _inflate(file: BinaryIO) -> Iterator[bytes]:

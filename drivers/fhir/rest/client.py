@@ -9,6 +9,7 @@ from urllib.parse import quote, urlsplit
 
 from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json
 from drivers.fhir.rest.address import read_address
+from drivers.fhir.rest.resources import list_or_empty
 from drivers.fhir.rest.responses import rejection_reason
 from drivers.fhir.rest.tokens import TokenSource
 from drivers.fhir.updates.server_state import RequestDeniedError
@@ -76,11 +77,11 @@ class FhirClient:
         while path not in seen and len(seen) < PAGES_MAX:
             seen.add(path)
             bundle = self._page(await self.request("GET", path, NO_CACHE))
-            for entry in _as_list(bundle.get("entry")):
+            for entry in list_or_empty(bundle.get("entry")):
                 resource = entry.get("resource") if isinstance(entry, dict) else None
                 if isinstance(resource, dict) and _mode(entry) != "outcome":
                     yield resource
-            links = [link for link in _as_list(bundle.get("link")) if isinstance(link, dict)]
+            links = [link for link in list_or_empty(bundle.get("link")) if isinstance(link, dict)]
             following = [link.get("url") for link in links if link.get("relation") == "next"]
             if not following:
                 return
@@ -144,10 +145,6 @@ class FhirClient:
                 raise RemoteProtocolError(f"{self.base} returned a next page outside its base URL")
             return f"{parts.path[len(self.base.path) :].lstrip('/')}{query}"
         return f"{parts.path.removeprefix(self.base.path).lstrip('/')}{query}"
-
-
-def _as_list(value: object) -> list[Any]:
-    return value if isinstance(value, list) else []
 
 
 def _mode(entry: Mapping[str, Any]) -> object:

@@ -161,13 +161,14 @@ def _has_labels(sent: object, stored: object) -> bool:
         return True
     stored_meta = stored if isinstance(stored, dict) else {}
     return all(
-        any(_is_within(label, stored_label) for stored_label in _as_list(stored_meta.get(name)))
+        any(_is_within(label, stored_label) for stored_label in list_or_empty(stored_meta.get(name)))
         for name in _LABELS
-        for label in _as_list(sent.get(name))
+        for label in list_or_empty(sent.get(name))
     )
 
 
-def _as_list(value: object) -> list[Any]:
+def list_or_empty(value: object) -> list[Any]:
+    """Return `value` if it is a list, otherwise an empty list."""
     return value if isinstance(value, list) else []
 
 

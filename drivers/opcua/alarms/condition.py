@@ -6,10 +6,11 @@ import hashlib
 from typing import Final
 
 from drivers.opcua.events.event import Event, make_event
+from drivers.opcua.nodes.node import text_variant
 from drivers.opcua.nodes.point_nodes import gateway_node_id
 from drivers.opcua.quality import quality_to_status
 from drivers.opcua.wire.standard_ids import SERVER
-from drivers.opcua.wire.values import NULL_NODE_ID, NULL_VARIANT, BuiltInType, LocalizedText, NodeId, Variant
+from drivers.opcua.wire.values import NULL_NODE_ID, NULL_VARIANT, BuiltInType, NodeId, Variant
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmState
 
 CONDITION: Final = NodeId(0, 2782)
@@ -105,17 +106,13 @@ def condition_event(state: AlarmState, now_ns: int) -> Event:
     return Event(event.type, event.origin, event.fields, condition=gateway_node_id(state.name))
 
 
-def _text(text: str | None) -> Variant:
-    return Variant(BuiltInType.LOCALIZED_TEXT, LocalizedText(text))
-
-
 def _two_state(name: str, no: str, yes: str) -> tuple[dict[str, Variant], dict[str, Variant]]:
     """Return the fields of a TwoStateVariable for false and for true.
 
     Precomputed, because an alarm has many.
     """
     states = [
-        {name: _text(text), f"{name}/Id": Variant(BuiltInType.BOOLEAN, is_true)}
+        {name: text_variant(text), f"{name}/Id": Variant(BuiltInType.BOOLEAN, is_true)}
         for is_true, text in ((False, no), (True, yes))
     ]
     return states[0], states[1]
@@ -143,14 +140,14 @@ def _fields(state: AlarmState, severity: int, now_ns: int) -> dict[str, Variant]
     fields = {
         **_COMMON_FIELDS,
         "ConditionClassId": Variant(BuiltInType.NODE_ID, kind),
-        "ConditionClassName": _text(class_name),
+        "ConditionClassName": text_variant(class_name),
         "ConditionName": Variant(BuiltInType.STRING, state.name.partition("/")[2] or state.name),
         "Retain": _BOOLEAN[state.is_retained],
         "Quality": Variant(BuiltInType.STATUS_CODE, quality_to_status(state.quality)),
         "Quality/SourceTimestamp": Variant(BuiltInType.DATE_TIME, state.source_time_ns),
         "LastSeverity": Variant(BuiltInType.UINT16, severity),  # an alarm's priority never changes
         "LastSeverity/SourceTimestamp": changed,
-        "Comment": _text(state.comment or None),
+        "Comment": text_variant(state.comment or None),
         "Comment/SourceTimestamp": changed,
         "ClientUserId": Variant(BuiltInType.STRING, state.changed_by),
         **_ACKED[state.is_acknowledged],
@@ -181,7 +178,7 @@ def _shelving(state: AlarmState, now_ns: int) -> dict[str, Variant]:
     node, name = UNSHELVED if until_ns is None else shelved
     left_ns = 0 if until_ns is None else max(until_ns - now_ns, 0)
     return {
-        "ShelvingState/CurrentState": _text(name),
+        "ShelvingState/CurrentState": text_variant(name),
         "ShelvingState/CurrentState/Id": Variant(BuiltInType.NODE_ID, node),
         "ShelvingState/UnshelveTime": Variant(BuiltInType.DOUBLE, left_ns / 1e6),
     }
@@ -195,7 +192,7 @@ def _limit(state: AlarmState) -> dict[str, Variant]:
     field, node, name = _LIMITS[state.condition]
     is_active = state.is_active
     fields = {
-        "LimitState/CurrentState": _text(name) if is_active else NULL_VARIANT,
+        "LimitState/CurrentState": text_variant(name) if is_active else NULL_VARIANT,
         "LimitState/CurrentState/Id": Variant(BuiltInType.NODE_ID, node) if is_active else NULL_VARIANT,
     }
     if state.limit is not None:

@@ -91,7 +91,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     definition: Any = None  # DataTypeDefinition of a data type node
 
 
-def _text(text: str) -> Variant:
+def text_variant(text: str) -> Variant:
+    """Return a text as a LocalizedText variant."""
     return Variant(BuiltInType.LOCALIZED_TEXT, LocalizedText(text))
 
 
@@ -109,8 +110,8 @@ _ALL: Final[dict[int, Callable[[Node, bool], Variant | None]]] = {
     AttributeId.NODE_ID: lambda node, _: Variant(BuiltInType.NODE_ID, node.node_id),
     AttributeId.NODE_CLASS: lambda node, _: Variant(BuiltInType.INT32, int(node.node_class)),
     AttributeId.BROWSE_NAME: lambda node, _: Variant(BuiltInType.QUALIFIED_NAME, node.name),
-    AttributeId.DISPLAY_NAME: lambda node, _: _text(node.display_name),
-    AttributeId.DESCRIPTION: lambda node, _: _text(node.description) if node.description else None,
+    AttributeId.DISPLAY_NAME: lambda node, _: text_variant(node.display_name),
+    AttributeId.DESCRIPTION: lambda node, _: text_variant(node.description) if node.description else None,
     AttributeId.WRITE_MASK: lambda *_: Variant(BuiltInType.UINT32, 0),
     AttributeId.USER_WRITE_MASK: lambda *_: Variant(BuiltInType.UINT32, 0),
 }
@@ -155,7 +156,9 @@ _GETTERS_BY_CLASS: Final[dict[int, dict[int, Callable[[Node, bool], Variant | No
     | _ABSTRACT
     | {
         AttributeId.SYMMETRIC: lambda node, _: Variant(BuiltInType.BOOLEAN, node.is_symmetric),
-        AttributeId.INVERSE_NAME: lambda node, _: _text(node.inverse_name) if node.inverse_name else None,
+        AttributeId.INVERSE_NAME: lambda node, _: (
+            text_variant(node.inverse_name) if node.inverse_name else None
+        ),
     },
     NodeClass.DATA_TYPE: _ALL
     | _ABSTRACT

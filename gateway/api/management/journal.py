@@ -13,8 +13,8 @@ from gateway.api.route import Route
 from gateway.core.formatting import rfc3339
 from gateway.core.health.metrics import Family, Sample
 from gateway.core.role import Role
-from gateway.disk.record import Position
 from gateway.disk.segment import Segment
+from gateway.pipeline.journal.inventory import format_position
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.stats import CursorStats, LaneStats
 from gateway.pipeline.plan.subscriptions import LANES
@@ -188,7 +188,7 @@ def _lane(stats: LaneStats, segments: tuple[Segment, ...]) -> LaneView:
     return LaneView(
         name=stats.name,
         state=stats.state.value,
-        last=_format_position(stats.end),
+        last=format_position(stats.end),
         size_bytes=stats.size_bytes,
         segments=tuple(map(_segment, segments)),
         cursors=tuple(map(_cursor, stats.cursors)),
@@ -210,12 +210,8 @@ def _cursor(cursor: CursorStats) -> CursorView:
     return CursorView(
         name=cursor.name,
         is_configured=cursor.is_configured,
-        after=_format_position(cursor.low),
+        after=format_position(cursor.low),
         waiting_bytes=cursor.lag_bytes,
         oldest_s=cursor.oldest_age_ns / 1e9 if cursor.lag_bytes else None,
         dropped_records_total=cursor.dropped_records,
     )
-
-
-def _format_position(position: Position) -> str:
-    return f"{position[0]}/{position[1]}"

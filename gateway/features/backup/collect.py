@@ -8,14 +8,12 @@ anywhere in its file, so a database is replaced by a consistent copy.
 from __future__ import annotations
 
 import os
-import pwd
 import resource
 import sqlite3
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, nullcontext
-from grp import getgrgid
 from pathlib import Path
 from typing import Final
 
@@ -43,6 +41,7 @@ from gateway.disk.state_directory import (
 )
 from gateway.features.backup.archive import BackupError
 from gateway.features.backup.hashing import CHUNK_BYTES
+from gateway.features.backup.machine import owner_name
 from gateway.features.backup.without_secrets import (
     KEY_SUFFIXES,
     copies_of,
@@ -367,7 +366,7 @@ def _open(name: str, path: Path, *, has_owner: bool, reads: RootReads) -> OpenFi
         descriptor=descriptor,
         size=os.fstat(descriptor).st_size,
         mode=stat.S_IMODE(status.st_mode) & 0o777,
-        owner=_owner(status) if has_owner else "",
+        owner=owner_name(status) if has_owner else "",
     )
 
 
@@ -384,13 +383,6 @@ def _copy_of_database(path: Path) -> int | None:
         except sqlite3.Error:
             return None
         return os.open(copy.name, os.O_RDONLY | os.O_CLOEXEC)
-
-
-def _owner(status: os.stat_result) -> str:
-    try:
-        return f"{pwd.getpwuid(status.st_uid).pw_name}:{getgrgid(status.st_gid).gr_name}"
-    except KeyError:  # a numeric ID without a name is meaningless on another machine
-        return ""
 
 
 def _walk(directory: Path, leave_out: Callable[[Path], bool], into: Collected, name: str) -> Iterator[Path]:

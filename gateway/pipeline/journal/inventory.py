@@ -75,7 +75,7 @@ class MissingRange(msgspec.Struct, frozen=True, kw_only=True):
         return 1 if self.records is None else sum(self.records.get(stream, 0) for stream in streams)
 
     def __str__(self) -> str:
-        range_text = f"records after {_format_position(self.after)} up to {_format_position(self.upto)}"
+        range_text = f"records after {format_position(self.after)} up to {format_position(self.upto)}"
         if self.records is None:
             return f"{self.name}: {self.reason}: {range_text}; their number is unknown"
         total = sum(self.records.values())
@@ -162,7 +162,8 @@ def _is_within(loss: MissingRange, gap: tuple[Position, Position]) -> bool:
     return loss.after < gap[1] and loss.upto > gap[0]
 
 
-def _format_position(position: Position) -> str:
+def format_position(position: Position) -> str:
+    """Format a journal position for display."""
     return f"{position[0]}/{position[1]}"
 
 

@@ -17,6 +17,7 @@ from gateway.cluster.storage.objects.set_aside import SET_ASIDE, SetAside, dismi
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.forwarding import WriteForwarder
 from gateway.cluster.storage.sites.agreement.leadership_records import BESIDE
+from gateway.cluster.storage.sites.agreement.records import format_key
 from gateway.cluster.storage.sites.changes.records import Content
 from gateway.cluster.storage.sites.ports import AgentResponse
 from gateway.cluster.wire.changes import end_of
@@ -61,7 +62,7 @@ class SetAsideWrites:
 
     def warnings(self) -> Iterator[str]:
         """Yield a warning that names the first few set-aside keys, if there are any."""
-        if names := sorted({_text(write.key) for _, write in islice(self._iter_writes(), NAMED_MAX)}):
+        if names := sorted({format_key(write.key) for _, write in islice(self._iter_writes(), NAMED_MAX)}):
             count = self._count()
             subject = (
                 "a write that the leading site does not have is"
@@ -76,7 +77,7 @@ class SetAsideWrites:
         stored, listed, values = self._sorted_writes(), list[SetAsideView](), dict[str, str]()
         left = LISTED_BYTES_MAX
         for _, write in stored:
-            entry, value = _view_of(write), _text(write.value or b"")
+            entry, value = _view_of(write), format_key(write.value or b"")
             if len(_encode(value)) > left // 2:
                 value = entry.value
             left -= len(_encode((entry, entry.key, value)))
@@ -106,7 +107,7 @@ class SetAsideWrites:
             return AgentResponse(code=400, fault="expected either `key` or `is_all`")
         by_key: dict[bytes, list[tuple[bytes, SetAside]]] = {}
         for name, write in self._sorted_writes():
-            if change.is_all or _text(write.key) == change.key:
+            if change.is_all or format_key(write.key) == change.key:
                 by_key.setdefault(write.key, []).append((name, write))
         if change.key and not by_key:
             return AgentResponse(code=404, fault=f"no write of {change.key} is set aside at this site")
@@ -125,7 +126,7 @@ class SetAsideWrites:
                     for name, _ in writes:
                         await self._store.change(dismiss_operations(name))
                 except GatewayError as error:
-                    failed[_text(key)] = str(error)
+                    failed[format_key(key)] = str(error)
                 else:
                     done.append(key)
 
@@ -141,9 +142,9 @@ class SetAsideWrites:
 def _view_of(write: SetAside) -> SetAsideView:
     details = write.decoded_details()
     return SetAsideView(
-        key=_text(write.key),
+        key=format_key(write.key),
         kind="deletion" if write.value is None else "value" if details.manifest is None else "object",
-        value=_text(write.value or b"")[:PREVIEW_CHARACTERS],
+        value=format_key(write.value or b"")[:PREVIEW_CHARACTERS],
         size=len(write.value or b"") if details.manifest is None else details.manifest.size,
         labels={
             name: (rfc3339(value.ns) or value.ns) if isinstance(value, Time) else value
@@ -152,7 +153,3 @@ def _view_of(write: SetAside) -> SetAsideView:
         site=write.site,
         since_ms=write.since_ms,
     )
-
-
-def _text(data: bytes) -> str:
-    return data.decode(errors="backslashreplace")
