@@ -76,7 +76,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
         "WAITING_MAX, then the oldest is stored and counted as incomplete"
     ),
     "gateway.features.alarms.alarm.ChangeWindow._samples": "SAMPLES_MAX for each rate alarm",
-    "gateway.features.alarms.flood.FloodCounter._steps": "ten-second buckets covering ten minutes",
+    "gateway.features.alarms.register.FloodCounter._steps": "ten-second buckets covering ten minutes",
     "gateway.aio.thread_queue.DaemonQueue._calls": "its owner waits for each call",
     "gateway.features.documents.transfer_audit.AuditTrail._waiting": (
         "WAITING_MAX, then further records are only counted"
@@ -102,7 +102,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "drivers.opcua.subscriptions.subscriptions.Subscriptions._resending": (
         "at most one entry per subscription"
     ),
-    "gateway.api.management.tags.recent_values.RecentValues._rows": (
+    "gateway.api.management.tags.tag_image.RecentValues._rows": (
         "SAMPLES, a ring buffer of the last few minutes"
     ),
     "gateway.api.management.jobs.Job.lines": "LINES_MAX in job.py, a tool's most recent output",

@@ -1,17 +1,22 @@
-"""The configuration models for CAN: a bus, its devices and their tags."""
+"""The configuration models for CAN: a bus, its devices and their tags.
+
+`parse_address`: parses CAN tag addresses. Each protocol has its own address forms, which are combined here.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Any, ClassVar, Final, Literal
+from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, TypeAlias
 
-from pydantic import Field
+from pydantic import Field, PlainValidator, WithJsonSchema
 
-from drivers.can.address import AddressField, parse_address
 from drivers.can.bus.keys import INTERFACES, SOCKETCAN, BitRate, Channel, Files, is_interface
+from drivers.can.canopen import address as canopen
 from drivers.can.canopen.address import ObjectAddress
 from drivers.can.canopen.keys import CanopenKeys
+from drivers.can.j1939 import address as j1939
 from drivers.can.j1939.keys import J1939DeviceKeys, J1939LinkKeys, J1939TagKeys
+from drivers.can.signals import address as signals
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.keys import SignalKeys, SignalTagKeys
 from gateway.config.form_hints import FormHints
@@ -23,11 +28,54 @@ from gateway.config.models import Device, Link
 from gateway.config.parsing.scalars import choice, format_value
 from gateway.config.plugins.installing import missing_library
 from gateway.config.tag import Tag, Write
-from gateway.config.values import Duration, Text, duration_text
+from gateway.config.values import Duration, Text, duration_text, fault
 from gateway.core.errors import Problem
 from gateway.core.native_type import Element, NativeType
 from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
+
+TagAddress: TypeAlias = signals.SignalAddress | j1939.Address | canopen.CanopenAddress
+
+EXPECTED: Final = (
+    "a database signal such as EEC1.EngineSpeed, bits such as 0x123:24|16@1+, spn:100 on J1939, or an object "
+    "such as 0x6041/0:uint16 on CANopen"
+)
+_PARSERS: Final = {"j1939": j1939.parse, "canopen": canopen.parse, "signals": signals.parse}
+"""The address parsers, keyed by the protocol's package name."""
+
+
+class Address(NamedTuple):
+    """A tag address: its text, its protocol, and the parsed form."""
+
+    text: str
+    protocol: str  # the protocol's package name
+    place: TagAddress
+
+    def __str__(self) -> str:
+        return self.text
+
+
+def parse_address(text: str) -> Address:
+    """Parse a tag address of any protocol. Raises a validation error with what was found and expected."""
+    text = text.strip()
+    for protocol, parse in _PARSERS.items():
+        parsed = parse(text)
+        if parsed is not None:
+            return Address(str(parsed), protocol, parsed)
+    raise fault(format_value(text), EXPECTED)
+
+
+def _address(value: object) -> Address:
+    if isinstance(value, Address):
+        return value
+    if not isinstance(value, str):
+        raise fault(format_value(value), EXPECTED)
+    return parse_address(value)
+
+
+AddressField = Annotated[
+    Address, PlainValidator(_address), WithJsonSchema({"type": "string", "minLength": 3})
+]
 
 
 class CanReconnect(Reconnect):

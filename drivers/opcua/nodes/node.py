@@ -91,7 +91,7 @@ class Node(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     definition: Any = None  # DataTypeDefinition of a data type node
 
 
-def text_variant(text: str) -> Variant:
+def text_variant(text: str | None) -> Variant:
     """Return a text as a LocalizedText variant."""
     return Variant(BuiltInType.LOCALIZED_TEXT, LocalizedText(text))
 

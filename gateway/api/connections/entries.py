@@ -1,16 +1,26 @@
-"""Lists the connections of a site, each with the tester of its plug-in."""
+"""Lists the connections of a site, each with the tester of its plug-in.
+
+`FALLBACK`: the test for a plug-in that has none: connect to its address if that is known, and claim nothing
+more.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 import msgspec
 
-from gateway.api.connections.fallback import FALLBACK
+from gateway.aio.connection_steps import step_connect, step_listen
+from gateway.change.probes import check_target
+from gateway.config.document_models import DestinationModel
+from gateway.config.models import Link
 from gateway.config.plugins.features import features
 from gateway.config.site import LinkSpec, Site
-from gateway.core.contracts.connection_test import Connection, Tester
+from gateway.config.values import HostPort
+from gateway.core.contracts.connection_test import Claim, Connection, ConnectionTest, Tester
 from gateway.core.errors import PathPart
 from gateway.pipeline.plan.plugins import load_driver_part
 from gateway.pipeline.plan.uplink_plugins import load_connection_tester
@@ -77,3 +87,29 @@ def _of_link(site: Site, link: LinkSpec) -> Connection:
         tester=driver_tester(link.driver, link.model),
         devices=site.enabled_devices_of(link.name),
     )
+
+
+async def _run(test: ConnectionTest) -> None:
+    model, steps = test.model, test.steps
+    if isinstance(model, Link) and (wire := model.wire()) is not None:
+        await _try_wire(test, Claim.of_wire(wire))
+    elif isinstance(model, DestinationModel) and (target := model.probe_target()) is not None:
+        steps.begin("Directory" if target.folder else "Connect")
+        # without TLS, so that no client key is used
+        await asyncio.to_thread(check_target, target._replace(has_tls=False))
+        steps.passed(
+            f"{target.folder} is writable" if target.folder else f"{target.host} accepts connections"
+        )
+    steps.begin("Protocol")
+    steps.skipped("its plug-in has no connection test: apply the change and check the status")
+
+
+async def _try_wire(test: ConnectionTest, claim: Claim) -> None:
+    match claim.resource.split() if claim.host else ():
+        case ["tcp", port, *_]:
+            await step_connect(test, HostPort(claim.host, int(port)), None)
+        case ["listen", medium, port, *_]:
+            await step_listen(test, HostPort(claim.host, int(port)), medium)
+
+
+FALLBACK: Final = Tester(run=_run, sends_secrets=False)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from drivers.memory import store
+from drivers.memory import driver as store
 from drivers.memory.driver import STRING_BYTES_MAX
 from gateway.aio.clock import SystemClock
 from gateway.config.load import ConfigErrors, load

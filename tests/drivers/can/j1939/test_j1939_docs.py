@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from drivers.can.address import parse_address
 from drivers.can.j1939.keys import J1939DeviceKeys
 from drivers.can.j1939.parameters import common_parameters
+from drivers.can.models import parse_address
 from tests.drivers.can.j1939_bench import Bench, S
 
 PAGE = (Path(__file__).parents[4] / "drivers/can/j1939/README.md").read_text()

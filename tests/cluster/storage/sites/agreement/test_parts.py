@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from gateway.cluster.storage.sites import parts
+from gateway.cluster.storage.sites import service as parts
 from gateway.cluster.storage.sites.ports import SiteRequest
 
 
