@@ -32,7 +32,7 @@ class Calendar(NamedTuple):
     is_rounded: bool = False  # each boundary is rounded down to a full hour of UTC
 
 
-class Bucket(msgspec.Struct, frozen=True, kw_only=True):
+class Bucket(msgspec.Struct, frozen=True, gc=False):
     """Aggregates of one point over [start_ns, end_ns). They are None if it had no good numeric value."""
 
     point: Point
@@ -50,6 +50,7 @@ class Bucket(msgspec.Struct, frozen=True, kw_only=True):
     states: tuple[State, ...] = ()  # states of the requested aggregate functions
     has_nan: bool = False  # whether NaN held for a part of the good time
     is_out_of_order: bool = False  # the clock was set back across its bounds, so a counter's rise is unsure
+    is_redefined: bool = False  # with `delta`: it compares readings from before and after a redefinition
 
 
 class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):

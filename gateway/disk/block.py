@@ -7,6 +7,7 @@ It contains complete records, each with its own checksum. Corruption loses only 
 from __future__ import annotations
 
 import enum
+from collections.abc import Collection
 from typing import Final
 
 import zstandard
@@ -68,23 +69,33 @@ class Packer:
         return record.encode(BLOCK, record.position_of(data), 0, 0, body, salt, flags), size
 
 
+def unpacked_size(block: Entry) -> int:
+    """Return the declared size of a block's records. Raises `zstandard.ZstdError`."""
+    return zstandard.frame_content_size(block.body)
+
+
 class Unpacker:
     """Decompresses blocks into their records. Not thread-safe."""
 
     def __init__(self) -> None:
         self._decompressor = zstandard.ZstdDecompressor(max_window_size=BLOCK_BYTES_MAX)
 
-    def unpack(self, block: Entry, salt: int) -> list[Entry] | None:
-        """Return a block's records, or None if it is invalid. Decompresses at most `BLOCK_BYTES_MAX`."""
+    def unpack(self, block: Entry, salt: int, unwanted: Collection[bytes] = ()) -> list[Entry] | None:
+        """Return a block's records, or None if it is invalid. Decompresses at most `BLOCK_BYTES_MAX`.
+
+        Records whose bodies start with 4 bytes in `unwanted` may be omitted.
+        """
         try:
-            size = zstandard.frame_content_size(block.body)
+            size = unpacked_size(block)
             if not 0 < size <= BLOCK_BYTES_MAX:
                 return None
             data = self._decompressor.decompress(block.body, allow_extra_data=False)
         except zstandard.ZstdError:
             return None
+        if unwanted:
+            data = record.without_prefixes(data, unwanted)
         entries = list(record.entries(data, 0, salt, 0))
-        if sum(OVERHEAD_BYTES + len(entry.body) for entry in entries) != len(data):
+        if not entries or entries[-1].end != len(data):
             return None
         last = block.position
         for entry in entries:

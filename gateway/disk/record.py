@@ -8,7 +8,7 @@ that bytes from another segment are never mistaken for a record of this one.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import Final, TypeAlias
 from zlib import crc32
 
@@ -26,6 +26,7 @@ Record: TypeAlias = tuple[Position, int, int, bytes]
 MARKER: Final = b"\xe9\x67"
 _HEAD: Final = struct.Struct("<2sBBIIIQq")
 _CHECK: Final = struct.Struct("<2sBBIIIQqI")
+_PREFIXED: Final = struct.Struct("<4xI4xI20x4s")  # body length, stream, and the start of the body
 _CRC: Final = struct.Struct("<I")
 HEAD_BYTES: Final = _HEAD.size
 _FLAGS_AT: Final = 3
@@ -136,6 +137,25 @@ def entries(data: bytes, start: int, salt: int, base: int) -> Iterator[Entry]:
             return
         yield Entry(kind, (epoch, seq), stream, time_ns, body, base + start, flags)
         start = body_start + length
+
+
+def without_prefixes(data: bytes, prefixes: Container[bytes]) -> bytes:
+    """Remove the records whose bodies start with one of the 4-byte prefixes, without validating any.
+
+    The first record and the last data record stay, so that the range of positions and times is unchanged.
+    """
+    unpack, last = _PREFIXED.unpack_from, len(data) - _PREFIXED.size
+    kept: list[tuple[int, int]] = []
+    start, latest = 0, (0, 0)
+    while start <= last:
+        length, stream, prefix = unpack(data, start)
+        end = start + OVERHEAD_BYTES + length
+        if prefix not in prefixes or not start:
+            kept.append((start, end))
+        elif stream:
+            latest = start, end
+        start = end
+    return b"".join([data[low:high] for low, high in sorted([*kept, latest, (start, len(data))])])
 
 
 def length_at(data: bytes, start: int) -> int | None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 import struct
 from bisect import bisect_right
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 from zlib import crc32
@@ -24,7 +24,7 @@ import msgspec
 from gateway.core.errors import StorageError
 from gateway.core.formats import FORMATS
 from gateway.disk import record
-from gateway.disk.block import Unpacker
+from gateway.disk.block import Unpacker, unpacked_size
 from gateway.disk.filesystem import File
 from gateway.disk.record import Damage, Entry, Position
 from gateway.disk.written_formats import version_to_write
@@ -215,6 +215,7 @@ class Scanner:
         self.offset = offset  # file offset of the next read
         self.after = after  # position of the last record read
         self.write_at = offset  # offset of the most recent record that starts a write
+        self.unwanted: Collection[bytes] = ()  # the caller may set it; see `Unpacker.unpack`
         self.damage: list[Damage] = []  # damage found since the caller last cleared this list
 
     def read(self, limit: int, size: int) -> list[Entry]:
@@ -254,7 +255,7 @@ class Scanner:
                 inner = self._unpack(entry)
                 if inner is None:
                     break
-                unpacked += sum(record.OVERHEAD_BYTES + len(inner_entry.body) for inner_entry in inner)
+                unpacked += unpacked_size(entry)
                 records += inner
             else:
                 records.append(entry)
@@ -271,7 +272,7 @@ class Scanner:
     def _unpack(self, entry: Entry) -> list[Entry] | None:
         if self._unpacker is None:
             self._unpacker = Unpacker()
-        return self._unpacker.unpack(entry, self._salt)
+        return self._unpacker.unpack(entry, self._salt, self.unwanted)
 
     def _resynchronise(self, limit: int) -> None:
         start = self.offset

@@ -6,12 +6,13 @@ number of them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final, NamedTuple, Self, TypeAlias
+
+import msgspec
 
 from drivers.opcua.wire.status_codes import BAD, StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
-from gateway.core.aggregates.time_functions import Function
 from gateway.core.aggregates.wide_sum import WideSum
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Point
@@ -28,29 +29,16 @@ _NS_PER_MS: Final = 1e6
 class RawSummary(Summary):
     """A `Summary` extended for Part 13, with aggregates of raw values only and with linear interpolation."""
 
-    __slots__ = (
-        "earliest",
-        "high",
-        "latest",
-        "low",
-        "numbers",
-        "opening",
-        "opening_ns",
-        "slope_area",
-        "total",
-    )
-
-    def __init__(self, functions: Sequence[Function]) -> None:
-        super().__init__(functions)
-        self.earliest: Sample | None = None  # earliest and latest raw values, of any quality
-        self.latest: Sample | None = None
-        self.opening: Sample | None = None  # the first value in effect, starting at `opening_ns`
-        self.opening_ns = 0
-        self.numbers = 0  # count of good raw numbers, followed by their sum, minimum and maximum
-        self.total = WideSum()
-        self.low: float = 0.0
-        self.high: float = 0.0
-        self.slope_area = WideSum()  # value times ns, interpolated linearly between consecutive good values
+    earliest: Sample | None = None  # earliest and latest raw values, of any quality
+    latest: Sample | None = None
+    opening: Sample | None = None  # the first value in effect, starting at `opening_ns`
+    opening_ns: int = 0
+    numbers: int = 0  # count of good raw numbers, followed by their sum, minimum and maximum
+    total: WideSum = msgspec.field(default_factory=WideSum)
+    low: float = 0.0
+    high: float = 0.0
+    # value times ns, interpolated linearly between consecutive good values
+    slope_area: WideSum = msgspec.field(default_factory=WideSum)
 
     def record(self, sample: Sample, *, is_late: bool) -> None:
         """Add a raw value that was recorded in the interval."""

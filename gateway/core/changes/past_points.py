@@ -30,6 +30,7 @@ class PastPoint(Point, frozen=True, kw_only=True):
     conversion: Conversion | None = None  # from the stored values to `unit`
     is_superseded: bool = False  # its values cannot be converted to the tag's current type and unit
     removals_ns: tuple[int, ...] = ()  # each time at which the tag left the configuration, ascending
+    redefinitions_ns: tuple[int, ...] = ()  # each time at which its address, scaling or calculation changed
 
 
 class PastNames(Protocol):

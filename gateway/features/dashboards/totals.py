@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable
 from datetime import datetime, tzinfo
 from itertools import pairwise
 from typing import Annotated, Final
@@ -21,7 +21,7 @@ from gateway.core.changes.past_points import is_superseded
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Calendar, HistoryQuery
 from gateway.core.point import Point
-from gateway.core.quality import BAD, describe, is_good
+from gateway.core.quality import BAD, describe
 from gateway.core.role import Role
 from gateway.core.samples import Gap, Sample
 from gateway.features.dashboards.model import BAR_COUNTS, BarCount, DayStart, Period, TagName, Total
@@ -98,9 +98,7 @@ def totals_route(ports: Ports) -> Route:
             functions=(FunctionCall(fields.function),),
         )
         buckets = [row async for row in _rows(queries, query) if isinstance(row, Bucket)]
-        changes_ns = ports.host(HistoryService).redefinitions.get(ports.site().identities.of(point.name), ())
-        steps_ns = await _false_steps(queries, query, changes_ns) if fields.function == "delta" else []
-        return json_response(_totals(query, point, bounds, buckets, zone=zone, steps_ns=steps_ns))
+        return json_response(_totals(query, point, bounds, buckets, zone=zone))
 
     return Route(
         method="GET",
@@ -121,22 +119,6 @@ async def _rows(queries: ChartQueries, query: HistoryQuery) -> AsyncIterator[Sam
         if not page.after:
             return
         query = msgspec.structs.replace(query, after=page.after)
-
-
-async def _false_steps(queries: ChartQueries, query: HistoryQuery, changes_ns: Sequence[int]) -> list[int]:
-    """Return the time of a counter's first good reading after each change of its definition."""
-    earlier = sorted(at_ns for at_ns in changes_ns if at_ns < query.from_ns)
-    within = [at_ns for at_ns in changes_ns if query.from_ns <= at_ns < query.to_ns]
-    steps_ns = []
-    for at_ns in earlier[-1:] + within:
-        values = msgspec.structs.replace(
-            query, from_ns=at_ns, every_ns=None, calendar=None, functions=(), limit=8
-        )
-        async for row in _rows(queries, values):
-            if isinstance(row, Sample) and is_good(row.quality):
-                steps_ns.append(row.time_ns)
-                break
-    return steps_ns
 
 
 def _recorded_point(ports: Ports, fields: TotalsQuery) -> Point:
@@ -169,13 +151,7 @@ def _bounds(every: Every, zone: tzinfo, now_ns: int, count: int) -> list[int]:
 
 
 def _totals(
-    query: HistoryQuery,
-    point: Point,
-    bounds: list[int],
-    buckets: Iterable[Bucket],
-    *,
-    zone: tzinfo,
-    steps_ns: Sequence[int],
+    query: HistoryQuery, point: Point, bounds: list[int], buckets: Iterable[Bucket], *, zone: tzinfo
 ) -> Totals:
     def local(time_ns: int) -> str:
         return datetime.fromtimestamp(time_ns // NS_PER_S, zone).isoformat()
@@ -190,9 +166,10 @@ def _totals(
     bars = []
     for start_ns, end_ns in pairwise(bounds):
         bar = Bar(from_=local(start_ns), to=local(end_ns))
-        if any(start_ns <= at_ns < end_ns for at_ns in steps_ns):
+        bucket = by_start.get(start_ns)
+        if bucket is not None and bucket.is_redefined:
             bar = msgspec.structs.replace(bar, is_redefined=True)
-        elif (bucket := by_start.get(start_ns)) is not None:
+        elif bucket is not None:
             value = function_results(query.functions, bucket)[function]
             quality = span_quality(query.functions, bucket)
             if value is not None and (bucket.good_ns or bucket.count):

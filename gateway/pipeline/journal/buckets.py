@@ -9,7 +9,6 @@ of `gateway/core/aggregates/time_functions.py`.
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Sequence
 from functools import lru_cache
 from itertools import chain
@@ -24,6 +23,7 @@ from gateway.core.point import Point, Value
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.span_grid import Spans
 from gateway.pipeline.journal.span_order import SpanOrder
+from gateway.pipeline.journal.span_redefinitions import SpanRedefinitions
 from gateway.pipeline.journal.span_summary import Elided, Run, Summary, is_outage, is_usable, to_number
 
 __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
@@ -85,11 +85,13 @@ class Track:
         self.held: Sample | None = None  # the current sample, valid from its timestamp on
         self.since_ns = LONG_AGO_NS  # pages that end before this time omit the point
         self._spans: Final = spans
-        self._summary: Final = summary
         self._functions: Final = _functions(tuple(functions))
+        self._summary: Final = summary
+        self._no_states: Final = (None,) * len(functions)
         self._carries: Final = any(function.carry for function in self._functions)
         self._continues: Final = continues and self._carries
         self._order: Final = SpanOrder(spans) if self._carries else None
+        self._redefinitions: Final = SpanRedefinitions(spans) if "delta" in functions else None
         self._counted_until: Final = counted_until
         self._last_counted: Sample | None = None
         self._outage = _Outage()
@@ -114,8 +116,14 @@ class Track:
         summaries = chain(self._earlier.values(), self._later.values())
         return any(part.count or part.not_good or part.good_ns for part in summaries)
 
-    def add_prior_value(self, value: Value) -> None:
+    def add_prior_sample(self, sample: Sample) -> None:
         """Add a good value from before the first span, oldest first, for functions that carry a state."""
+        if self._redefinitions is not None:
+            self._redefinitions.add(sample)
+            self._redefinitions.start_outage()  # the range can start within one
+        self._add_prior_value(sample.value)
+
+    def _add_prior_value(self, value: Value) -> None:
         number = to_number(value)
         for index, function in enumerate(self._functions):
             if function.carry is not None and number is not None:
@@ -150,6 +158,8 @@ class Track:
 
     def _start(self, sample: Sample) -> None:
         self.held = sample
+        if self._redefinitions is not None:
+            self._redefinitions.add(sample)
         if not is_outage(sample.quality):
             self._outage.end_ns = sample.time_ns
 
@@ -178,25 +188,14 @@ class Track:
                 self._hold(self._later, current, end_ns, sample)
         if self._order is not None:
             self._order.visit(sample, sample.time_ns)
+        if self._redefinitions is not None:
+            self._redefinitions.add(sample)
         self._record(self._later, sample, is_late=False)
         self.held = sample
 
     def add_run(self, run: Run, last: Sample) -> None:
         """Add a run that starts with the current sample and ends with `last`. The track has no functions."""
-        spans, times = self._spans, run.times_ns
-        current = max(0, bisect_left(times, spans.from_ns) - 1)
-        start_ns = max(times[0], spans.from_ns)
-        last_index, last_ns, summaries = len(times) - 1, times[-1], self._later
-        if current < last_index and start_ns < spans.to_ns:
-            for index, end_ns in spans.ends_from(start_ns):
-                summary = summaries.get(index)
-                if summary is None:
-                    summary = summaries[index] = self._summary(self._functions)
-                stop = bisect_left(times, end_ns, current + 1)
-                summary.add_run(run, current, stop, start_ns, min(last_ns, end_ns))
-                if stop > last_index:
-                    break
-                current, start_ns = stop - 1, end_ns
+        run.add_to(self._later, self._spans)
         self.held = last
 
     def add_late(self, first: Sample, elided: Elided) -> None:
@@ -230,19 +229,25 @@ class Track:
         self._carried = None
         return bucket
 
-    def bucket(self, index: int, bounds: tuple[int, int] | None = None) -> Bucket:
-        """Return the aggregates of one span. It is fastest in ascending order, and if `bounds` are given."""
-        start_ns, end_ns = bounds or self._spans.bounds(index)
-        earlier, later, last = self._earlier.get(index), self._later.get(index), self._outage.last
-        summary = earlier or later
-        if summary is None or (earlier and later) or (last is not None and last.time_ns < end_ns):
-            summary = self.summary(index)  # otherwise there is nothing to combine
-        return self._bucket(start_ns, end_ns, index, summary)
+    def bucket(self, index: int) -> Bucket:
+        """Return the aggregates of one span. It is fastest in ascending order."""
+        return self._bucket(*self._spans.bounds(index), index, self.summary(index))
+
+    def buckets(self, spans: Sequence[tuple[int, int, int]]) -> list[Bucket]:
+        """Return the aggregates of spans, given as index, start and end. It is faster than `bucket`."""
+        earlier, later, last, buckets = self._earlier, self._later, self._outage.last, []
+        pending_ns = self._spans.to_ns if last is None else last.time_ns
+        for index, start_ns, end_ns in spans:
+            summary = earlier.get(index)
+            if summary is None or index in later or pending_ns < end_ns:
+                summary = self.summary(index)  # otherwise there is nothing to combine
+            buckets.append(self._bucket(start_ns, end_ns, index, summary))
+        return buckets
 
     def summary(self, index: int, until_ns: int | None = None) -> Summary:
         """Return the summary of one span. With `until_ns`, the current value counts up to that time."""
         start_ns, end_ns = self._spans.bounds(index)
-        combined = self._summary(self._functions)
+        combined = self._summary(self._functions, self._no_states)
         if index in self._earlier:
             combined.join(self._earlier[index])
         last = self._outage.last
@@ -255,24 +260,18 @@ class Track:
         return combined
 
     def _bucket(self, start_ns: int, end_ns: int, index: int, summary: Summary) -> Bucket:
-        good_ns, length_ns = summary.good_ns, end_ns - start_ns
-        return Bucket(
-            point=self.point,
-            start_ns=start_ns,
-            end_ns=end_ns,
-            count=summary.count,
-            not_good=summary.not_good,
-            minimum=summary.minimum,
-            maximum=summary.maximum,
-            mean=summary.area_per(summary.number_ns) if summary.number_ns else None,
-            first=summary.first if summary.count else summary.held,
-            last=summary.last if summary.count else summary.held,
-            good=1.0 if good_ns >= length_ns > 0 else min(1.0, good_ns / max(1, length_ns)),
-            good_ns=good_ns,
-            states=tuple(self._merge_carried_states(index, summary) if self._carries else summary.states),
-            has_nan=summary.number_ns < good_ns and isinstance(summary.held, float),
-            is_out_of_order=self._order is not None and index in self._order.out_of_order,
-        )
+        good_ns, length_ns, count = summary.good_ns, end_ns - start_ns, summary.count
+        mean = summary.area_per(summary.number_ns) if summary.number_ns else None
+        first, last = summary.first if count else summary.held, summary.last if count else summary.held
+        good = 1.0 if good_ns >= length_ns > 0 else min(1.0, good_ns / max(1, length_ns))
+        states = tuple(self._merge_carried_states(index, summary) if self._carries else summary.states)
+        has_nan = summary.number_ns < good_ns and isinstance(summary.held, float)
+        is_out_of_order = self._order is not None and index in self._order.out_of_order
+        is_redefined = self._redefinitions is not None and index in self._redefinitions.indexes
+        return Bucket(  # keywords would take longer than all of the above
+            self.point, start_ns, end_ns, count, summary.not_good, summary.minimum, summary.maximum,
+            mean, first, last, good, good_ns, states, has_nan, is_out_of_order, is_redefined,
+        )  # fmt: skip
 
     def _merge_carried_states(self, index: int, summary: Summary) -> list[State]:
         """Return the states of a span, each joined to what the spans before it carry over."""
@@ -305,6 +304,8 @@ class Track:
         for index, summary in self._later.items():
             if self._earlier.setdefault(index, summary) is not summary:
                 self._earlier[index].join(summary)
+        if self._redefinitions is not None:
+            self._redefinitions.start_outage()
         self._later, self._outage = {}, _Outage(current, at_ns)
 
     def _fill(self, sample: Sample) -> None:
@@ -312,6 +313,8 @@ class Track:
         if outage.last is not None:
             end_ns = sample.time_ns if outage.is_filled else min(sample.time_ns, outage.start_ns)
             self._hold(self._earlier, outage.last, end_ns, sample)
+        if self._redefinitions is not None:
+            self._redefinitions.fill_outage(sample)
         self._record(self._earlier, sample, is_late=False)
         outage.last, outage.is_filled = sample, True
 
@@ -321,7 +324,7 @@ class Track:
             index = self._spans.index(time_ns)
             self._span = index, *self._spans.bounds(index)
         if index not in summaries:
-            summaries[index] = self._summary(self._functions)
+            summaries[index] = self._summary(self._functions, self._no_states)
         return summaries[index]
 
     def _record(self, summaries: dict[int, Summary], sample: Sample, *, is_late: bool) -> None:
@@ -329,7 +332,7 @@ class Track:
             # After the clock was set back, an earlier time does not mean an earlier reading.
             is_prior = self._continues and not is_late and is_usable(sample)
             if is_prior and (sample.is_stored or not self._has_reached_spans()):
-                self.add_prior_value(sample.value)
+                self._add_prior_value(sample.value)
         elif sample.time_ns < self._spans.to_ns:
             self._summary_at(summaries, sample.time_ns).record(sample, is_late=is_late)
 

@@ -12,7 +12,6 @@ import msgspec
 from gateway.core.samples import EPOCHS_SPARE, Gap, GapReason
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
-from gateway.pipeline.journal.buckets import STEP_NS
 from gateway.pipeline.journal.segment_index import NO_TIME, Chunk, Run, SegmentIndex
 
 IndexedSegments: TypeAlias = list[tuple[Segment, SegmentIndex]]
@@ -89,35 +88,6 @@ def _touching(
         ):
             if _touches(segment_index.chunks[chunk_no], from_ns, to_ns):
                 yield number, chunk_no
-
-
-def in_order(segments: IndexedSegments, from_ns: int, to_ns: int) -> bool:
-    """Return whether no value in or before the range was recorded after later values
-    (no clock was set back).
-    """
-    highest_low_ns = from_ns
-    for _segment, segment_index in segments:
-        for chunk in segment_index.chunks:
-            if chunk.low_ns < min(highest_low_ns, to_ns) and highest_low_ns > from_ns:
-                return False
-            if chunk.high_ns >= from_ns:
-                highest_low_ns = max(highest_low_ns, chunk.low_ns)
-    return True
-
-
-def is_within_runs(segments: IndexedSegments, runs: Mapping[int, Run]) -> bool:
-    """Return whether no value is timestamped after the end of its run, which would mean the clock was set
-    back.
-    """
-    chunks = [chunk for _segment, segment_index in segments for chunk in segment_index.chunks]
-    for chunk, following in itertools.zip_longest(chunks, chunks[1:]):
-        last = max(runs, default=0) if following is None else following.after[0]
-        chunk_runs = [runs[epoch] for epoch in range(chunk.after[0], last + 1) if epoch in runs]
-        if chunk_runs and not any(
-            run.first_ns <= chunk.high_ns < run.last_ns + STEP_NS for run in chunk_runs
-        ):
-            return False
-    return True
 
 
 def parts_before(segments: IndexedSegments, parts: list[Part], from_ns: int) -> Iterator[tuple[Part, int]]:

@@ -18,9 +18,11 @@ queries:
   only the requested tags are read from compacted files: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_retention.py::test_query_reads_only_its_own_tags]}
   hourly aggregates serve long ranges: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_retention.py::test_hourly_spans_use_the_aggregates_and_not_the_values]}
   aggregates outlive the values: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_retention.py::test_aggregates_outlive_the_values_and_then_expire]}
-  a trend costs at most twice the CPU time of VictoriaMetrics: {status: todo, why: "each span of each tag is computed in Python; docs/performance.md has the figures"}
-  the cost of a trend is independent of the other tags: {status: todo, why: "the newest segment is read whole, and a larger site has more files for the same range"}
-  delta across a corrected scale, unit or address: {status: todo, why: "history queries count the step as a good rise; bar charts omit its period, unless the counter is calculated and its expression or an input changed, or only the host changed"}
+  a trend costs at most five times the CPU time of VictoriaMetrics: {status: todo, why: "each span of each tag is computed in Python; docs/performance.md has the figures"}
+  the cost of a trend is independent of the other tags: {status: todo, why: "the newest segment is decompressed whole, and a larger site has more files for the same range"}
+  the work for many pages of aggregates grows with the rows: {status: done, proof: [tests/pipeline/journal/columnar/test_query_shortcuts.py::test_the_work_for_many_pages_grows_with_the_rows]}
+  delta does not count a corrected scale, unit, address or expression: {status: done, proof: [tests/runtime/test_history_redefinitions.py, tests/features/dashboards/test_totals.py::test_a_corrected_input_gives_no_false_total_of_a_calculated_counter]}
+  delta across a correction that is made while the clock is wrong: {status: todo, why: "a correction is located by its wall-clock time, so its step can count as a good rise"}
   aggregates of a tag that has not changed for longer than keep: {status: todo, why: "its only record has expired, so its bars are unknown until it changes"}
   further functions (with) on expired values: {status: exempt, why: "they need the recorded values; the query is rejected with the earliest possible start"}
   reading the files (--state) while many segments are being compacted: {status: todo, why: "the query fails with a message after five attempts; query the running gateway instead"}

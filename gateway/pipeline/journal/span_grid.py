@@ -43,9 +43,8 @@ class Spans(msgspec.Struct, frozen=True):
         start_ns, end_ns = _start_ns(self.calendar, number), _start_ns(self.calendar, number + 1)
         return max(start_ns, self.from_ns), min(end_ns, self.to_ns)
 
-    def ends_from(self, time_ns: int) -> Iterator[tuple[int, int]]:
-        """Return the index and end of each span, starting with the one that contains a time."""
-        first = self.index(time_ns)
+    def ends_from(self, first: int) -> Iterator[tuple[int, int]]:
+        """Return the index and end of each span, starting with the index `first`."""
         if self.calendar is not None:
             return ((index, self.bounds(index)[1]) for index in range(first, self.count))
         ends = range(self.from_ns + (first + 1) * self.every_ns, self.to_ns, self.every_ns)

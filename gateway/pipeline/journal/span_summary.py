@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import math
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
+from itertools import accumulate
 from operator import mul, sub
-from typing import Any, Final, NamedTuple, Self
+from typing import Any, Self
+
+import msgspec
 
 from gateway.core.aggregates.time_functions import Function, State, Times, join_states
 from gateway.core.aggregates.wide_sum import LARGE, large_quotient
@@ -14,6 +17,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import COMM_LOST, NOT_YET_READ, STALE, Quality, is_good, of_value
 from gateway.core.samples import Sample
+from gateway.pipeline.journal.span_grid import Spans
 
 
 def is_outage(quality: Quality) -> bool:
@@ -39,7 +43,7 @@ def exact_sum(terms: list[float]) -> tuple[float, float]:
     return total, math.fsum([*terms, -total])
 
 
-class Elided(NamedTuple):
+class Elided(msgspec.Struct, frozen=True, gc=False):
     """The precomputed aggregates from one sample up to the next one that is listed, within one hour."""
 
     omitted: int  # samples between the two
@@ -49,49 +53,29 @@ class Elided(NamedTuple):
     area_error: float
 
 
-class Run:
-    """Good values, each of which holds until the time of the next. They are all numbers, or none is."""
-
-    __slots__ = ("areas", "elided", "times_ns", "values")
-
-    def __init__(self, times_ns: list[int], values: list[Any], elided: Mapping[int, Elided]) -> None:
-        """`elided` has the aggregates of the samples that are omitted after an index."""
-        self.times_ns: Final = times_ns
-        self.values: Final = values
-        self.elided: Final = elided
-        self.areas: list[float] | None = None  # from each sample to the next; None if they are not numbers
-        if to_number(values[0]) is not None:
-            self.areas = [*map(mul, values, map(sub, times_ns[1:], times_ns)), 0.0]
-            for index, part in elided.items():
-                self.areas[index] = part.area
-
-
-class Summary:
+class Summary(msgspec.Struct, gc=False):
     """The standard aggregates, and the states of further functions."""
 
-    __slots__ = (
-        "_area", "_area_error", "_large_area", "count", "first", "functions", "good_ns", "held", "last",
-        "maximum", "minimum", "not_good", "number_ns", "states",
-    )  # fmt: skip
-
-    def __init__(self, functions: Sequence[Function]) -> None:
-        self.functions: Final = functions
-        self.count = self.not_good = 0  # recorded values
-        self.good_ns = self.number_ns = 0  # time covered by good values, and by good numeric values
-        # With its rounding error, the sum is the same however the terms are grouped.
-        self._area = self._area_error = 0.0
-        self._large_area = 0  # the terms that could overflow a float; a `Run` has none
-        self.minimum: float | None = None
-        self.maximum: float | None = None
-        self.first: Value = None  # first good recorded value
-        self.last: Value = None
-        self.held: Value = None  # the first good value in effect during the span
-        self.states: list[State] = [None] * len(functions)
+    functions: Sequence[Function]
+    states: Sequence[State]  # one for each function
+    count: int = 0  # good recorded values
+    first: Value = None  # the first and last good recorded value; valid only if `count` is above 0
+    last: Value = None
+    held: Value = None  # the first good value in effect during the span, if `good_ns` is above 0
+    good_ns: int = 0  # time covered by good values
+    number_ns: int = 0  # time covered by good numeric values
+    minimum: float | None = None
+    maximum: float | None = None
+    # With its rounding error, the sum is the same however the terms are grouped.
+    area: float = 0.0
+    area_error: float = 0.0
+    large_area: int = 0  # the terms that could overflow a float; a `Run` has none
+    not_good: int = 0
 
     def area_per(self, length_ns: int) -> float:
         """Return the sum of value times nanoseconds, divided by `length_ns`."""
-        quotient = (self._area + self._area_error) / length_ns if math.isfinite(self._area) else self._area
-        return quotient + large_quotient(self._large_area, length_ns) if self._large_area else quotient
+        quotient = (self.area + self.area_error) / length_ns if math.isfinite(self.area) else self.area
+        return quotient + large_quotient(self.large_area, length_ns) if self.large_area else quotient
 
     def record(self, sample: Sample, *, is_late: bool) -> None:
         """Add a value whose time is in the span. A late one is older than a value that was added before."""
@@ -123,56 +107,12 @@ class Summary:
         if number is not None:
             self.number_ns += end_ns - start_ns
             if LARGE <= abs(number) < math.inf:
-                self._large_area += int(number) * (end_ns - start_ns)
+                self.large_area += int(number) * (end_ns - start_ns)
             else:
                 self._add_area(float(number * (end_ns - start_ns)), 0.0)
             self._extend(number)
         if self.functions:
             self._fold(sample.value, number, start_ns, held_ns=end_ns - start_ns)
-
-    def add_run(self, run: Run, first: int, stop: int, start_ns: int, end_ns: int) -> None:
-        """Add the samples [first, stop) of a run for the time [start_ns, end_ns). It has no functions.
-
-        The first is in effect at `start_ns`, and is not recorded here. The others are within that time.
-        """
-        times, values = run.times_ns, run.values[first:stop]
-        if end_ns > start_ns:
-            if not self.good_ns:
-                self.held = values[bisect_right(times, start_ns, first + 1, stop) - 1 - first]
-            self.good_ns += end_ns - start_ns
-        if recorded := stop - first - 1:
-            if not self.count:
-                self.first = values[1]
-            self.last = values[-1]
-            self.count += recorded
-        elided = run.elided and [run.elided[at] for at in range(first, stop - 1) if at in run.elided]
-        if elided:
-            self.count += sum([part.omitted for part in elided])
-        if run.areas is None:
-            return
-        self.number_ns += end_ns - start_ns
-        if recorded:
-            terms = run.areas[first:stop]
-            if times[first] != start_ns:
-                terms[0] = values[0] * (times[first + 1] - start_ns)
-            terms[-1] = values[-1] * (end_ns - times[stop - 1])
-            if times[first + 1] == start_ns:
-                del values[0]  # it was replaced at the start
-            for part in elided or ():
-                terms.append(part.area_error)
-                values += (part.minimum, part.maximum)
-            total = math.fsum(terms)  # `exact_sum`, without copying the terms
-            terms.append(-total)
-            self._add_area(total, math.fsum(terms))
-        elif end_ns > start_ns:
-            self._add_area(float(values[0] * (end_ns - start_ns)), 0.0)
-        else:
-            return
-        low, high = min(values) * 1, max(values) * 1  # off and on become 0 and 1
-        if self.minimum is None or low < self.minimum:
-            self.minimum = low
-        if self.maximum is None or high > self.maximum:
-            self.maximum = high
 
     def add_late(self, first: Sample, elided: Elided) -> None:
         """Count the late events that follow `first`. They have no duration."""
@@ -191,19 +131,19 @@ class Summary:
         self.not_good += later.not_good
         self.good_ns += later.good_ns
         self.number_ns += later.number_ns
-        self._add_area(later._area, later._area_error)
-        self._large_area += later._large_area
+        self._add_area(later.area, later.area_error)
+        self.large_area += later.large_area
         self._extend(later.minimum)
         self._extend(later.maximum)
-        self.states = [
-            join_states(*parts) for parts in zip(self.functions, self.states, later.states, strict=True)
-        ]
+        if self.functions:
+            pairs = zip(self.functions, self.states, later.states, strict=True)
+            self.states = [join_states(*pair) for pair in pairs]
 
     def _add_area(self, term: float, error: float) -> None:
-        area = self._area
-        total = self._area = area + term
+        area = self.area
+        total = self.area = area + term
         of_term = total - area
-        self._area_error += (area - (total - of_term)) + (term - of_term) + error
+        self.area_error += (area - (total - of_term)) + (term - of_term) + error
 
     def _extend(self, number: float | None) -> None:
         if number is None:
@@ -218,8 +158,77 @@ class Summary:
     ) -> None:
         values = (value if number is None else number,)
         times = Times((held_ns / NS_PER_S,), (at_ns / NS_PER_S,))
+        states = self.states = list(self.states)
         for index, function in enumerate(self.functions):
             if (is_late and function.is_ordered) or (number is None and not function.takes_anything):
                 continue
             state = function.of(values, times, () if held_ns else values)
-            self.states[index] = join_states(function, self.states[index], state)
+            states[index] = join_states(function, states[index], state)
+
+
+class Run:
+    """Good values, each of which holds until the time of the next. They are all numbers, or none is."""
+
+    __slots__ = ("_areas", "_errors", "_highs", "_lows", "_omitted", "_times_ns", "_values")
+
+    def __init__(self, times_ns: list[int], values: list[Any], elided: Mapping[int, Elided]) -> None:
+        """`elided` has the aggregates of the samples that are omitted after an index."""
+        self._times_ns, self._values = times_ns, values
+        is_numeric = to_number(values[0]) is not None
+        # Each of these lists describes the time from a sample to the next one.
+        self._areas = [*map(mul, values, map(sub, times_ns[1:], times_ns)), 0.0] if is_numeric else []
+        self._lows = self._highs = values
+        self._errors: list[float] = []
+        self._omitted: list[int] = []  # the number of omitted samples before each one
+        if elided:
+            lows, highs, omitted, errors = values[:], values[:], [0] * len(values), [0.0] * len(values)
+            areas = self._areas or errors[:]
+            for at, part in elided.items():
+                omitted[at], lows[at], highs[at] = part.omitted, part.minimum, part.maximum
+                areas[at], errors[at] = part.area, part.area_error
+            self._lows, self._highs, self._errors = lows, highs, errors
+            self._omitted = list(accumulate(omitted, initial=0))
+
+    def add_to(self, summaries: dict[int, Summary], spans: Spans) -> None:
+        """Add the run to the summary of each span. Its first sample has been recorded already."""
+        times, values, areas, errors, omitted = (
+            self._times_ns,
+            self._values,
+            self._areas,
+            self._errors,
+            self._omitted,
+        )
+        lows, highs, fsum = self._lows, self._highs, math.fsum
+        start_ns, last_ns = max(times[0], spans.from_ns), times[-1]
+        if last_ns < start_ns or start_ns >= spans.to_ns:
+            return
+        held = max(0, bisect_left(times, start_ns) - 1)  # the last sample that is not counted in this span
+        for index, span_end_ns in spans.ends_from(spans.index(start_ns)):
+            first, end_ns = held + 1, span_end_ns if span_end_ns < last_ns else last_ns  # noqa: FURB136 - faster
+            stop = bisect_left(times, span_end_ns, first)
+            last, length_ns, opening, since = stop - 1, end_ns - start_ns, held, held
+            if times[first] == start_ns:  # the held value is replaced at once
+                opening = bisect_right(times, start_ns, first, stop) - 1
+                since = first if times[held] < start_ns else held
+            count = last - held + omitted[last] - omitted[held] if omitted else last - held
+            summary = Summary((), (), count, values[first], values[last], values[opening], length_ns)
+            if areas:
+                terms = areas[held:stop]
+                if count:
+                    if times[held] != start_ns:
+                        terms[0] = values[held] * (times[first] - start_ns)
+                    terms[-1] = values[last] * (end_ns - times[last])
+                else:
+                    terms[0] = values[held] * length_ns
+                if errors:
+                    terms += errors[held:last]
+                summary.area = area = fsum(terms)  # `exact_sum`, without copying the terms
+                terms.append(-area)
+                summary.area_error, summary.number_ns = fsum(terms), length_ns
+                # The factor turns off and on into 0 and 1.
+                summary.minimum, summary.maximum = min(lows[since:stop]) * 1, max(highs[since:stop]) * 1
+            if summaries.setdefault(index, summary) is not summary:
+                summaries[index].join(summary)
+            if span_end_ns > last_ns:
+                return
+            held, start_ns = last, end_ns

@@ -57,7 +57,6 @@ class HistoryService(Service[JournalSection]):
         self.refused = 0
         self._steps = 0  # completed by the worker thread
         self._left_behind: dict[str, int] = {}  # identities that a rename has dropped, and since when
-        self.redefinitions: dict[str, tuple[int, ...]] = {}  # see `Lineage`
 
     def use_tags(self, tags: ConfiguredTags, file: RecordedTags) -> None:
         """Answer all later queries with the names and units of a new configuration."""
@@ -69,7 +68,6 @@ class HistoryService(Service[JournalSection]):
             return lineage
 
         def done(lineage: Lineage) -> None:
-            self.redefinitions = lineage.redefinitions
             self._left_behind = {
                 name: tag.removed_ns for name, tag in lineage.removed.items() if tag.successor and is_kept
             }

@@ -20,7 +20,13 @@ from gateway.core.identity import Entry, Uids
 from gateway.core.point import Layout, Point
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.status.tag_scalings import DeviceScalings, Scaling, redefined_tags, scalings_of
+from gateway.pipeline.status.tag_scalings import (
+    Calculations,
+    DeviceScalings,
+    Scaling,
+    redefined_tags,
+    scalings_of,
+)
 from gateway.pipeline.views.history_names import HistoryNames
 from gateway.pipeline.views.tag_lineage import Lineage
 
@@ -37,11 +43,15 @@ class _Tags(msgspec.Struct, frozen=True):
     templates: list[dict[str, TagOutline]] = []
     devices: dict[str, tuple[str, str, str, int]] = {}  # uid, link, station and template
     scalings: dict[int, dict[str, Scaling]] = {}  # by template
+    calculations: dict[str, str] = {}  # see `Calculations.digests`
 
     def device_scalings(self) -> dict[str, DeviceScalings]:
+        peers = {link.name: link.address for link in self.links}  # another host may be another meter
         return {
-            uid or name: DeviceScalings(station, self.templates[template], self.scalings[template])
-            for name, (uid, _, station, template) in self.devices.items()
+            uid or name: DeviceScalings(
+                f"{peers.get(link)} {station}", self.templates[template], self.scalings[template]
+            )
+            for name, (uid, link, station, template) in self.devices.items()
             if template in self.scalings
         }
 
@@ -90,10 +100,11 @@ class ConfiguredTags:
             seen.add(key)
         return digest.hexdigest()
 
-    def stored_form(self) -> _Tags:
-        """Return all tags with their addresses, including those that drivers add."""
+    def stored_form(self) -> tuple[_Tags, Calculations]:
+        """Return all tags with their addresses, including those that drivers add, and the calculations."""
         outline, numbers = outline_of(self._site), dict[tuple[int, ...], int]()
-        stored = _Tags(outline.links)
+        calculations = Calculations(self._site)
+        stored = _Tags(outline.links, calculations=calculations.digests)
         for name, uids in self._uids.items():
             device = outline.devices.get(name, _NO_TAGS)
             number = numbers.setdefault((*self._template_of(name), id(device.tags)), len(numbers))
@@ -102,7 +113,7 @@ class ConfiguredTags:
                 if (spec := self._site.devices.get(name)) is not None:
                     stored.scalings[number] = per_template(spec.tags, scalings_of)
             stored.devices[name] = uids.device, device.link, device.station, number
-        return stored
+        return stored, calculations
 
     def _template_of(self, device: str) -> tuple[int, ...]:
         return (id(self._uids[device].tags), *map(id, self._points[device]))
@@ -149,13 +160,13 @@ class RecordedTags:
             _log.warning("cannot read the earlier names of recorded tags", extra={"reason": str(error)})
             stored, may_create = _Stored(), True
         if (may_create or stored.digest) and (digest := tags.digest()) != stored.digest:
-            new, lineage = tags.stored_form(), stored.lineage
+            (new, calculations), lineage = tags.stored_form(), stored.lineage
             encoded = msgspec.Raw(msgspec.json.encode(new))
             if stored.digest and encoded != stored.tags:
                 old = stored.decoded_tags()
                 lineage = lineage.after(Succession(old.outline(), new.outline()), now_ns)
                 redefined = redefined_tags(old.device_scalings(), new.device_scalings())
-                lineage = lineage.with_redefined(redefined, now_ns)
+                lineage = lineage.with_redefined(calculations.redefined(old.calculations, redefined), now_ns)
             stored = self._unsaved = _Stored(digest=digest, tags=encoded, lineage=lineage)
         if self._unsaved is not None:
             try:

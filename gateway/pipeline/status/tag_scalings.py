@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import hashlib
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
 from typing import Final, NamedTuple
 
-from gateway.config.site import TagSpec
+from gateway.config.resolve.field_points import FieldPoints
+from gateway.config.site import Site, TagSpec
+from gateway.config.tags.device_tags import per_template
 from gateway.config.tags.virtual import VirtualTag
 from gateway.core.changes.outline import TagOutline
+from gateway.core.matching.pattern import glob
 from gateway.core.values.scale import Scale
+from gateway.pipeline.plan.calculated.signatures import Signatures, digest
+from gateway.pipeline.translate.expressions.expression_tags import replace_references
 from gateway.pipeline.translate.stored_units import convert_stored
 
 _DECODING_KEYS: Final = ("type", "order", "encoding", "expr", "convert")
@@ -25,7 +31,7 @@ class Scaling(NamedTuple):
 
 
 class DeviceScalings(NamedTuple):
-    """A device's address on its link, and its tags by name."""
+    """The address of a device and its link, and its tags by name."""
 
     station: str
     tags: Mapping[str, TagOutline]
@@ -74,3 +80,62 @@ def _is_equivalent(old: Scaling, new: Scaling, unit_ratio: float) -> bool:
         and math.isclose(old.factor * unit_ratio, new.factor)
         and math.isclose(old.offset * unit_ratio, new.offset)
     )
+
+
+class Calculations:
+    """The calculated tags of a configuration and their inputs, by identity."""
+
+    def __init__(self, site: Site) -> None:
+        self.digests: Final[dict[str, str]] = {}  # of each calculation, and its inputs with their units
+        self._dependents: Final[dict[str, list[str]]] = {}
+        self._points: Final = FieldPoints(site)
+        signatures, units_of = Signatures(self._points), cache(self._units_of)
+        for device, spec in site.devices.items():
+            for tag, model, references in per_template(spec.tags, _calculated):
+                identity = self._points.identity(f"{device}/{tag}")
+                patterns = {text if "/" in text else f"{device}/{text}" for text in references}
+                inputs = sorted({item for pattern in patterns for item in units_of(pattern)})
+                formula = "".join(signatures.of(model.expr, device).by_identity.split())
+                self.digests[identity] = digest(f"{formula} {model.convert} {inputs}")
+                for source, _ in inputs:
+                    self._dependents.setdefault(source, []).append(identity)
+
+    def redefined(self, old_digests: Mapping[str, str], others: Iterable[str]) -> list[str]:
+        """Return the redefined tags: `others`, those with another calculation, and their dependents."""
+        found = {*others, *(tag for tag, new in self.digests.items() if old_digests.get(tag, new) != new)}
+        pending = list(found)
+        while pending:
+            dependents = set(self._dependents.get(pending.pop(), ())) - found
+            found |= dependents
+            pending += dependents
+        return sorted(found)
+
+    def _units_of(self, pattern: str) -> list[tuple[str, str]]:
+        """Return the identity and unit of each tag that matches a name or pattern."""
+        points, (device, _, tag) = self._points, pattern.partition("/")
+        names = [
+            f"{owner}/{name}"
+            for owner in _matching(device, points.devices)
+            for name in _matching(tag, points.devices[owner].tags)
+        ]
+        return [(points.identity(name), spec.point.unit) for name in names if (spec := points.tag(name))]
+
+
+def _matching(pattern: str, names: Mapping[str, object]) -> Iterable[str]:
+    if "*" in pattern:
+        return filter(glob(pattern).fullmatch, names)
+    return [pattern] if pattern in names else []
+
+
+def _calculated(specs: Mapping[str, TagSpec]) -> list[tuple[str, VirtualTag, list[str]]]:
+    return [
+        (name, spec.model, _references(spec.model.expr))
+        for name, spec in specs.items()
+        if isinstance(spec.model, VirtualTag)
+    ]
+
+
+def _references(expression: str) -> list[str]:
+    found: dict[str, str] = {}
+    replace_references(expression, lambda text: found.setdefault(text, text))
+    return list(found)

@@ -70,7 +70,7 @@ class GapRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="g
     lane: str = ""  # the journal lane, if only one is affected
 
 
-class SpanRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="span"):
+class SpanRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="span", gc=False):
     """Aggregates of one point over [from, to). docs/operate/history.md defines each aggregate."""
 
     name: str
@@ -249,7 +249,8 @@ def function_results(functions: Sequence[FunctionCall], row: Bucket) -> dict[str
     results = {}
     for call, state in zip(functions, row.states, strict=True):
         fits = call.name not in BOOLEAN_FUNCTIONS or row.point.type is ValueType.BOOL
-        value = None if state is None or not fits else FUNCTIONS[call.name].result(state, call.argument)
+        is_known = state is not None and fits and not (row.is_redefined and call.name == "delta")
+        value = FUNCTIONS[call.name].result(state, call.argument) if is_known else None
         results[str(call)] = value if value is None or math.isfinite(value) else None
     return results
 
@@ -258,7 +259,7 @@ def span_quality(functions: Sequence[FunctionCall], row: Bucket) -> str:
     """Return the quality of a span's aggregates, by the same rules as for a window."""
     if not (row.good_ns or row.count):
         return describe(BAD)
-    is_partial = row.good < 1 or row.has_nan or row.is_out_of_order
+    is_partial = row.good < 1 or row.has_nan or row.is_out_of_order or row.is_redefined
     if functions and not is_partial:
         states = zip(functions, row.states, strict=False)
         is_partial = any(is_doubtful(FUNCTIONS[call.name], state) for call, state in states)
@@ -289,17 +290,21 @@ def _rows(rows: Sequence[Sample | Gap | Bucket], functions: Sequence[FunctionCal
     formatted: list[Row] = []
     start_ns = end_ns = None
     start = end = ""
+    labels: dict[int, tuple[str, str | msgspec.UnsetType]] = {}  # name and recorded type, by id of the point
     for row in rows:
         if not isinstance(row, Bucket):
             formatted.append(_raw_row(row))
             continue
         if row.start_ns != start_ns or row.end_ns != end_ns:  # consecutive rows have the same span
+            start, end = end if row.start_ns == end_ns else rfc3339(row.start_ns), rfc3339(row.end_ns)
             start_ns, end_ns = row.start_ns, row.end_ns
-            start, end = rfc3339(start_ns), rfc3339(end_ns)
         point, is_complete = row.point, row.good == 1
+        name, recorded_type = labels.get(id(point)) or labels.setdefault(
+            id(point), (point.name, point.type.value if is_superseded(point) else msgspec.UNSET)
+        )
         formatted.append(
             SpanRow(
-                name=point.name,
+                name=name,
                 from_=start,
                 to=end,
                 unit=point.unit,
@@ -315,7 +320,7 @@ def _rows(rows: Sequence[Sample | Gap | Bucket], functions: Sequence[FunctionCal
                 quality=span_quality(functions, row)
                 if functions or row.has_nan or not is_complete
                 else _GOOD_TEXT,
-                recorded_type=point.type.value if is_superseded(point) else msgspec.UNSET,
+                recorded_type=recorded_type,
             )
         )
     return formatted

@@ -43,14 +43,19 @@ class HistoryNames:
         """Return a stored point with its tag's name, and in its unit if the values can be converted."""
         name, now = self._resolve(layout, point)
         identity = layout.identity(point.tag)
-        removals_ns = self._lineage.absences.get(self._lineage.merged.get(identity, identity), ())
+        identity = self._lineage.merged.get(identity, identity)
+        removals_ns = self._lineage.absences.get(identity, ())
+        redefinitions_ns = self._lineage.redefinitions.get(identity, ())
         if isinstance(now, RemovedTag):
             removals_ns = tuple(sorted((*removals_ns, now.removed_ns)))
         type_, unit = (point.type, point.unit) if now is None else (now.type, now.unit)
-        if (name, type_, unit, removals_ns) == (point.name, point.type, point.unit, ()):
+        if (name, type_, unit) == (point.name, point.type, point.unit) and not (
+            removals_ns or redefinitions_ns
+        ):
             return point
         device, _, tag = name.partition("/")
         fields = msgspec.structs.asdict(point) | {"device": device, "tag": tag, "removals_ns": removals_ns}
+        fields["redefinitions_ns"] = redefinitions_ns
         if not is_convertible((point.type, point.unit), (type_, unit)):
             return PastPoint(**fields, is_superseded=True)
         if unit == point.unit:
@@ -63,6 +68,7 @@ class HistoryNames:
             priority=point.priority,
             conversion=stored_conversion(point.unit, unit),
             removals_ns=removals_ns,
+            redefinitions_ns=redefinitions_ns,
         )
 
     def _resolve(self, layout: Layout, point: Point) -> tuple[str, TagOutline | RemovedTag | None]:

@@ -184,6 +184,20 @@ def test_a_corrected_counter_gives_no_false_total(tmp_path, correction, restarts
     play(tmp_path, story, "2026-05-01T12:30+02:00")
 
 
+def test_a_corrected_input_gives_no_false_total_of_a_calculated_counter(tmp_path):
+    async def story(site):
+        tags = TAGS | {"twice": {"expr": "2 * energy", "unit": "kWh"}}
+        await site.use(tags)
+        await site.count(1000)
+        await site.use(tags | {"energy": TAGS["energy"] | {"scale": 10}})
+        await site.count(1000, 1001)
+        assert [bar for bar in await site.bars("meter/twice", every="1h", count=5) if bar[0]] == [
+            (20, "good")
+        ]
+
+    play(tmp_path, story, "2026-05-01T12:30+02:00")
+
+
 def test_a_correction_during_an_outage_affects_the_period_of_the_next_reading(tmp_path):
     async def story(site):
         await site.count(9999)

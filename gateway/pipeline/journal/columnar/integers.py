@@ -70,12 +70,12 @@ def unpack_integers(packed: PackedIntegers, count: int) -> list[int]:
 class LazyIntegers:
     """Packed integers of which only a few will be read. Many reads decode all of them once."""
 
-    __slots__ = ("_count", "_numbers", "_packed", "_reads")
+    __slots__ = ("_count", "_numbers", "_packed", "_read")
 
     def __init__(self, packed: PackedIntegers, count: int) -> None:
         self._packed, self._count = packed, count
         self._numbers: list[int] | None = None
-        self._reads = 0
+        self._read: dict[int, int] = {}
 
     def __len__(self) -> int:
         return self._count
@@ -88,11 +88,12 @@ class LazyIntegers:
         if not (index and packed.planes):
             return packed.first + packed.step * index
         if self._numbers is None:
-            self._reads += 1
+            if index in self._read:
+                return self._read[index]
             width = len(packed.planes) // (self._count - 1)
-            if width != _WIDE and self._reads <= _LAZY_READS:
+            if width != _WIDE and len(self._read) < _LAZY_READS:
                 differences = join_planes(array(_TYPE_CODES[width]), packed.planes)
-                return packed.first + packed.step * sum(differences[:index])
+                return self._read.setdefault(index, packed.first + packed.step * sum(differences[:index]))
             self._numbers = unpack_integers(packed, self._count)
         return self._numbers[index]
 

@@ -40,6 +40,9 @@ from gateway.pipeline.journal.span_grid import Spans
 
 WINDOW_SAMPLES: Final = 100_000  # about this many samples are sorted into recording order at a time
 _RECORDS_PER_STEP: Final = 1000
+_KEPT_SLABS: Final = (
+    32  # for a query with more slabs in a segment, reading its directory twice hardly matters
+)
 _GAP_ROW: Final = 1 << 30
 
 _key: Final = attrgetter("key")
@@ -102,11 +105,14 @@ class ColumnarScan:
         self._open_segment = open_segment
         self._report = report
         self._decompressor = zstandard.ZstdDecompressor()
+        self._selected: dict[str, SelectedSlabs] = {}  # from `names`, by segment, until they are read
 
     def names(self, part: Part) -> set[str]:
         """Return the names of the requested points that the part's segment has samples of, or may have."""
         with self._reader(part) as reader:
             selected = self._select(reader, part)
+        if len(selected.slabs) <= _KEPT_SLABS:
+            self._selected[part.segment.name] = selected
         return {point.name for slab in selected.slabs for _, point in slab.columns}
 
     def samples(self, part: Part, without: AbstractSet[str]) -> Iterator[list[Sample] | Gap | None]:
@@ -277,7 +283,9 @@ class ColumnarScan:
         assert columnar is not None
         epoch, seq = segment.last
         whole = StoredGap(segment.after, (epoch, seq + 1), columnar.low_ns, columnar.high_ns)
-        return select_slabs(reader, self._selection, whole, self._report)
+        return self._selected.pop(segment.name, None) or select_slabs(
+            reader, self._selection, whole, self._report
+        )
 
     @contextlib.contextmanager
     def _reader(self, part: Part) -> Iterator[ColumnarReader]:

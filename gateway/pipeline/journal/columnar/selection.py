@@ -49,7 +49,7 @@ def select_slabs(
         if columns is None:
             try:
                 is_wanted = any(map(selection.wants_device, layout.devices))
-                columns = selection.of_content(reader.read(layout.definition))[1] if is_wanted else ()
+                columns = selection.of_content(reader.read(layout.definition)) if is_wanted else ()
             except DamagedRecordError as error:
                 report(error.damage)
                 selected.unreadable += map(gap_of, slabs_of(layout))

@@ -42,9 +42,12 @@ def feed_series(series: Series, distinct: DuplicateFilter, track_for: Callable[[
                 track.start(sample)
             (last,) = slab.samples(number, point, (stop - 1,))
             distinct.is_new(last)
-            run_times = times[index - series.start : stop - series.start]
-            elided = {at - index: part for at, part in column.elided.items() if index <= at < stop}
-            track.add_run(Run(run_times, column.values[index:stop], elided), last)
+            if stop - index == len(column.values):
+                track.add_run(Run(times, column.values, column.elided), last)
+            else:
+                run_times = times[index - series.start : stop - series.start]
+                elided = {at - index: part for at, part in column.elided.items() if index <= at < stop}
+                track.add_run(Run(run_times, column.values[index:stop], elided), last)
             break
 
 

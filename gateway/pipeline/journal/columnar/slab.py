@@ -152,7 +152,8 @@ class Slab:
 
     def times_ns(self, column: Column, start: int = 0, stop: int | None = None) -> list[int]:
         """Return the timestamps of a column's samples, or of a slice of them."""
-        received = list(map(self.records.received_ns.__getitem__, column.records[start:stop]))
+        of_records = self.records.received_ns
+        received = [of_records[record] for record in column.records[start:stop]]
         if column.details[0].source_ns is None and column.is_uniform():
             return received
         pairs = zip(received, column.details[start:stop], strict=True)

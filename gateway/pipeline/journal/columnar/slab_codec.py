@@ -133,7 +133,7 @@ def _unpack_details(stored: StoredColumn) -> list[Details]:
 
 
 def _pack_summaries(elided: dict[int, Elided]) -> StoredSummaries:
-    counts, minima, maxima, areas, errors = zip(*elided.values(), strict=True)
+    counts, minima, maxima, areas, errors = zip(*map(msgspec.structs.astuple, elided.values()), strict=True)
     return StoredSummaries(
         list(elided),
         pack_integers(counts),
@@ -146,12 +146,12 @@ def _pack_summaries(elided: dict[int, Elided]) -> StoredSummaries:
 
 def _unpack_summaries(stored: StoredSummaries) -> dict[int, Elided]:
     count = len(stored.indexes)
-    fields = zip(
+    parts = map(
+        Elided,
         unpack_integers(stored.counts, count),
         unpack_values(stored.minima, count),
         unpack_values(stored.maxima, count),
         join_planes(array("d"), stored.areas),
         join_planes(array("d"), stored.area_errors),
-        strict=True,
     )
-    return dict(zip(stored.indexes, map(Elided._make, fields), strict=True))
+    return dict(zip(stored.indexes, parts, strict=True))

@@ -212,7 +212,7 @@ class LaneAggregation:
         )
         for sample in self._carried.get(point.name, ()):
             if series_of(sample.point) == series_of(point):
-                track.add_prior_value(sample.value)
+                track.add_prior_sample(sample)
         return track
 
     def _low_ns(self, position: Position) -> int:

@@ -14,7 +14,7 @@ from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS
 from gateway.core.changes.past_points import PastNames
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.formatting import rfc3339
-from gateway.core.history import Bucket, HistoryQuery, Page
+from gateway.core.history import HistoryQuery, Page
 from gateway.core.point import Point, ValueType
 from gateway.core.samples import Gap, Key, Sample
 from gateway.disk.filesystem import FileSystem
@@ -28,8 +28,6 @@ from gateway.pipeline.journal.lane_index import DECODED_MAX
 from gateway.pipeline.journal.parts import (
     IndexedSegments,
     downtime_gaps,
-    in_order,
-    is_within_runs,
     merged_runs,
     parts_with_values,
     recorded_since,
@@ -37,7 +35,6 @@ from gateway.pipeline.journal.parts import (
 from gateway.pipeline.journal.queries.aggregation import (
     Item,
     LaneAggregation,
-    first_epoch,
     read_parts,
     segments_for_range,
     value_end_ns,
@@ -49,14 +46,14 @@ from gateway.pipeline.journal.queries.expired_values import (
     without_expired_range,
 )
 from gateway.pipeline.journal.queries.lane_scan import HistoryLane, LaneScan, SegmentGoneError
-from gateway.pipeline.journal.queries.query_cache import PageKey, QueryCaches
-from gateway.pipeline.journal.queries.series_tracks import SeriesTracks, buckets_of
+from gateway.pipeline.journal.queries.query_cache import PageKey, QueryCache, QueryCaches
+from gateway.pipeline.journal.queries.series_tracks import AggregatePass, SeriesTracks
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
 LIMIT_MAX: Final = 10_000  # maximum number of rows in a page
 # read limit for a page of raw values; the page ends early when it is reached
 PAGE_BYTES_MAX: Final = 32 << 20
-PAGES_AHEAD: Final = 8  # pages of aggregates that are computed in one pass
+PAGES_AHEAD: Final = 12  # pages of aggregates that are computed in one pass
 ATTEMPTS_MAX: Final = 5  # attempts per page if segments are deleted or rewritten during the read
 LAST_ROW: Final = 1 << 31  # greater than any row number of a record
 KEY_MIN: Final[Key] = (0, 0, -2)  # sorts before every key
@@ -208,49 +205,46 @@ class Historian:
         every_ns: int,
         segments_by_lane: dict[str, IndexedSegments],
     ) -> Pages:
-        from_ns = query.from_ns
-        if query.after:
-            from_ns = _time(query.after)
-            requested = Spans(query.from_ns, query.to_ns, every_ns, query.calendar)
-            if (
-                not requested.from_ns < from_ns < requested.to_ns
-                or requested.bounds(requested.index(from_ns))[0] != from_ns
-            ):
-                raise HistoryError(
-                    f"after: found {query.after!r}, expected the value from the previous response"
-                )
+        spans = Spans(query.from_ns, query.to_ns, every_ns, query.calendar)
+        from_ns = _time(query.after) if query.after else query.from_ns
+        if query.after and not (
+            spans.from_ns < from_ns < spans.to_ns and spans.bounds(spans.index(from_ns))[0] == from_ns
+        ):
+            raise HistoryError(f"after: found {query.after!r}, expected the value from the previous response")
+        first, cache = spans.index(from_ns), self._query_caches.for_query(query)
+        key = PageKey(query.after, spans, query.functions, query.limit)
+        computed = cache.take_pass(key, now.wall_ns) or (
+            yield from self._compute_pass(query, now, spans, first, segments_by_lane)
+        )
+        stop = min(first + computed.page_spans, computed.spans.stop)
+        end_ns = spans.bounds(stop - 1)[1]
+        after = "" if stop == spans.count else str(end_ns)
+        if stop in computed.spans:
+            cache.cache_pass(msgspec.structs.replace(key, after=after), now.wall_ns, computed)
+        return Page(rows=computed.rows(range(first, stop), end_ns), after=after)
+
+    def _compute_pass(
+        self,
+        query: HistoryQuery,
+        now: RunningEpoch,
+        all_spans: Spans,
+        first: int,
+        segments_by_lane: dict[str, IndexedSegments],
+    ) -> Generator[None, None, AggregatePass]:
+        """Compute the pass that contains the span with the index `first`."""
         findings = self._query_caches.for_query(query)
-        key = PageKey(query.after, query.to_ns, every_ns, query.functions, query.limit, query.calendar)
-        ready = findings.page(key, now.wall_ns)
-        if ready is not None:
-            return Page(rows=ready[0], after=ready[1])
-        all_spans = Spans(from_ns, query.to_ns, every_ns, query.calendar)
         scans = {lane.name: self._scan(lane, query) for lane in self._lanes}
-        names: set[str] = set()
-        for lane in self._lanes:
-            for segment, segment_index in segments_for_range(
-                segments_by_lane[lane.name], from_ns, query.to_ns
-            ):
-                segment_names = findings.names(segment, segment_index)
-                if segment_names is None:
-                    segment_names = findings.cache_names(
-                        segment, segment_index, scans[lane.name].names(segment, segment_index)
-                    )
-                    yield
-                names |= segment_names
+        names = yield from _names(findings, scans, segments_by_lane, query.from_ns, query.to_ns)
         self._check(names)
+        page_spans = max(1, query.limit // max(1, len(names)))
+        indexes = _pass_around(first, page_spans, all_spans.count)
+        from_ns, to_ns = all_spans.bounds(indexes[0])[0], all_spans.bounds(indexes[-1])[1]
+        spans = msgspec.structs.replace(all_spans, from_ns=from_ns, to_ns=to_ns)
+        if indexes.start:  # do not search for the initial values of tags that were removed earlier
+            names = yield from _names(findings, scans, segments_by_lane, from_ns, query.to_ns)
         runs = merged_runs(segments_by_lane.values())
         if now.epoch in runs:  # the current run lasts until now, even without new records
             runs[now.epoch] = Run(now.epoch, runs[now.epoch].first_ns, now.wall_ns)
-        of_page = max(1, query.limit // max(1, len(names)))
-        count = min(all_spans.count, of_page)
-        if query.after and all(
-            in_order(lane_segments, from_ns, query.to_ns) and is_within_runs(lane_segments, runs)
-            for lane_segments in segments_by_lane.values()
-        ):
-            # A client that requests a second page will want the rest, so compute several in one pass.
-            count = _spans_per_pass(all_spans, of_page, runs)
-        spans = Spans(from_ns, all_spans.bounds(count - 1)[1], every_ns, query.calendar)
         tracks = SeriesTracks()
         for lane in self._lanes:
             yield from LaneAggregation(
@@ -271,22 +265,9 @@ class Historian:
         for track in tracks.active.values():
             if track.held is not None:
                 track.hold_until(value_end_ns(track.held, runs))
-        pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
-        after = query.after
-        ordered = tracks.current_with_data() if query.own_ns else tracks.by_tag()
-        for first in range(0, count, of_page):
-            last = min(first + of_page, count)
-            end_ns = all_spans.bounds(last - 1)[1]
-            groups = [group for group in ordered if group[-1].since_ns < end_ns or count <= of_page]
-            # With `own_ns`, each track has its own first and last span.
-            bounds = {index: None if query.own_ns else spans.bounds(index) for index in range(first, last)}
-            rows = [row for span in bounds.items() for group in groups for row in buckets_of(group, *span)]
-            key = msgspec.structs.replace(key, after=after)
-            after = "" if last == all_spans.count else str(end_ns)
-            pages[key] = rows, after
-        first_rows, after = pages.pop(next(iter(pages)))
-        findings.cache_pages(pages, now.wall_ns)
-        return Page(rows=first_rows, after=after)
+        if query.own_ns:
+            return AggregatePass(tracks.current_with_data(), indexes, page_spans, None)
+        return AggregatePass(tracks.by_tag(), indexes, page_spans, spans)
 
     @staticmethod
     def _check(names: set[str]) -> None:
@@ -354,16 +335,33 @@ def _check_types(query: HistoryQuery, points: Sequence[Point]) -> None:
         raise HistoryError(f"with: found {description}, expected a boolean tag")
 
 
-def _spans_per_pass(all_spans: Spans, of_page: int, runs: Mapping[int, Run]) -> int:
-    """Return how many spans to compute in one pass: several pages, as long as they all
-    start in the same run.
+def _names(
+    cache: QueryCache,
+    scans: Mapping[str, LaneScan],
+    segments_by_lane: Mapping[str, IndexedSegments],
+    from_ns: int,
+    to_ns: int,
+) -> Generator[None, None, set[str]]:
+    """Return the names of the requested tags that are defined in a time range."""
+    names: set[str] = set()
+    for lane, segments in segments_by_lane.items():
+        for segment, index in segments_for_range(segments, from_ns, to_ns):
+            if (defined := cache.names(segment, index)) is None:
+                defined = cache.cache_names(segment, index, scans[lane].names(segment, index))
+                yield
+            names |= defined
+    return names
+
+
+def _pass_around(span: int, page_spans: int, count: int) -> range:
+    """Return the spans that are computed together with `span`, out of `count`.
+
+    A client that requests a second page will want the rest. The boundaries do not depend on which pages were
+    requested before, so a page is the same whether or not it was cached.
     """
-    epoch, count = first_epoch(runs, all_spans.from_ns), of_page
-    while epoch is not None and count < min(all_spans.count, of_page * PAGES_AHEAD):
-        if first_epoch(runs, all_spans.bounds(count)[0]) != epoch:
-            break
-        count += of_page
-    return min(count, all_spans.count)
+    size = page_spans if span < page_spans else page_spans * PAGES_AHEAD
+    start = span - (span - page_spans) % size
+    return range(start, min(start + size, count))
 
 
 class _Merged:

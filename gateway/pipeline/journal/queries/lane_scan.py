@@ -17,7 +17,7 @@ from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File, FileSystem
 from gateway.disk.record import Damage, Entry, Position
 from gateway.disk.segment import HEADER_BYTES, Scanner, Segment
-from gateway.pipeline.journal import codec
+from gateway.pipeline.journal import codec, layout_codec
 from gateway.pipeline.journal.boots import Boot, Boots
 from gateway.pipeline.journal.codec import RecordType
 from gateway.pipeline.journal.columnar.point_selection import PointSelection, SelectedColumns
@@ -87,6 +87,7 @@ class LaneScan:
         self._report = report
         self._recorded_from_ns = recorded_from_ns
         self._picks: dict[bytes, tuple[Layout, SelectedColumns]] = {}  # by layout ID, for the current segment
+        self._unwanted: set[bytes] = set()  # the IDs among them without a requested point
         self._without: AbstractSet[str] = frozenset()
         self._last_ns: int | None = None  # gateway time of the last record
         self._gap_start: tuple[int, int] | None = (
@@ -110,9 +111,8 @@ class LaneScan:
         if not segment.committed:
             return set()  # on a full or slow disk, its file does not exist yet
         file = self._open(segment)
-        self._without = frozenset()
         try:
-            self._picks = {}
+            self._start_segment(segment, segment_index, frozenset())
             for layout_id, _ in segment_index.layouts:
                 key = layout_id.to_bytes(codec.LAYOUT_ID_BYTES, "little")
                 if key not in self._picks:
@@ -156,18 +156,18 @@ class LaneScan:
 
     def _read_rows(self, part: Part, without: AbstractSet[str]) -> Iterator[list[Sample] | Gap | None]:
         segment = part.segment
-        self._without = without
         if not part.first:
             self._check_missing_segment(segment)
         if not segment.committed:
             return
         file = self._open(segment)
         try:
-            self._picks = {}
+            self._start_segment(segment, part.places, without)
             scanner, after, upto = self._scanner(file, part), part.chunk.after, part.upto
             while scanner.offset < segment.committed:
                 start = scanner.offset
                 size = min(READ_BYTES, max(part.limit - start, LAST_READ_BYTES))
+                scanner.unwanted = self._unwanted if self._gap_start is None else ()  # any record ends a gap
                 for entry in scanner.read(segment.committed, size):
                     if entry.stream:
                         if entry.position > upto:
@@ -211,7 +211,7 @@ class LaneScan:
             self._last_ns = entry.time_ns
         if not entry.stream:
             if entry.type == RecordType.LAYOUT:
-                self._define(entry)
+                self._define(part.segment, entry)
             return None
         if entry.time_ns < self._recorded_from_ns:
             return None
@@ -231,7 +231,7 @@ class LaneScan:
         except (msgspec.DecodeError, ValueError) as error:
             self._unreadable(entry, part, f"cannot decode the record: {error}")
             return None
-        if stored is None:
+        if stored is None or (len(pick) == 1 and stored.columns and pick[0][0] not in stored.columns):
             return None
         batch = codec.to_batch(stored, entry, layout)
         if batch.time_quality and self._lane.boots is not None:
@@ -243,19 +243,36 @@ class LaneScan:
     ) -> None:
         key = int.from_bytes(layout_id, "little")
         for entry in definitions_at(file, segment_index.layouts, key, before=before, salt=segment.salt):
-            self._define(entry)
+            self._define(segment, entry)
             if layout_id in self._picks:
                 return
 
-    def _define(self, entry: Entry) -> None:
+    def _start_segment(
+        self, segment: Segment, segment_index: SegmentIndex, without: AbstractSet[str]
+    ) -> None:
+        self._picks, self._unwanted, self._without = {}, set(), without
+        for number, _ in segment_index.layouts:
+            layout_id = number.to_bytes(codec.LAYOUT_ID_BYTES, "little")
+            if (layout := self._selection.layouts.by_id.get((segment.name, layout_id))) is not None:
+                self._pick(layout_id, layout)
+
+    def _define(self, segment: Segment, entry: Entry) -> None:
+        if entry.body[: codec.LAYOUT_ID_BYTES] in self._picks:
+            return
         try:
-            layout_id, content, _version = codec.decode_definition(entry.body)
-            layout, pick = self._selection.of_content(content)
+            layout_id, content, _version = layout_codec.decode_definition(entry.body)
+            layout = self._selection.layouts.define(segment.name, layout_id, content)
         except (msgspec.DecodeError, ValueError):
             return  # records with this layout are quarantined when they are read
+        self._pick(layout_id, layout)
+
+    def _pick(self, layout_id: bytes, layout: Layout) -> None:
+        pick = self._selection.of_layout(layout)
         if self._without:
             pick = tuple([selected for selected in pick if selected[1].name not in self._without])
         self._picks[layout_id] = (layout, pick)
+        if not pick:
+            self._unwanted.add(layout_id)
 
     # Damage
 
@@ -301,8 +318,6 @@ def samples(batch: Batch, pick: SelectedColumns) -> list[Sample]:
     """
     if batch.columns is None:
         rows = [(column, column, point) for column, point in pick]
-    elif len(pick) == 1 and pick[0][0] not in batch.columns:
-        return []
     else:
         points = dict(pick)
         rows = [(row, column, points[column]) for row, column in enumerate(batch.columns) if column in points]

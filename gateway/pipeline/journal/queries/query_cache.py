@@ -3,27 +3,28 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 import msgspec
 
 from gateway.core.aggregates.time_functions import FunctionCall
 from gateway.core.changes.past_points import PastNames
-from gateway.core.history import Bucket, Calendar, HistoryQuery, PointPredicate
+from gateway.core.history import HistoryQuery, PointPredicate
 from gateway.core.samples import Sample
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.codec import Layouts
-from gateway.pipeline.journal.columnar.point_selection import PointSelection
+from gateway.pipeline.journal.columnar.point_selection import PointSelection, StoredLayouts
 from gateway.pipeline.journal.parts import Part
+from gateway.pipeline.journal.queries.series_tracks import AggregatePass
 from gateway.pipeline.journal.segment_index import SegmentIndex
+from gateway.pipeline.journal.span_grid import Spans
 
 CACHED_QUERIES_MAX: Final = 4  # number of queries whose lookups are cached
 LAST_VALUES_CACHE_MAX: Final = 6  # number of chunk ends with cached values, over all lanes
-# lifetime of precomputed pages; a client requests the next page promptly
-PAGE_TTL_NS: Final = 10_000_000_000
+# time from the request for one page to that for the next; it includes the time for computing the pass
+PASS_TTL_NS: Final = 60_000_000_000
 
 _End: TypeAlias = tuple[str, int, int, int, Position, int]
 """Key of a chunk end: lane, segment, salt, chunk, preceding position, and committed size if it is still
@@ -44,11 +45,9 @@ class PageKey(msgspec.Struct, frozen=True):
     """The cache key of one page of aggregates."""
 
     after: str
-    to_ns: int
-    every_ns: int
+    spans: Spans  # of all pages
     functions: tuple[FunctionCall, ...]
     limit: int
-    calendar: Calendar | None = None
 
 
 class QueryCache:
@@ -61,8 +60,7 @@ class QueryCache:
         self.selection: Final = selection
         self._names: dict[tuple[int, int, int], frozenset[str]] = {}  # the selected points, by segment
         self._last_values: OrderedDict[_End, LastValues] = OrderedDict()
-        self._pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
-        self._pages_ns = 0
+        self._pass: tuple[PageKey, int, AggregatePass] | None = None
 
     def names(self, segment: Segment, segment_index: SegmentIndex) -> frozenset[str] | None:
         """Return the cached names of the selected points in a segment, or None if they are not cached."""
@@ -87,16 +85,14 @@ class QueryCache:
             return None
         return tuple([sample for sample in cached.samples if sample.key[0] >= requested.epoch])
 
-    def page(self, key: PageKey, now_ns: int) -> tuple[Sequence[Bucket], str] | None:
-        """Remove and return a precomputed page's rows and continuation token; None if it is absent or has
-        expired.
-        """
-        page = self._pages.pop(key, None)
-        return page if 0 <= now_ns - self._pages_ns <= PAGE_TTL_NS else None
+    def take_pass(self, key: PageKey, now_ns: int) -> AggregatePass | None:
+        """Remove the cached pass, and return it if it continues with this page and has not expired."""
+        cached, self._pass = self._pass, None
+        return cached[2] if cached and cached[0] == key and 0 <= now_ns - cached[1] <= PASS_TTL_NS else None
 
-    def cache_pages(self, pages: dict[PageKey, tuple[Sequence[Bucket], str]], now_ns: int) -> None:
-        """Replace the precomputed pages."""
-        self._pages, self._pages_ns = pages, now_ns
+    def cache_pass(self, key: PageKey, now_ns: int, computed: AggregatePass) -> None:
+        """Keep a pass for its next page."""
+        self._pass = key, now_ns, computed
 
     def cache_last_values(self, lane: str, part: Part, last_values: LastValues) -> None:
         """Cache the last values at the end of a part."""
@@ -110,7 +106,7 @@ class QueryCaches:
 
     def __init__(self, names: PastNames | None = None) -> None:
         self._names = names
-        self._layouts = Layouts()  # a separate instance, because the journal's belongs to other threads
+        self._layouts = StoredLayouts()
         self._caches: OrderedDict[PointPredicate, QueryCache] = OrderedDict()
 
     def for_query(self, query: HistoryQuery) -> QueryCache:

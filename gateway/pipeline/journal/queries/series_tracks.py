@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final
+from itertools import chain
+from typing import Final, NamedTuple
 
 from gateway.core.changes.past_points import is_superseded, series_of
 from gateway.core.history import Bucket
 from gateway.core.point import Point
-from gateway.pipeline.journal.buckets import Track
+from gateway.pipeline.journal.buckets import Spans, Track
 
 
 class SeriesTracks:
@@ -37,11 +38,27 @@ class SeriesTracks:
         return [group[-1:] for group in groups if group and group[-1].has_data]
 
 
-def buckets_of(tracks: Sequence[Track], index: int, bounds: tuple[int, int] | None) -> list[Bucket]:
+class AggregatePass(NamedTuple):
+    """The tracks of one pass over the history, which serve one or more pages."""
+
+    groups: list[list[Track]]  # by tag
+    spans: range  # indexes among all spans of the query
+    page_spans: int
+    grid: Spans | None  # the spans of the tracks; None if each has its own first and last span
+
+    def rows(self, page: range, end_ns: int) -> list[Bucket]:
+        """Return the rows of the spans in `page`, which end at `end_ns`, ordered by time and name."""
+        indexes = range(page.start - self.spans.start, page.stop - self.spans.start)
+        groups = [group for group in self.groups if group[-1].since_ns < end_ns or page == self.spans]
+        if self.grid is not None and all(len(group) == 1 for group in groups):
+            spans = [(index, *self.grid.bounds(index)) for index in indexes]
+            return list(chain.from_iterable(zip(*[track.buckets(spans) for (track,) in groups], strict=True)))
+        return [row for index in indexes for group in groups for row in _buckets_of(group, index)]
+
+
+def _buckets_of(tracks: Sequence[Track], index: int) -> list[Bucket]:
     """Return a tag's rows for one span: one for each series with data in it, or else an empty one."""
-    if len(tracks) == 1:
-        return [tracks[0].bucket(index, bounds)]
-    rows = [track.bucket(index, bounds) for track in tracks]
+    rows = [track.bucket(index) for track in tracks]
     with_data = [row for row in rows if row.count or row.not_good or row.good_ns]
     return (
         sorted(with_data, key=lambda row: (not is_superseded(row.point), series_of(row.point))) or rows[-1:]
