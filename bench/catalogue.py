@@ -44,6 +44,7 @@ from bench.harness.sites import SiteSpec, Topics
 from bench.harness.telegraf import make_telegraf_launcher
 from bench.hospital import dicom, dicom_edit, document_search, fhir, hl7, hl7_edits
 from bench.operation import (
+    command_line,
     console,
     console_edits,
     console_pages,
@@ -54,7 +55,7 @@ from bench.operation import (
     reloading,
 )
 from bench.pipeline import databases, durable, slow_lines, sparkplug, windows
-from bench.pipeline.history import measure_history
+from bench.pipeline.history import measure_history, measure_history_pages
 from bench.pipeline.translation import measure_translation
 from bench.telecontrol import dnp3, dnp3_server, iec104, iec104_server
 
@@ -160,6 +161,7 @@ def rows(programs: Programs, folder: Path, plan: Plan, baseline: str) -> dict[st
         "journal": lambda: durable.measure_commits(folder, plan),
         "replay": lambda: durable.measure_replay(folder, plan),
         "history": lambda: measure_history(folder / "history", plan),
+        "history pages": lambda: measure_history_pages(folder / "history-pages"),
         "start-up": lambda: durable.measure_start_up(programs, folder, plan),
         "storage": lambda: storage.measure_storage(folder / "storage", plan),
         "sites": lambda: attached_sites.measure_write_rates(folder / "sites", plan),
@@ -178,4 +180,5 @@ def rows(programs: Programs, folder: Path, plan: Plan, baseline: str) -> dict[st
         "fleet bytes": lambda: fleet_bytes.measure_update_bytes(folder / "fleet-bytes"),
         "large sites": lambda: large_sites.measure_large_sites(folder / "large-sites", plan),
         "reload": lambda: reloading.measure_reloads(folder, plan),
+        "command line": lambda: command_line.measure_command_line(programs, folder, plan),
     }

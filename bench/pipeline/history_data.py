@@ -88,9 +88,8 @@ class _Device:
         return columns, values
 
 
-def record(plant: Plant, directory: Path, export: Callable[[bytes], None] | None) -> tuple[Journal, int]:
-    """Record the plant's history without compacting it. Return the open journal and the number of values."""
-    rng, clock = random.Random(1), SimulatedClock(plant.from_ns)
+def open_journal(directory: Path, clock: SimulatedClock) -> Journal:
+    """Open or create a journal that keeps history."""
     journal = Journal(
         directory,
         filesystem=RealFileSystem(),
@@ -104,6 +103,13 @@ def record(plant: Plant, directory: Path, export: Callable[[bytes], None] | None
         history_max_bytes=LIMITS.max_bytes,
     )
     journal.open()
+    return journal
+
+
+def record(plant: Plant, directory: Path, export: Callable[[bytes], None] | None) -> tuple[Journal, int]:
+    """Record the plant's history without compacting it. Return the open journal and the number of values."""
+    rng, clock = random.Random(1), SimulatedClock(plant.from_ns)
+    journal = open_journal(directory, clock)
     devices = [_Device(number, plant, rng) for number in range(plant.devices)]
     unexported: list[Batch] = []
     seq = count = exported = 0
