@@ -26,9 +26,9 @@ from bench.pipeline.history_data import DAY_NS, Plant, SimulatedClock, compact, 
 from gateway.api.management.history import SPANS_MAX, step_ms
 from gateway.core.clock import NS_PER_S
 from gateway.core.formatting import rfc3339
-from gateway.core.history import Page
+from gateway.core.history import LIMIT_MAX, Page, RunningEpoch
 from gateway.core.point import Priority
-from gateway.pipeline.journal.queries.historian import LIMIT_MAX, Historian, RunningEpoch
+from gateway.pipeline.journal.queries.historian import Historian
 from gateway.pipeline.views.history import SpanRow, build_query, build_response
 
 HOUR_NS = DAY_NS // 24

@@ -19,14 +19,13 @@ from drivers.mqtt.gateway_payload import ID_BYTES
 from gateway.aio.environment import current_environment
 from gateway.config.permissions import describe_os_error
 from gateway.core.driver import PastValues
-from gateway.core.history import HistoryQuery
+from gateway.core.history import HistoryError, HistoryQuery
 from gateway.core.point import Priority
 from gateway.core.ports import Receipt
 from gateway.core.samples import Sample
 from gateway.disk.atomic_file import replace_file
 from gateway.kit.history_pages import query_page
 from gateway.pipeline.flow.receipts import joint_receipt
-from gateway.pipeline.journal.queries.historian import HistoryError
 
 # Limit (MQTT): Messages of one device with `format: gateway` that are remembered to detect duplicates.
 # Beyond: A duplicate of an older message is stored again, as an older event.

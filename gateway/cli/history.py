@@ -21,9 +21,8 @@ from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
 
 if TYPE_CHECKING:
-    from gateway.core.history import HistoryQuery, Page
+    from gateway.core.history import HistoryQuery, Page, Pages
     from gateway.disk.record import Damage
-    from gateway.pipeline.journal.queries.historian import Pages
     from gateway.pipeline.views.history import HistoryAnswer
 
 RESPONSE_TIMEOUT_S: Final = 40.0  # longer than the gateway's maximum time for one page
@@ -118,7 +117,7 @@ def show_history(
 ) -> int:
     """Query the history, print it and return the exit code. Raises `GatewayError`."""
     from gateway.cli.history_output import write_csv, write_jsonl, write_table
-    from gateway.pipeline.journal.queries.historian import LIMIT_MAX
+    from gateway.core.history import LIMIT_MAX
     from gateway.terminal.console import Console
 
     query_params = {**params, "limit": str(min(limit or LIMIT_MAX, LIMIT_MAX))}
@@ -235,11 +234,12 @@ def query_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -
 
     Raises `GatewayError`.
     """
+    from gateway.core.history import RunningEpoch
     from gateway.disk.filesystem import RealFileSystem
     from gateway.pipeline.journal.boots import Boots
     from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
     from gateway.pipeline.journal.lane_index import LaneIndex
-    from gateway.pipeline.journal.queries.historian import Historian, RunningEpoch
+    from gateway.pipeline.journal.queries.historian import Historian
     from gateway.pipeline.journal.queries.lane_scan import HistoryLane
     from gateway.pipeline.status.recorded_tags import RecordedTags
     from gateway.pipeline.views.history import build_query, build_response, zone_for

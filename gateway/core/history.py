@@ -2,19 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from datetime import tzinfo
-from typing import NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
 from gateway.core.aggregates.time_functions import FunctionCall, State
 from gateway.core.aggregates.time_spans import Every
+from gateway.core.errors import GatewayError
 from gateway.core.point import Point, Value
 from gateway.core.samples import Gap, Sample
 
+LIMIT_MAX: Final = 10_000  # maximum number of rows in a page
+
+Pages: TypeAlias = "Generator[None, None, Page]"
+"""A generator that reads a bounded amount on each `next`, and finally returns the page."""
 PointPredicate: TypeAlias = Callable[[str, str], bool]
 """A predicate that selects points by (device, tag)."""
+
+
+class HistoryError(GatewayError):
+    """A history query is invalid or cannot be completed as requested."""
+
+
+class RunningEpoch(msgspec.Struct, frozen=True):
+    """The current run: its values are valid until `wall_ns`. Epoch 0 means that no run is active."""
+
+    wall_ns: int
+    epoch: int
 
 
 class Moment(NamedTuple):

@@ -6,8 +6,7 @@ import asyncio
 from typing import Final
 
 from gateway.core.driver import PastValues
-from gateway.core.history import HistoryQuery, Page
-from gateway.pipeline.journal.queries.historian import HistoryError
+from gateway.core.history import HistoryError, HistoryQuery, Page
 
 BUSY_WAIT_S: Final = 0.05
 BUSY_TRIES: Final = 100

@@ -13,11 +13,10 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue
 from gateway.core.changes.past_points import is_superseded
 from gateway.core.driver import PastValues
-from gateway.core.history import HistoryQuery, Page
+from gateway.core.history import LIMIT_MAX, HistoryError, HistoryQuery, Page
 from gateway.core.quality import BAD
 from gateway.core.samples import Gap, Sample
 from gateway.kit.history_pages import query_page
-from gateway.pipeline.journal.queries.historian import LIMIT_MAX, HistoryError
 
 WINDOW_NS: Final = 60_000_000_000  # first time window when reading backwards; it then grows fourfold
 PAGE_ROWS: Final = 5000  # rows per page of a long read, which the event loop handles in one go

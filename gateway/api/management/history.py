@@ -17,10 +17,9 @@ from gateway.config.keys.time_parsing import parse_time_ns
 from gateway.core.changes.past_points import PastPoint, is_superseded, series_of
 from gateway.core.encoding.float32 import shortest_floats
 from gateway.core.formatting import rfc3339
-from gateway.core.history import Bucket, Page
+from gateway.core.history import LIMIT_MAX, Bucket, Page
 from gateway.core.history import HistoryQuery as Question
 from gateway.core.role import Role
-from gateway.pipeline.journal.queries.historian import LIMIT_MAX
 from gateway.pipeline.views.history import HistoryQueryError, HistorySource, build_query
 
 TAGS_MAX: Final = 8

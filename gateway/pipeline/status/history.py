@@ -5,26 +5,29 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.aio.tasks.threads import Worker
 from gateway.config.keys.journal import JournalSection
 from gateway.core.bounded import Bound, Level
+from gateway.core.changes.past_points import PastNames
 from gateway.core.changes.removal import name_list
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.formatting import rfc3339
 from gateway.core.health.components import Component, ComponentKind
-from gateway.core.history import HistoryQuery, Page
+from gateway.core.history import HistoryError, HistoryQuery, Page, Pages, RunningEpoch
 from gateway.core.service import HEALTHY, Service, ServiceHealth
 from gateway.disk.ownerless import KEEP_DAYS
 from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.journal.queries.historian import HistoryError, Pages, RunningEpoch
-from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.plan.subscriptions import LANES
 from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags
 from gateway.pipeline.views.source import HistoryStatus
 from gateway.pipeline.views.tag_lineage import Lineage
+
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.queries.historian import Historian
+    from gateway.pipeline.journal.retention import RetentionStats
 
 _log = logging.getLogger("gateway.history")
 
@@ -50,7 +53,9 @@ class HistoryService(Service[JournalSection]):
 
     def __init__(self, journal: Journal, *, clock: Clock) -> None:
         self._journal = journal
-        self._historian = journal.historian()
+        # Only the worker thread uses these two. The first query creates the historian, which is large.
+        self._historian: Historian | None = None
+        self._names: PastNames | None = None
         self._clock = clock
         self._worker = Worker("history")
         self._running: set[_RunningQuery] = set()
@@ -64,7 +69,9 @@ class HistoryService(Service[JournalSection]):
 
         def update() -> Lineage:
             lineage = file.update(tags, now_ns, may_create=is_kept)
-            self._historian.use_names(tags.names(lineage))
+            self._names = tags.names(lineage)
+            if self._historian is not None:
+                self._historian.use_names(self._names)
             return lineage
 
         def done(lineage: Lineage) -> None:
@@ -161,12 +168,15 @@ class HistoryService(Service[JournalSection]):
         self._worker.close()
 
     def _start(self, running: _RunningQuery, query: HistoryQuery) -> None:
-        try:
-            running.pages = self._historian.query(query, running.now)
-        except HistoryError as error:
-            self._fail(running, error)
-        else:
-            self._next(running)
+        running.pages = self._compute_page(query, running.now)
+        self._next(running)
+
+    def _compute_page(self, query: HistoryQuery, now: RunningEpoch) -> Pages:
+        if self._historian is None:
+            self._historian = self._journal.historian()
+            if self._names is not None:
+                self._historian.use_names(self._names)
+        return (yield from self._historian.query(query, now))
 
     def _next(self, running: _RunningQuery) -> None:
         self._worker.submit(

@@ -16,7 +16,6 @@ from gateway.core.changes.outline import TagOutline
 from gateway.core.matching.pattern import glob
 from gateway.core.values.scale import Scale
 from gateway.pipeline.plan.calculated.signatures import Signatures, digest
-from gateway.pipeline.translate.expressions.expression_tags import replace_references
 from gateway.pipeline.translate.stored_units import convert_stored
 
 _DECODING_KEYS: Final = ("type", "order", "encoding", "expr", "convert")
@@ -136,6 +135,8 @@ def _calculated(specs: Mapping[str, TagSpec]) -> list[tuple[str, VirtualTag, lis
 
 
 def _references(expression: str) -> list[str]:
+    from gateway.pipeline.translate.expressions.expression_tags import replace_references
+
     found: dict[str, str] = {}
     replace_references(expression, lambda text: found.setdefault(text, text))
     return list(found)

@@ -19,11 +19,10 @@ from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS, CALENDAR_UNITS
 from gateway.core.changes.past_points import is_superseded
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import rfc3339
-from gateway.core.history import Bucket, HistoryQuery, Page
+from gateway.core.history import LIMIT_MAX, Bucket, HistoryQuery, Page
 from gateway.core.point import INTERNAL_PREFIX, ValueType
 from gateway.core.quality import BAD, GOOD, PARTIAL, SPAN_START, UNCERTAIN, describe, is_bad
 from gateway.core.samples import Gap, Sample
-from gateway.pipeline.journal.queries.historian import LIMIT_MAX
 from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.payload import label_of
 from gateway.pipeline.views.history_spans import spans_of

@@ -11,9 +11,8 @@ import msgspec
 
 from gateway.aio.environment import current_environment
 from gateway.core.aggregates.time_functions import FunctionCall
-from gateway.core.history import Bucket, HistoryQuery, Page
+from gateway.core.history import LIMIT_MAX, Bucket, HistoryQuery, Page
 from gateway.core.service import Service
-from gateway.pipeline.journal.queries.historian import LIMIT_MAX
 from gateway.pipeline.windows.engine import TimeWindows
 from gateway.pipeline.windows.missing import BackfillRequest, TagHistory
 from gateway.pipeline.windows.plan import WindowPlan

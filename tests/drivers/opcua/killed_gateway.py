@@ -13,13 +13,12 @@ import msgspec
 
 from drivers.opcua.client.backfill.unread_history import FILE
 from gateway.core.batch import Batch, Cause
-from gateway.core.history import HistoryQuery
+from gateway.core.history import LIMIT_MAX, HistoryQuery, RunningEpoch
 from gateway.core.point import Priority, Value
 from gateway.core.ports import Receipt
 from gateway.core.quality import GOOD
 from gateway.core.samples import Sample
 from gateway.disk.block import Compression
-from gateway.pipeline.journal.queries.historian import LIMIT_MAX, RunningEpoch
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.aio.memory import LoopClock
 from tests.disk.faulty import FaultyFileSystem

@@ -7,13 +7,13 @@ from __future__ import annotations
 from collections.abc import Generator, Sequence
 
 from gateway.core.batch import Batch
-from gateway.core.history import Bucket, HistoryQuery, Page
+from gateway.core.history import Bucket, HistoryQuery, Page, Pages, RunningEpoch
 from gateway.core.point import Layout, Point, Priority, Value, ValueType
 from gateway.core.quality import GOOD, Quality, is_good
 from gateway.core.samples import Gap, Sample
 from gateway.disk.block import Compression
 from gateway.pipeline.journal.buckets import STEP_NS
-from gateway.pipeline.journal.queries.historian import Historian, Pages, RunningEpoch
+from gateway.pipeline.journal.queries.historian import Historian
 from gateway.pipeline.journal.queries.lane_scan import HistoryLane
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem

@@ -8,12 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.history import HistoryQuery
+from gateway.core.history import HistoryQuery, RunningEpoch
 from gateway.core.point import Priority
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.inspection import inspect_journal
 from gateway.pipeline.journal.inventory import MissingRange
-from gateway.pipeline.journal.queries.historian import RunningEpoch
 from tests.disk.faulty import FaultyFileSystem, Inode
 from tests.pipeline.journal.support import JOURNAL_DIR, SECOND_NS, Bench, N, numbers
 

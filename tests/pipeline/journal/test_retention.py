@@ -6,12 +6,11 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.core.history import HistoryQuery
+from gateway.core.history import HistoryQuery, RunningEpoch
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.losses import HistoryCounts, LossCause
-from gateway.pipeline.journal.queries.historian import RunningEpoch
 from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem

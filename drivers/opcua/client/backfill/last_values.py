@@ -10,10 +10,9 @@ from drivers.opcua.client.backfill.unread_file import SavedMark, SavedTag, Unrea
 from drivers.opcua.client.items import Item
 from drivers.opcua.client.span import Mark, Span, mark_at
 from gateway.core.driver import PastValues
-from gateway.core.history import HistoryQuery
+from gateway.core.history import LIMIT_MAX, HistoryQuery
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.kit.history_pages import query_page
-from gateway.pipeline.journal.queries.historian import LIMIT_MAX
 
 JUST_STARTED_NS: Final = 600_000_000_000  # the gateway's downtime must have ended at most this long ago
 LOOK_BACK_NS: Final = 60_000_000_000  # margin before the end of the previous run

@@ -29,7 +29,7 @@ from drivers.opcua.wire.values import DataValue
 from gateway.core.clock import Clock
 from gateway.core.driver import PastValues
 from gateway.core.errors import StorageError
-from gateway.pipeline.journal.queries.historian import HistoryError
+from gateway.core.history import HistoryError
 
 QUERY_TIMEOUT_S: Final = 10.0  # timeout for journal queries
 COMMIT_TIMEOUT_S: Final = 5.0  # timeout for the journal to commit the values that were read

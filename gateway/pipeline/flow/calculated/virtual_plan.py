@@ -9,14 +9,12 @@ import msgspec
 
 from gateway.core.aggregates.time_spans import SpanGrid
 from gateway.core.point import Layout, Value
-from gateway.pipeline.flow.calculated.redundant import RedundancyRule
-from gateway.pipeline.translate.expressions.expression_tags import Input
 
-if TYPE_CHECKING:
-    from gateway.pipeline.flow.expressions import TagExpression
-
-if TYPE_CHECKING:  # a site without detectors does not load them
+if TYPE_CHECKING:  # a site without calculated tags does not load them
     from gateway.pipeline.flow.calculated.detection import DetectorSettings
+    from gateway.pipeline.flow.calculated.redundant import RedundancyRule
+    from gateway.pipeline.flow.expressions import TagExpression
+    from gateway.pipeline.translate.expressions.expression_tags import Input
 
 Source: TypeAlias = Layout | str
 """A trigger of calculated tags: a batch of a layout, or the name of a scan class."""

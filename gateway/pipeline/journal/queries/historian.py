@@ -6,15 +6,15 @@ import contextlib
 import heapq
 from collections import OrderedDict
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
 from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS
 from gateway.core.changes.past_points import PastNames
-from gateway.core.errors import GatewayError, StorageError
+from gateway.core.errors import StorageError
 from gateway.core.formatting import rfc3339
-from gateway.core.history import HistoryQuery, Page
+from gateway.core.history import LIMIT_MAX, HistoryError, HistoryQuery, Page, Pages, RunningEpoch
 from gateway.core.point import Point, ValueType
 from gateway.core.samples import Gap, Key, Sample
 from gateway.disk.filesystem import FileSystem
@@ -50,27 +50,12 @@ from gateway.pipeline.journal.queries.query_cache import PageKey, QueryCache, Qu
 from gateway.pipeline.journal.queries.series_tracks import AggregatePass, SeriesTracks
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
-LIMIT_MAX: Final = 10_000  # maximum number of rows in a page
 # read limit for a page of raw values; the page ends early when it is reached
 PAGE_BYTES_MAX: Final = 32 << 20
 PAGES_AHEAD: Final = 12  # pages of aggregates that are computed in one pass
 ATTEMPTS_MAX: Final = 5  # attempts per page if segments are deleted or rewritten during the read
 LAST_ROW: Final = 1 << 31  # greater than any row number of a record
 KEY_MIN: Final[Key] = (0, 0, -2)  # sorts before every key
-
-Pages: TypeAlias = "Generator[None, None, Page]"
-"""A generator that reads a bounded amount on each `next`, and finally returns the page."""
-
-
-class HistoryError(GatewayError):
-    """A history query is invalid or cannot be completed as requested."""
-
-
-class RunningEpoch(msgspec.Struct, frozen=True):
-    """The current run: its values are valid until `wall_ns`. Epoch 0 means that no run is active."""
-
-    wall_ns: int
-    epoch: int
 
 
 class Historian:

@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.tags.device_tags import DeviceTags, TemplateTags
 from gateway.core.matching.pattern import glob
-from gateway.pipeline.translate.expressions.expression_tags import replace_references
 
 
 class Signature(NamedTuple):
@@ -43,6 +42,8 @@ class Signatures:
         return "" if place is None else f"{place.link.address} {place.station}"
 
     def _build(self, source: str, device: str) -> Signature:
+        from gateway.pipeline.translate.expressions.expression_tags import replace_references
+
         units, addresses = list[str](), dict[str, str]()
 
         def by_identity(text: str) -> str:

@@ -7,13 +7,12 @@ import random
 import msgspec
 
 from gateway.core.batch import Batch, Cause
-from gateway.core.history import HistoryQuery
+from gateway.core.history import HistoryQuery, RunningEpoch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, CLOCK_NOT_SYNCHRONISED, COMM_LOST, GOOD, UNCERTAIN
 from gateway.disk.block import Compression
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.history import segment_metadata
-from gateway.pipeline.journal.queries.historian import RunningEpoch
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.historian_model import complete_page

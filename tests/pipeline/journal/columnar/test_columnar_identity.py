@@ -9,10 +9,10 @@ import pytest
 
 from gateway.cli.journal import as_object
 from gateway.core.aggregates.time_functions import FunctionCall
+from gateway.core.history import RunningEpoch
 from gateway.pipeline.journal import segment_index
 from gateway.pipeline.journal.columnar import file_writer, policy, records, scan, transposition
 from gateway.pipeline.journal.inspection import inspect_journal
-from gateway.pipeline.journal.queries.historian import RunningEpoch
 from gateway.pipeline.journal.segment_index import Stage
 from tests.pipeline.journal.columnar.compacting import (
     HOUR_NS,

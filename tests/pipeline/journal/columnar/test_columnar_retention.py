@@ -14,9 +14,9 @@ from gateway.api.management.history import HistoryQuery as ChartQuery
 from gateway.api.management.history import HistoryResource
 from gateway.core.aggregates.time_functions import FunctionCall
 from gateway.core.formatting import rfc3339
+from gateway.core.history import HistoryError, RunningEpoch
 from gateway.pipeline.journal.columnar import file_reader, scan, transposition
 from gateway.pipeline.journal.columnar.slab import Slab
-from gateway.pipeline.journal.queries.historian import HistoryError, RunningEpoch
 from gateway.pipeline.journal.segment_index import Stage
 from gateway.pipeline.views.history import build_query
 from tests.pipeline.journal.columnar.compacting import (

@@ -10,13 +10,13 @@ import logging
 import pytest
 
 from gateway.core.errors import StorageError
-from gateway.core.history import HistoryQuery
+from gateway.core.history import HistoryQuery, RunningEpoch
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.columnar import compaction, file_reader, policy, scheduler
 from gateway.pipeline.journal.inspection import inspect_journal
 from gateway.pipeline.journal.lane_index import LaneIndex
-from gateway.pipeline.journal.queries.historian import Historian, RunningEpoch
+from gateway.pipeline.journal.queries.historian import Historian
 from gateway.pipeline.journal.queries.lane_scan import HistoryLane
 from gateway.pipeline.journal.segment_index import Stage
 from tests.disk.faulty import Crash

@@ -5,11 +5,10 @@ import random
 import msgspec
 import pytest
 
-from gateway.core.history import HistoryQuery
+from gateway.core.history import HistoryQuery, RunningEpoch
 from gateway.core.samples import Gap, Sample
 from gateway.disk import record
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.journal.queries.historian import RunningEpoch
 from gateway.pipeline.journal.queries.lane_scan import LaneScan
 from gateway.pipeline.journal.span_summary import Run
 from tests.pipeline.journal.columnar.compacting import (

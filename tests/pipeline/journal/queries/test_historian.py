@@ -9,13 +9,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from gateway.core.aggregates.time_functions import FunctionCall
-from gateway.core.history import Bucket, HistoryQuery
+from gateway.core.history import Bucket, HistoryError, HistoryQuery, Pages
 from gateway.core.quality import BAD, CLOCK_NOT_SYNCHRONISED, COMM_LOST, GOOD, UNCERTAIN
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.block import Compression
 from gateway.pipeline.journal import segment_index
 from gateway.pipeline.journal.queries import historian
-from gateway.pipeline.journal.queries.historian import HistoryError, Pages
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.pipeline.journal.historian_model import FAN, PUMP, HistoryModel, complete_page
 from tests.pipeline.journal.support import SECOND_NS, N, read_all

@@ -11,10 +11,9 @@ import pytest
 from gateway.core.aggregates.time_functions import FUNCTIONS, FunctionCall, Times
 from gateway.core.aggregates.time_spans import Every
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.core.history import Calendar, Moment
+from gateway.core.history import Calendar, HistoryError, Moment
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.flow.reporting.report import ReportOn
-from gateway.pipeline.journal.queries.historian import HistoryError
 from tests.pipeline.journal.historian_model import FAN, A, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS as S
 from tests.pipeline.plan.virtual_rig import SITE, compile_config
