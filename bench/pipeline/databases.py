@@ -141,14 +141,17 @@ def measure_postgres(programs: Programs, folder: Path, plan: Plan) -> Figures:
 
 
 def measure_postgres_backlog(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """Measure the rate at which a backlog drains, and the server's CPU time compared with a bare COPY."""
+    """Measure the rate at which a backlog drains, and the server's CPU time compared with a bare COPY.
+
+    The devices are read only once, so that the number of rows does not depend on the machine's speed.
+    """
     _require("postgresql")
     folder.mkdir(parents=True, exist_ok=True)
     with postgres(settings="") as server:
         receiver = PostgresReceiver(server)
         with plant(programs, folder, mode=Mode.ALL, units=plan.devices, registers=plan.registers,
                    ports=plan.connections, logs_reads=False) as load:  # fmt: skip
-            figures = _backlog(receiver, load, folder / "gateway", plan, BACKLOG_BYTES_QUICK)
+            figures = _backlog(receiver, load, folder / "gateway", plan, BACKLOG_BYTES_QUICK, scan="1h")
         server_us, copy_us = figures.extra["server us"], receiver.copy_cpu_us()
     figures.row = "postgres backlog"
     figures.extra |= {"COPY us": copy_us, "COPY x": server_us / copy_us}
@@ -200,9 +203,11 @@ def _measure(create: Callable[[], Receiver], programs: Programs, folder: Path, p
     return figures
 
 
-def _site(receiver: Receiver, folder: Path, plan: Plan, *, is_spread: bool = False) -> SiteSpec:
+def _site(
+    receiver: Receiver, folder: Path, plan: Plan, *, scan: str = "1s", is_spread: bool = False
+) -> SiteSpec:
     return SiteSpec(
-        devices=plan.devices, registers=plan.registers, scan="1s", topics=Topics.DEVICE, in_flight=plan.depth,
+        devices=plan.devices, registers=plan.registers, scan=scan, topics=Topics.DEVICE, in_flight=plan.depth,
         is_spread=is_spread, database=json.dumps(receiver.uplink(folder)),
     )  # fmt: skip
 
@@ -232,11 +237,13 @@ def _live(
     )
 
 
-def _backlog(receiver: Receiver, load: Plant, folder: Path, plan: Plan, size_bytes: int) -> Figures:
+def _backlog(
+    receiver: Receiver, load: Plant, folder: Path, plan: Plan, size_bytes: int, *, scan: str = "1s"
+) -> Figures:
     """Measure the delivery of a backlog while the devices are being read. The start-up is not included."""
     subject = Gateway(folder)
     config = write_site(
-        subject.config_dir, _site(receiver, folder, plan), modbus_ports=load.ports, mqtt_port=0
+        subject.config_dir, _site(receiver, folder, plan, scan=scan), modbus_ports=load.ports, mqtt_port=0
     )
     records, _ = journal.write_backlog(config, subject.state, size_bytes=size_bytes)
     try:
@@ -248,12 +255,7 @@ def _backlog(receiver: Receiver, load: Plant, folder: Path, plan: Plan, size_byt
             server_before_s = _server_cpu_s(receiver.server_pid)
         finally:
             os.kill(receiver.server_pid, signal.SIGCONT)
-        wait_for(
-            "the end of the backlog",
-            lambda: subject.uplink()["backlog"] <= plan.devices,
-            within_s=BACKLOG_WITHIN_S,
-            every_s=0.1,
-        )
+        _wait_until_drained(subject, waiting, plan.devices)
         after = usage_of(subject.running.pid)
         subject.stop()
         server_s = _server_cpu_s(receiver.server_pid) - server_before_s  # for all stored values
@@ -270,6 +272,17 @@ def _backlog(receiver: Receiver, load: Plant, folder: Path, plan: Plan, size_byt
     )
     extra = {"backlog k/s": rate / 1000, "server us": 1e6 * server_s / sum(map(len, scans))}
     return Figures(row="", wrong=_count_wrong(scans), extra=extra, lines=[line])
+
+
+def _wait_until_drained(subject: Gateway, records: int, live_records: int) -> None:
+    """Poll after half of the estimated remaining time, because status requests cost the gateway CPU time."""
+    started_s = time.monotonic()
+    while (remaining := subject.uplink()["backlog"]) > live_records:
+        elapsed_s = time.monotonic() - started_s
+        if elapsed_s > BACKLOG_WITHIN_S:
+            raise RigError(f"{remaining} of {records} records remain after {elapsed_s:.0f} s")
+        remaining_s = elapsed_s * remaining / max(1, records - remaining)
+        time.sleep(max(0.1, min(elapsed_s, remaining_s / 2)))
 
 
 def _server_cpu_s(pid: int) -> float:
