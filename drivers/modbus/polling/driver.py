@@ -248,7 +248,7 @@ class ModbusDriver:
                 watch.on_timeout(job)
             if self._parallelism is not None and event.__class__ in OVERLOAD_EVENTS:
                 self._parallelism.on_error(event)
-        self.scanning.advance()
+        self.scanning.advance_soon(events, now_ns)
         if self.session.may_mismatch and self._queue.link is Link.UP:
             self._renew("a late response could be matched to the wrong request")
         if (
@@ -269,6 +269,7 @@ class ModbusDriver:
 
     def link_down(self, reason: str) -> None:
         """Handle a closed connection: reconnect if the close was benign, otherwise mark the link as lost."""
+        self.scanning.deliver_batches()
         self._queue.probe_device = None
         if self._queue.link is Link.STOPPING:
             self._queue.urgent.fail()
@@ -341,6 +342,8 @@ class ModbusDriver:
 
     def _tick(self, now_ns: int) -> None:
         """Start due scans, heartbeats and retries of busy devices."""
+        if self.scanning.advance_by_ns is not None:
+            self.scanning.advance()
         self._queue.on_deadline(now_ns)
         if self._watch is not None:
             self._watch.check(now_ns)
@@ -353,9 +356,10 @@ class ModbusDriver:
         self._set_timer()
 
     def _set_timer(self) -> None:
-        deadline_ns, queue_ns = self.scanning.schedule.deadline_ns(), self._queue.deadline_ns()
-        if queue_ns is not None and (deadline_ns is None or queue_ns < deadline_ns):
-            deadline_ns = queue_ns
+        deadline_ns = self.scanning.schedule.deadline_ns()
+        for other_ns in (self._queue.deadline_ns(), self.scanning.advance_by_ns):
+            if other_ns is not None and (deadline_ns is None or other_ns < deadline_ns):
+                deadline_ns = other_ns
         for heartbeat in self._heartbeats:
             deadline_ns = heartbeat.due_ns if deadline_ns is None else min(deadline_ns, heartbeat.due_ns)
         if self._timer is not None:

@@ -75,6 +75,10 @@ class RequestQueue:
         """Return whether any request is waiting to be sent."""
         return bool(self._reads or self.urgent or self.inquiries or self.probe_device)
 
+    def has_reads(self) -> bool:
+        """Return whether a scan's request is waiting to be sent."""
+        return bool(self._reads)
+
     def levels(self) -> tuple[Level, ...]:
         """Return the depths and limits of the read, command and in-flight queues."""
         reads = len(self._reads) + len(self._delayed) + len(self.inquiries)

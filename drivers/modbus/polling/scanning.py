@@ -33,6 +33,8 @@ from gateway.pipeline.flow.scans.schedule import ScanSchedule, on_grid
 _LOST_WAIT_NS: Final = 1_000_000_000  # retry delay for a device that is lost but not yet demoted
 # interval at which a skipped scan checks whether its link is known to be down
 _DOWN_WAIT_NS: Final = 500_000_000
+GATHER_NS: Final = 5_000_000  # how long the result of a continuous scan may wait for those of others
+GATHERED_SCANS: Final = 12  # results are delivered as soon as there are this many
 
 
 class Scanning:
@@ -59,8 +61,9 @@ class Scanning:
         self.schedule: ScanSchedule[Scan] = ScanSchedule()
         self.points_read = 0
         self.paused_scans = 0
-        self._read: list[Batch] = []  # batches of the scans that finished in this event loop iteration
-        self._ended: list[Scan] = []  # continuous scans that finished in this iteration; they pause together
+        self.advance_by_ns: int | None = None  # the deadline of an `advance` that was postponed
+        self._read: list[Batch] = []  # batches of the scans that finished since the last `advance`
+        self._ended: list[Scan] = []  # the continuous ones among these scans; they pause together
         self._ready: list[Scan] = []  # scans that can start because others have finished
         self._times: Final = tuple(scans.values())
         self._units: Final[Mapping[str, Device]] = {scan.device.name: scan.device for scan in self.scans}
@@ -123,11 +126,33 @@ class Scanning:
             if self._ready:
                 due += self._ready
                 self._ready = []
-        self._deliver_batches()
+        self.deliver_batches()
+
+    def advance_soon(self, events: list[Event], now_ns: int) -> None:
+        """Call `advance` after a group of events, or postpone it if more results are about to follow.
+
+        Journaling and publishing several batches together is much cheaper. Only continuous scans wait, and
+        only while devices respond quickly and other reads keep the link busy.
+        """
+        job = events[0].token if len(events) == 1 and events[0].__class__ is Response else None
+        may_wait = (
+            isinstance(job, ReadJob)
+            and job.scan.is_continuous
+            and not job.is_named
+            and now_ns - job.sent_ns < GATHER_NS // 2
+            and 0 < len(self._ended) < GATHERED_SCANS
+            and self._queue.has_reads()
+        )
+        if not may_wait:
+            self.advance()
+        elif self.advance_by_ns is None:
+            self.advance_by_ns = now_ns + GATHER_NS
+            self._changed()
 
     def advance(self) -> None:
         """Deliver finished batches and start the scans that were waiting. Call once per group of events."""
-        self._deliver_batches()
+        self.advance_by_ns = None
+        self.deliver_batches()
         if self._ended:
             ended, self._ended = self._ended, []
             now_ns = self._clock.monotonic_ns()
@@ -139,8 +164,9 @@ class Scanning:
             due.reverse()  # scans that finished first restart first
             self.start(due, self._clock.monotonic_ns())
 
-    def _deliver_batches(self) -> None:
-        if len(self._read) == 1:  # always the case with one request in flight
+    def deliver_batches(self) -> None:
+        """Pass the batches of the finished scans to the sink."""
+        if len(self._read) == 1:
             self._sink.put(self._read.pop())
         elif self._read:
             batches, self._read = self._read, []
@@ -339,7 +365,7 @@ class Scanning:
         scan.is_loss_reported = True
         scan.parts.held.clear()
         scan.device.health.reason = reason
-        self._deliver_batches()  # deliver earlier batches first
+        self.deliver_batches()  # deliver earlier batches first
         self._sink.put(self._lost_batch(scan))
 
     def _end_parts(self, scan: Scan) -> None:

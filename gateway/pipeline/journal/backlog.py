@@ -68,17 +68,19 @@ class Backlog:
         self.records = 0
         self.size_bytes = 0.0
 
-    def add(self, after: Position, position: Position, size: int, ratio: float, elapsed_ns: int) -> None:
-        """Add the record at `position`, which follows `after` in the lane."""
+    def add(
+        self, after: Position, position: Position, size: int, ratio: float, elapsed_ns: int, count: int = 1
+    ) -> None:
+        """Add `count` records of `size` bytes in all, which follow `after` and end at `position`."""
         slices = self.slices
         if slices and (last := slices[-1]).closed_ns is None:
             last.upto = position
-            last.records += 1
+            last.records += count
             last.plain_bytes += size
             ratio = last.ratio
         else:
-            slices.append(Slice(after, position, 1, size, ratio, elapsed_ns))
-        self.records += 1
+            slices.append(Slice(after, position, count, size, ratio, elapsed_ns))
+        self.records += count
         self.size_bytes += size * ratio
 
     def add_slice(self, stored: Slice) -> None:

@@ -57,7 +57,7 @@ class Encoding:
         May overcount, never undercounts.
         """
         if self._not_finite is None:
-            return text.count(b"null") if b"null" in text else 0
+            return text.count(b"null")
         return tuple(values).count(None) + len(self._not_finite.findall(text))
 
 

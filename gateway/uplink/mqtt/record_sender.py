@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Sequence
-from itertools import groupby, takewhile
+from itertools import groupby, islice, takewhile
 from typing import Final
 
 import msgspec
@@ -68,7 +68,7 @@ class RecordSender:
         self._feed: Final = feed
         self._undeliverable: Final = set_aside
         self._blocks: deque[_Block] = deque()  # blocks of the records being sent
-        self._last = (0, 1, 1)  # value, message and byte counts of the last block sent in one call
+        self._last = (0, 1, 1)  # value, message and byte counts of the last blocks sent in one call
         self._overtaking: Final[dict[bytes, Position]] = {}  # by topic: position of the newest live value
 
     @property
@@ -123,6 +123,8 @@ class RecordSender:
         entry, route = block.entry, block.route
         qos = route.qos if route.qos <= server.maximum_qos else server.maximum_qos  # noqa: FURB136 - quicker
         qos = qos or min(self.qos_min, server.maximum_qos)
+        if len(block.messages) == 1 < len(self._blocks) and not (route.retain or self.refused_topics):
+            return self._send_single_messages(messages, room_bytes, qos)
         # A retained message must be the current value, so history is not retained.
         retain = route.retain and server.retain_available and entry.batch.cause is not Cause.HISTORY
         waiting = block.messages[block.sent : block.sent + messages]
@@ -149,6 +151,30 @@ class RecordSender:
         if block.sent == len(block.messages):
             self._blocks.popleft()
         entry.outbox.sent_bytes += size_bytes
+        return count, size_bytes, qos > 0
+
+    def _send_single_messages(self, messages: int, room_bytes: int, qos: int) -> tuple[int, int, bool]:
+        """Like `send`, for consecutive blocks of one message each, which share a call of the session."""
+        blocks, left_bytes = self._blocks, room_bytes
+        outbox, route_qos = blocks[0].entry.outbox, blocks[0].route.qos
+        waiting, tokens = [], []
+        for block in islice(blocks, messages):
+            entry, route = block.entry, block.route
+            is_alike = entry.outbox is outbox and route.qos == route_qos and not route.retain
+            if not is_alike or len(block.messages) != 1 or left_bytes <= 0:
+                break
+            topic, payload = message = block.messages[0]
+            left_bytes -= len(topic) + len(payload) + OVERHEAD_BYTES
+            waiting.append(message)
+            tokens.append((entry, route.rule))
+        count, size_bytes = self._session.publish_block(
+            waiting, qos=qos, retain=False, token=None, tokens=tokens, size_bytes_max=room_bytes
+        )
+        size_bytes += count * OVERHEAD_BYTES
+        if count:
+            values = sum([len(blocks.popleft().entry.batch.values) for _ in range(count)])
+            self._last = (values, count, size_bytes)
+        outbox.sent_bytes += size_bytes
         return count, size_bytes, qos > 0
 
     def divert(self) -> bool:

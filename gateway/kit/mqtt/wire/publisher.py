@@ -7,7 +7,7 @@ which is joined once per write.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import count
 from struct import Struct
 from typing import Final, TypeAlias
@@ -137,10 +137,12 @@ class Publisher:
         retain: bool,
         token: object,
         size_bytes_max: int,
+        tokens: Sequence[object] = (),
     ) -> tuple[int, int]:
         """Queue messages like `publish`, until one is declined or `size_bytes_max` is reached.
 
-        Return the number queued and the total size of their topics and payloads.
+        Return the number queued and the total size of their topics and payloads. `tokens`, if given, has a
+        token for each message, and replaces `token`.
         """
         first = 0x30 | qos << 1 | retain
         easy_bytes = self._fast_path_bytes if qos == 1 and first in self._permitted else -1
@@ -150,6 +152,8 @@ class Publisher:
         for topic, payload in messages:
             if size_bytes >= size_bytes_max:
                 break
+            if tokens:
+                token = tokens[count]
             cached = topics.get(topic)
             length = len(topic) + len(payload)
             if cached is None or length > easy_bytes or count >= free_slots:

@@ -154,6 +154,11 @@ class Reporter:
         self._latest = batch
         if self._is_all_new(batch):
             return self._send_all(batch, now_ns)
+        if self._deadbands is None and not self._sent_ns and batch.quality == self._last_quality:
+            return self._send_differences(batch)
+        return self._offer_changes(batch, now_ns)
+
+    def _offer_changes(self, batch: Batch, now_ns: int) -> Batch | None:
         changed = self._changed_rows(batch)
         if self._min_ns and changed:
             changed = self._not_too_early(changed, now_ns)
@@ -303,6 +308,15 @@ class Reporter:
             self._event_heartbeats, self.deadline_ns = None, NEVER_NS
         return slice_batch(batch, columns=self._columns, rows=None)
 
+    def _send_differences(self, batch: Batch) -> Batch | None:
+        """Report a scan with the same quality as the last, if no deadband or interval applies."""
+        rows = tuple(compress(self._index_of.values(), map(ne, batch.values, self._last)))
+        self._last = batch.values
+        if not rows:
+            return None
+        columns = rows if self._columns is None else picker(rows)(self._columns)
+        return slice_batch(batch, columns=columns, rows=rows)
+
     def _mutable_last(self) -> list[Value]:
         """Return the last reported values as a mutable list."""
         if not isinstance(self._last, list):
@@ -429,22 +443,23 @@ def _column(column: Any, count: int) -> list[Any]:
     return list(column) if isinstance(column, tuple) else [column] * count
 
 
-def slice_batch(batch: Batch, *, columns: tuple[int, ...] | None, rows: list[int] | None) -> Batch:
+def slice_batch(batch: Batch, *, columns: tuple[int, ...] | None, rows: Sequence[int] | None) -> Batch:
     """Return a copy of `batch` with only `rows` (None for all), ready to be numbered."""
     values, quality, source = batch.values, batch.quality, batch.source_time_ns
     time_quality, native, missing = batch.time_quality, batch.native, batch.missing
     if rows is not None:
-        values = tuple([values[row] for row in rows])
+        pick = picker(rows)
+        values = pick(values)
         if isinstance(quality, tuple):
-            quality = tuple([quality[row] for row in rows])
+            quality = pick(quality)
         if isinstance(source, tuple):
-            source = tuple([source[row] for row in rows])
+            source = pick(source)
         if isinstance(time_quality, tuple):
-            time_quality = tuple([time_quality[row] for row in rows])
+            time_quality = pick(time_quality)
         if isinstance(native, tuple):
-            native = tuple([native[row] for row in rows])
+            native = pick(native)
         if isinstance(missing, tuple):
-            missing = tuple([missing[row] for row in rows])
+            missing = pick(missing)
     if isinstance(quality, tuple) and quality.count(quality[0]) == len(quality):
         quality = quality[0]
     return Batch(
@@ -490,12 +505,12 @@ def _normalise_columns(layout: Layout, columns: tuple[int, ...] | None) -> tuple
     return None if is_whole and columns == tuple(range(len(layout))) else columns
 
 
-def picker(columns: tuple[int, ...]) -> Any:
+def picker(columns: Sequence[int]) -> Any:
     """Return a function that selects the given indexes of a tuple, as a tuple."""
     if len(columns) == 1:
         only = columns[0]
         return lambda column: (column[only],)
-    return itemgetter(*columns)
+    return itemgetter(*columns) if columns else lambda _column: ()
 
 
 @functools.lru_cache(maxsize=256)

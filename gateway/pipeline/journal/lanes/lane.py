@@ -51,6 +51,16 @@ StreamBatch: TypeAlias = tuple[Batch, str]
 """A numbered batch, and the stream that it is recorded for."""
 
 
+class _Run(msgspec.Struct, gc=False):
+    """Consecutive new records of one stream, which are counted together."""
+
+    stream: str
+    end: Position
+    records: int = 0
+    values: int = 0
+    size: int = 0
+
+
 class Lane:
     """The log and cursors of one priority.
 
@@ -184,6 +194,8 @@ class Lane:
         end, size = log.end, 0
         records: list[Record] = []
         appended: list[Batch] = []
+        run = _Run(batches[0][1], end)
+        runs = [run]
         for batch, stream in batches:
             before, end = end, (batch.epoch, batch.seq)
             if batch.epoch != epoch or end <= before:
@@ -194,7 +206,14 @@ class Lane:
             body = codec.encode_batch(batch, layout_id, copied)
             records.append((end, tag, batch.received_ns, body))
             appended.append(batch)
-            size += len(body) + OVERHEAD_BYTES
+            if stream != run.stream:
+                runs.append(run := _Run(stream, end))
+            record_bytes = len(body) + OVERHEAD_BYTES
+            run.end = end
+            run.records += 1
+            run.values += len(batch.values)
+            run.size += record_bytes
+            size += record_bytes
             if active.size + size >= size_limit:
                 break
         after = log.end
@@ -203,19 +222,18 @@ class Lane:
         self.data_end = end
         self.records.add(self._newest, len(records))
         limits, table = self.limits, self.cursor_table
-        counts, sizes, values = self._counts, self.sizes, self.inventory.values
-        for (position, _, _, body), (batch, stream) in zip(records, batches):  # noqa: B905 - a keyword is slow
-            size = len(body) + OVERHEAD_BYTES
-            counts[stream] += 1
-            sizes[stream] = sizes.get(stream, 0) + size  # faster than a `Counter`
-            values[stream] += len(batch.values)
+        for run in runs:
+            stream = run.stream
+            self._counts[stream] += run.records
+            self.sizes[stream] = self.sizes.get(stream, 0) + run.size  # faster than a `Counter`
+            self.inventory.values[stream] += run.values
             cursors = table.by_stream.get(stream)
             for cursor in table.index(stream) if cursors is None else cursors:
-                cursor.accepted += 1
-                cursor.backlog.add(after, position, size, limits.ratio, self._maintained_ns)
+                cursor.accepted += run.records
+                cursor.backlog.add(after, run.end, run.size, limits.ratio, self._maintained_ns, run.records)
                 if cursor.backlog.size_bytes > cursor.check_bytes:
                     limits.is_check_due = True
-            after = position
+            after = run.end
         return len(records)
 
     # Maintenance

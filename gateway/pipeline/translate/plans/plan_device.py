@@ -155,13 +155,12 @@ class DevicePlan:
                 return write(nest_values(dict(zip(self._published, published, strict=True)))), published
             return write(self._full_scan_factory(*published)), published
         tags, selected = self._tags, self._selected
-        rows = [
-            (tags[column], value)
-            for column, value in zip(columns, values, strict=True)
-            if selected is None or column in selected
-        ]
-        chosen = dict(rows)
-        text = b"" if len(chosen) != len(rows) else write(nest_values(chosen) if self._nest else chosen)
+        chosen, count = {}, 0
+        for row, column in enumerate(columns):
+            if selected is None or column in selected:
+                chosen[tags[column]] = values[row]
+                count += 1
+        text = b"" if len(chosen) != count else write(nest_values(chosen) if self._nest else chosen)
         return text, chosen.values()
 
     def _object(self, batch: Batch, chosen: list[Row], *, part: int, historical: bool) -> dict[str, object]:

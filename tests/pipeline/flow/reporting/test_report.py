@@ -298,3 +298,22 @@ def test_value_that_differs_from_the_last_scan_may_equal_the_last_sent() -> None
     reporter.offer(first, 0)
     assert values_by_tag(reporter.offer(second, 1)) == {"t1": 3.0}
     assert values_by_tag(reporter.offer(third, 2)) == {"t1": 2.0}
+
+
+@given(
+    columns=st.sampled_from([None, (2, 0), (1,)]),
+    scans=st.lists(
+        st.tuples(
+            st.tuples(*[st.sampled_from([0, 1, 2.5, None, float("nan")])] * 3),
+            st.sampled_from([q.GOOD, q.GOOD, q.GOOD, q.UNCERTAIN, (q.GOOD, q.UNCERTAIN, q.GOOD)]),
+        ),
+        min_size=4,
+    ),
+)
+def test_fast_path_without_intervals_equals_the_general_path(columns, scans) -> None:
+    block = layout(0, 0, 0)
+    fast = Reporter(block, policy=ReportPolicy(), columns=columns)
+    general = Reporter(block, policy=ReportPolicy(heartbeat_ns=S), columns=columns)
+    for values, quality in scans:
+        batch = scan(block, *values, quality=quality)
+        assert fast.offer(batch, 0) == general.offer(batch, 0)
