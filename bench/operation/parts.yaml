@@ -75,7 +75,7 @@ Logix:
     links: {packer: {driver: logix, host: "127.0.0.1:14818"}}
     devices:
       packer: {link: packer, tags: {speed: {at: "Program:Main.Speed", type: REAL}}}
-HL7 to a folder:
+HL7 to a directory:
   beside: no device
   adds:
     documents:
