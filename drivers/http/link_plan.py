@@ -8,10 +8,9 @@ from typing import Final, NamedTuple, Self, cast
 
 import msgspec
 
-from drivers.http import loops
 from drivers.http.credentials import Credentials
 from drivers.http.models import HttpDevice, HttpLink
-from gateway.config.resolve.loops import CommandOutput, TopicInput
+from gateway.config.resolve.loops import CommandOutput, TopicInput, peer_name
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
@@ -128,8 +127,14 @@ class LinkPlan:
         return f"{fields}, polled with {format_count(len(requests), 'request')}"
 
     def topic_inputs(self) -> Iterable[TopicInput]:
-        """Return the paths at which the link receives values. See `TopicLink`."""
-        return loops.topic_inputs(self.model, [(plan.spec, plan.target) for plan in self.devices.values()])
+        """Yield the path of each device. A link that polls has none. See `TopicLink`."""
+        if self.model.listen is not None:
+            peer = peer_name("http", self.model.listen)
+            for plan in self.devices.values():
+                device, path = plan.spec, plan.target
+                model = cast("HttpDevice", device.model)
+                where = {} if model.records else model.where  # its paths may start at a part of a message
+                yield TopicInput(peer=peer, filter=path, device=device, tags=tuple(device.tags), where=where)
 
     def command_outputs(self) -> Iterable[CommandOutput]:
         """Return nothing, because the link sends no commands. See `TopicLink`."""

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, Self, cast
 
-from drivers.mqtt import loops
 from drivers.mqtt.gateway_format import gateway_problems, tags_by_topic
 from drivers.mqtt.gateway_payload import GATEWAY
-from drivers.mqtt.models import Availability, MqttDevice, MqttTag, MqttWrite
+from drivers.mqtt.models import Availability, MqttDevice, MqttLink, MqttTag, MqttWrite
 from drivers.mqtt.topics import BASE, expand, expand_availability
 from drivers.mqtt.wildcards import subscription, without_overlaps
 from gateway.config.parsing.scalars import format_value
-from gateway.config.resolve.loops import CommandOutput, TopicInput
+from gateway.config.resolve.loops import CommandOutput, TopicInput, peer_name
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.tags.device_tags import per_template
 from gateway.core.errors import Problem
@@ -242,11 +241,39 @@ class LinkPlan:
         for plan in (*self.devices.values(), *self.patterns.values()):
             availability = [(subscription(topic), tuple(plan.tags)) for topic in plan.availability]
             where = {} if any(feed.format == "plain" for feed in plan.feeds) else plan.model.where
-            yield from loops.topic_inputs(self.link, plan.spec, plan.tags_by_topic(), where)
-            yield from loops.topic_inputs(self.link, plan.spec, availability, {})
+            yield from _topic_inputs(self.link, plan.spec, plan.tags_by_topic(), where)
+            yield from _topic_inputs(self.link, plan.spec, availability, {})
 
     def command_outputs(self) -> Iterator[CommandOutput]:
         """Yield the topics of the link's commands. See `TopicLink`."""
-        targets = self.targets.items()
-        commands = ((self.devices[name].spec, tag, target.topic) for (name, tag), target in targets)
-        return loops.command_outputs(self.link, commands)
+        peer = _peer(self.link)
+        for (name, tag), target in self.targets.items():
+            yield CommandOutput(peer=peer, topic=target.topic, device=self.devices[name].spec, tag=tag)
+
+
+def _topic_inputs(
+    link: LinkSpec,
+    device: DeviceSpec,
+    topics: Iterable[tuple[str, Sequence[str]]],
+    where: Mapping[str, object],
+) -> Iterator[TopicInput]:
+    """Yield the inputs of a device or a pattern, given its topics and the tags that each one sets."""
+    model, peer = cast("MqttDevice", device.model), _peer(link)
+    discovers = f"{model.name_prefix(device.name)}*" if model.is_pattern() else ""
+    excluded = (
+        [prefix if prefix.endswith("#") else f"{prefix}/#" for prefix in model.exclude] if discovers else []
+    )
+    for topic, tags in topics:
+        yield TopicInput(
+            peer=peer,
+            filter=topic,
+            device=device,
+            tags=tags,
+            excluded=excluded,
+            discovers=discovers,
+            where=where,
+        )
+
+
+def _peer(link: LinkSpec) -> str:
+    return peer_name("mqtt", cast("MqttLink", link.model).url.address)

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import ClassVar, Self
+from typing import ClassVar, Self, cast
 
 import msgspec
 
-from drivers.sparkplug import loops
 from drivers.sparkplug.models import SparkplugDevice, SparkplugLink, SparkplugTag, node_filter
-from gateway.config.resolve.loops import CommandOutput, TopicInput
+from gateway.config.resolve.loops import CommandOutput, TopicInput, peer_name
 from gateway.config.site import DeviceSpec, LinkSpec
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.point import Layout
+from gateway.kit.sparkplug.wire.topics import MessageType
 
 
 class DevicePlan(msgspec.Struct, frozen=True):
@@ -61,12 +61,25 @@ class LinkPlan(msgspec.Struct, frozen=True):
         return f"{tags} of {format_count(len(self.filters), 'edge node')}, reported when they change"
 
     def topic_inputs(self) -> Iterable[TopicInput]:
-        """Return the topics that the link reads. See `TopicLink`."""
-        return loops.topic_inputs(self.model, [device.spec for device in self.devices.values()])
+        """Yield the data topic of each device. See `TopicLink`."""
+        peer = peer_name("mqtt", self.model.url.address)
+        for device in (plan.spec for plan in self.devices.values()):
+            model = cast("SparkplugDevice", device.model)
+            kind = MessageType.DDATA if model.device else MessageType.NDATA
+            tags = [*device.tags, *(["*"] if model.match else [])]
+            topic = model.address.topic(kind, model.device or "")
+            yield TopicInput(peer=peer, filter=topic, device=device, tags=tags)
 
     def command_outputs(self) -> Iterable[CommandOutput]:
-        """Return the topics of the link's commands. See `TopicLink`."""
-        return loops.command_outputs(self.model, [device.spec for device in self.devices.values()])
+        """Yield the command topic of each writable tag. See `TopicLink`."""
+        peer = peer_name("mqtt", self.model.url.address)
+        for device in (plan.spec for plan in self.devices.values()):
+            model = cast("SparkplugDevice", device.model)
+            kind = MessageType.DCMD if model.device else MessageType.NCMD
+            topic = model.address.topic(kind, model.device or "")
+            for name, tag in device.tags.items():
+                if tag.model.write is not None:
+                    yield CommandOutput(peer=peer, topic=topic, device=device, tag=name)
 
 
 def plan_device(spec: DeviceSpec) -> DevicePlan:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from drivers.memory import driver as store
+from drivers.memory import driver
 from drivers.memory.driver import STRING_BYTES_MAX
 from gateway.aio.clock import SystemClock
 from gateway.config.load import ConfigErrors, load
@@ -65,7 +65,7 @@ def write(gateway, tag, value):
 
 
 def store_of(folder):
-    return store.ValueStore(RealFileSystem(), folder / "state")
+    return driver.ValueStore(RealFileSystem(), folder / "state")
 
 
 def test_a_value_is_stored_before_it_is_confirmed_and_survives_restart_and_reload(tmp_path):
@@ -87,16 +87,16 @@ def test_a_value_is_stored_before_it_is_confirmed_and_survives_restart_and_reloa
             assert shown(gateway, "limit") == (21.5, "good")
 
     asyncio.run(main())
-    assert is_backed_up(store.DIRECTORY)
+    assert is_backed_up(driver.DIRECTORY)
 
 
 @reaches("drivers.memory.driver.STRING_BYTES_MAX")
 def test_unusable_files_and_failed_writes_invent_no_value(tmp_path, monkeypatch):
     store_of(tmp_path).write("d/limit", 11.0)
-    (file,) = (tmp_path / "state" / store.DIRECTORY).iterdir()
+    (file,) = (tmp_path / "state" / driver.DIRECTORY).iterdir()
     file.write_bytes(file.read_bytes().replace(b"11.0", b"99.0"))
     with monkeypatch.context() as patch:
-        patch.setattr(store, "VERSION", 2)
+        patch.setattr(driver, "VERSION", 2)
         store_of(tmp_path).write("d/count", 1)
 
     async def main():
@@ -113,7 +113,7 @@ def test_unusable_files_and_failed_writes_invent_no_value(tmp_path, monkeypatch)
 
 
 def test_the_sample_is_valid_and_a_tag_needs_write(tmp_path):
-    compile_site(load(Path(store.__file__).with_name("sample.yaml"), kinds()))
+    compile_site(load(Path(driver.__file__).with_name("sample.yaml"), kinds()))
     (tmp_path / "gateway.yaml").write_text(SITE.replace(", write: {max: 100}", ""))
     with pytest.raises(ConfigErrors, match="only a command gives this tag a value"):
         load(tmp_path, kinds())
