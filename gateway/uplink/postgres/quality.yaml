@@ -8,6 +8,7 @@ uplink:
   the laws of the uplink conformance suite: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py::test_law]}
   each value once across crashes of the gateway and the server, also with synchronous_commit off: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py::test_each_value_arrives_once_across_crashes_of_both_sides]}
   repeated tags in one record: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_repeated_points_are_kept_and_repeated_records_are_not]}
+  repeated records in any order, also from both gateways of a pair: {status: done, proof: [tests/uplink/postgres/test_postgres_duplicates.py]}
   a time that is corrected later makes no duplicate: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_a_record_whose_time_is_corrected_later_is_stored_once]}
   64-bit integers, NUL, quotes and SQL in texts: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_each_type_is_stored_exactly, tests/uplink/postgres/test_postgres_sink.py::test_names_stay_text]}
   a bad value is NULL with its quality: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_a_bad_value_is_null_and_each_quality_reads_as_elsewhere]}
@@ -25,7 +26,7 @@ uplink:
   check, plan, explain and test cases: {status: done, proof: [tests/uplink/postgres/test_postgres_config.py]}
   several hosts: {status: done, proof: [tests/uplink/postgres/test_postgres_connections.py::test_the_writable_host_is_used]}
   SCRAM channel binding: {status: todo, why: "asyncpg lacks it; channel_binding=require verifies the certificate instead"}
-  a real TimescaleDB: {status: todo, why: "it is not packaged for the test machines and had one trial; create_hypertable is tested only against a stand-in"}
+  a real TimescaleDB: {status: todo, why: "it is not packaged for the test machines and had two trials; create_hypertable is tested only against a stand-in"}
   a device whose rows are often, but not always, rejected delays no other: {status: todo, why: "at a slow server, the search falls behind, and all values wait once it holds 50,000"}
   a missing table delays only its own rule: {status: todo, why: "a batch is one transaction; a second uplink separates the rules"}
   a repeated report that overtakes its original is stored once: {status: todo, why: "with live_first, or with two such reports in one batch, the rows have different keys"}

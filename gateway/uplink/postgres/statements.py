@@ -20,7 +20,7 @@ DESCRIBE_TABLE: Final = """
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE c.oid = coalesce(to_regclass($1), to_regclass($2))"""
 
-# Statistics that were collected while the table was empty would make `insert_samples_checked` scan it.
+# Statistics that were collected while the table was empty would make the search for duplicates scan it.
 PREFER_INDEXES: Final = "SET LOCAL enable_seqscan = off"
 
 _SAMPLE_COLUMNS: Final = (
@@ -66,6 +66,10 @@ _INSERT_SAMPLES: Final = """
         ON CONFLICT (name_id) DO NOTHING)
     SELECT count(*), EXISTS (SELECT FROM newest WHERE name_id IS NULL) FROM stored"""
 # `OFFSET 0` keeps the planner from reading all of the index for a join.
+# ON CONFLICT is not enough: at a duplicate in a compressed chunk, TimescaleDB 2.17 drops the remaining rows.
+_NOT_STORED: Final = """
+    WHERE NOT EXISTS (SELECT FROM {table} s WHERE s.tag_id = v.tag_id AND s.time = v.time
+        AND (s.epoch, s.seq, s.repeat) = (v.epoch, v.seq, v.repeat) OFFSET 0)"""
 _NOT_STORED_UNDER_ANOTHER_KEY: Final = """
     WHERE NOT EXISTS (SELECT FROM {table} s
         WHERE s.tag_id = v.tag_id AND s.uncorrected_time = v.uncorrected_time
@@ -122,7 +126,9 @@ class Statements:
         }
         skip = "ON CONFLICT DO NOTHING"
         self.insert_new_samples: Final = _INSERT_SAMPLES.format(condition="", on_conflict="", **parts)
-        self.insert_samples: Final = _INSERT_SAMPLES.format(condition="", on_conflict=skip, **parts)
+        self.insert_samples: Final = _INSERT_SAMPLES.format(
+            condition=_NOT_STORED.format(table=samples), on_conflict=skip, **parts
+        )
         self.insert_samples_checked: Final = _INSERT_SAMPLES.format(
             condition=_NOT_STORED_UNDER_ANOTHER_KEY.format(table=samples), on_conflict=skip, **parts
         )

@@ -45,7 +45,7 @@ class Writer:
         self._known_ids: Final[set[int]] = set()  # committed rows of the table `tags`
         self._new_ids: list[int] = []  # added in the current transaction
         self._is_committed = True
-        # Skipping duplicates costs a second search of the index for each sample. They follow a crash or a
+        # Skipping duplicates costs an extra search of the index for each sample. They follow a crash or a
         # lost response, so the search is omitted after a batch without any. The primary key still applies.
         self._expects_duplicates = True
 
@@ -119,8 +119,10 @@ class Writer:
         return lacks_tags
 
     async def _insert_plain(self, blocks: Sequence[Block]) -> bool:
-        statements = self._statements
-        statement = statements.insert_samples if self._expects_duplicates else statements.insert_new_samples
+        statement = self._statements.insert_new_samples
+        if self._expects_duplicates:
+            statement = self._statements.insert_samples
+            await self._database.run(PREFER_INDEXES)
         try:
             stored, lacks_tags = await self._insert(statement, blocks)
         except ServerError as error:
