@@ -130,8 +130,7 @@ def watch(
     """Show the gateway at `url` until Ctrl-C, SIGTERM, or for `for_s` seconds. Return the exit code.
 
     Raises `LinkError` with a hint if nothing is listening there, and `NotAGatewayError` if the server is not
-    a
-    gateway.
+    a gateway.
     """
     console = console or Console()
     client = GatewayClient(url)
@@ -149,6 +148,7 @@ def watch(
     ends_ns = None if for_s is None else time.monotonic_ns() + int(for_s * 1e9)
     try:
         with interrupted_by_sigterm(), _output(page, client, console) as update:
+            time.sleep(update())  # at least once, however short the time
             while ends_ns is None or time.monotonic_ns() < ends_ns:
                 time.sleep(update())
     except KeyboardInterrupt:
