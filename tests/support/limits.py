@@ -16,7 +16,7 @@ from gateway.core.health.accounting import DropReason, ReceiverKind, RecordCount
 from gateway.features.documents.api import DocumentQueueView, DocumentSourceView, DocumentsView
 from gateway.features.documents.metrics import document_families
 from gateway.features.redundancy.backlog.part import backlog_families
-from gateway.features.redundancy.role.metrics import role_families
+from gateway.features.redundancy.service import role_families
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.views.source import ClusterView, HistoryStatus, JournalStatus, ServerStatus
 from tests.api.fake_source import TIME, plant_status

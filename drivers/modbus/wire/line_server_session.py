@@ -3,6 +3,9 @@
 See MODBUS over Serial Line V1.02 §2.4.2 (slave states). On a shared bus, traffic of other slaves is also
 received; it is delimited by length and checksum, counted and ignored. A response waits for the silence after
 its request. It is dropped if another frame arrives first, because the client has stopped waiting.
+
+`PossibleEcho`: keeps a server from executing its own response while it is unknown whether the serial line
+echoes.
 """
 
 from __future__ import annotations
@@ -15,10 +18,18 @@ import msgspec
 
 from drivers.modbus.wire import ascii as ascii_
 from drivers.modbus.wire.client import Counters
-from drivers.modbus.wire.line import ADDRESS_MAX, BROADCAST, Echo, Framer, Mode, Timing, framer
+from drivers.modbus.wire.line import (
+    ADDRESS_MAX,
+    BROADCAST,
+    LATENCY_TIMER_NS,
+    Echo,
+    Framer,
+    Mode,
+    Timing,
+    framer,
+)
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, PDU_SIZE_MAX, ExceptionCode
 from drivers.modbus.wire.pdu_size import is_multiple_write, request_size
-from drivers.modbus.wire.possible_echo import PossibleEcho
 from drivers.modbus.wire.respond import DeferredResponse, Reply
 from drivers.modbus.wire.rtu import Frame, FrameKinds
 from drivers.modbus.wire.server import DEFERRED_MAX, QUEUED_BYTES_MAX, Indication
@@ -235,3 +246,41 @@ class LineServerSession:
                 return Indication(unit, pdu[0], code)
             counters.answers += 1
         return Indication(unit, pdu[0], None)
+
+
+class PossibleEcho:
+    """Takes one prompt copy of each response for its echo, until the line has proved to have none.
+
+    The response to a write can equal the request. If the copy was a repeated request, its client times out,
+    which is safer than a write that nobody asked for.
+    """
+
+    def __init__(self, mode: Mode, timing: Timing) -> None:
+        self._mode: Final = mode
+        self._character_ns: Final = timing.character_ns
+        self._response: Frame | None = None  # the last one, until the next frame arrives
+        self._until_ns = 0
+        self._received_bytes = 0  # since that response
+        self._is_ruled_out = not timing.character_ns  # a TCP connection does not echo
+
+    def sent(self, response: Frame, now_ns: int) -> None:
+        """Record a response whose transmission starts now."""
+        if not self._is_ruled_out:
+            self._response, self._received_bytes = response, 0
+            self._until_ns = now_ns + self._size(response) * self._character_ns + LATENCY_TIMER_NS
+
+    def received(self, size: int) -> None:
+        """Count received bytes, including noise."""
+        self._received_bytes += size
+
+    def consume(self, frame: Frame, received_ns: int) -> bool:
+        """Return whether a received frame must be ignored as an echo."""
+        response, self._response = self._response, None
+        if frame == response:
+            return received_ns <= self._until_ns
+        if response is not None and self._received_bytes < self._size(frame) + self._size(response) // 2:
+            self._is_ruled_out = True  # not even a damaged echo preceded this frame
+        return False
+
+    def _size(self, frame: Frame) -> int:
+        return self._mode.size(len(frame[1]))

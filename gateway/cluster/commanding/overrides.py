@@ -1,23 +1,36 @@
-"""Keeps a gateway's manual overrides and those in the cluster's store equal."""
+"""Keeps a gateway's manual overrides and those in the cluster's store equal.
+
+`id_of`, `slot_of`, `merge_overrides`: merges the overrides of several gateways. The result is their union,
+less those that were released. A release names the ids that its gateway had, so it never ends an override that
+was set elsewhere meanwhile.
+
+`PendingReleases`: the releases of overrides that the cluster's store does not have yet. They survive a
+restart.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
+import hashlib
+import logging
+import math
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
+from functools import partial
 from itertools import islice
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
 from gateway.aio.tasks.waiting import wait_or_set
 from gateway.api.ports import Ports
 from gateway.cluster.commanding.executor import BATCH, PREFIX, Executor
-from gateway.cluster.commanding.override_set import id_of, merge_overrides, slot_of
-from gateway.cluster.commanding.pending_releases import RELEASES_MAX, PendingReleases
 from gateway.cluster.embedded.shared_store import TIMEOUT_S, SharedStore, StoreUnavailableError
 from gateway.cluster.wire.commands import Check, Delete, Put
+from gateway.core.errors import StorageError
 from gateway.core.formatting import first_few
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_directory import FEATURES
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.commands.override_requests import OverrideRejectedError
 from gateway.pipeline.commands.overrides import ManualOverrides
@@ -29,6 +42,12 @@ _ENFORCED: Final = PREFIX + b"enforced/%d"  # by member: the revision of `_HEAD`
 _CHECK_S: Final = 1.0
 _CONFIRM_POLL_S: Final = 0.02
 _decode: Final = msgspec.json.Decoder(Intervention | Release).decode
+
+_log = logging.getLogger("gateway.cluster")
+
+# Limit (Cluster): Releases of shared overrides that are remembered.
+# Beyond: The oldest is deleted. Its override returns if a gateway has been away for all that time.
+RELEASES_MAX: Final = 2000
 
 
 class SharedOverrides:
@@ -216,3 +235,86 @@ class SharedOverrides:
 
 def _key(identity: str) -> bytes:
     return _ENTRIES + identity.encode()
+
+
+def id_of(override: Intervention) -> str:
+    """Return the id of an override, also of one that was set before it became shared."""
+    if override.id:
+        return override.id
+    facts = (override.tag, override.kind, override.by, override.since_ns)
+    return hashlib.sha256(msgspec.json.encode(facts)).hexdigest()[:24]
+
+
+def slot_of(override: Intervention) -> tuple[str, bool]:
+    """Return the key that is equal for overrides of which only one can be in effect."""
+    return override.tag, override.overrides_value
+
+
+def merge_overrides(
+    local: Sequence[Intervention], stored: Iterable[Intervention], releases: Mapping[str, Release]
+) -> list[Intervention]:
+    """Return the overrides that are in effect. `stored` is in the order of the commits."""
+    by_id = {override.id: override for override in stored if override.id not in releases}
+    strongest = {slot_of(override): override for override in sorted(by_id.values(), key=_strength)}
+    merged = {}
+    for override in local:
+        if id_of(override) in releases:
+            continue
+        rival = strongest.get(slot_of(override), override)
+        # one that the store lacks must stay, or the release of its rival would end it too
+        is_unshared = id_of(override) not in by_id and (override.blocks_commands or not rival.blocks_commands)
+        merged[slot_of(override)] = override if is_unshared or id_of(rival) == id_of(override) else rival
+    return [*merged.values(), *(override for slot, override in strongest.items() if slot not in merged)]
+
+
+def _strength(override: Intervention) -> float:
+    """Rank inhibits and blocks by their end, above all substitute values."""
+    if not override.blocks_commands:
+        return -math.inf
+    return math.inf if override.until_ns is None else override.until_ns
+
+
+class _Contents(msgspec.Struct, frozen=True):
+    version: Literal[1] = 1
+    releases: dict[str, Release] = {}
+
+
+class PendingReleases:
+    """If the file is lost, the overrides return from the store, so its errors are only logged."""
+
+    def __init__(self, ports: Ports) -> None:
+        self._ports: Final = ports
+        self._file: Final = AtomicFile(ports.filesystem, ports.state / FEATURES / "cluster" / "releases")
+        self._lock: Final = asyncio.Lock()
+        self._has_failed = False
+        self.by_id: Final[dict[str, Release]] = {}
+        try:
+            self.by_id.update(self._file.read_json(_Contents, default=_Contents()).releases)
+        except StorageError as error:
+            _log.warning("released overrides may return", extra={"reason": str(error)})
+        self._saved = dict(self.by_id)
+
+    async def save(self) -> None:
+        """Store `by_id` if it has changed."""
+        async with self._lock:
+            for identity in list(self.by_id)[:-RELEASES_MAX]:
+                del self.by_id[identity]
+            if (releases := dict(self.by_id)) == self._saved:
+                return
+            try:
+                await self._ports.run_in_thread(partial(self._write, releases))
+            except (StorageError, OSError) as error:
+                if not self._has_failed:
+                    _log.warning(
+                        "released overrides may return after a restart", extra={"reason": str(error)}
+                    )
+                self._has_failed = True
+            else:
+                self._saved, self._has_failed = releases, False
+
+    def _write(self, releases: dict[str, Release]) -> None:
+        folder = self._file.path.parent
+        for directory in (folder.parent, folder):
+            self._ports.filesystem.make_directory(directory)
+            self._ports.filesystem.sync_directory(directory.parent)
+        self._file.write(msgspec.json.encode(_Contents(releases=releases)))

@@ -1,4 +1,8 @@
-"""Reads the values of a configuration as they are written, in pages, for forms and lists."""
+"""Reads the values of a configuration as they are written, in pages, for forms and lists.
+
+`TagFacts`, `tag_facts`: the type and the named states of a tag in the draft, which decide the fields of its
+alarm form.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +11,12 @@ from itertools import islice
 from typing import Any, ClassVar, Final
 
 import msgspec
+from pydantic import ValidationError
 
 from gateway.config.editing.document import EditError, Path, as_integer
-from gateway.config.editing.inherited import array_of, inherited_tag, template_tags
+from gateway.config.editing.inherited import array_of, inherited_settings, inherited_tag, template_tags
+from gateway.config.editing.short_forms import merged
 from gateway.config.editing.style import WITH_TAGS, is_tags
-from gateway.config.editing.tag_facts import TagFacts, tag_facts
 from gateway.config.editing.values import FormValues, version_of
 from gateway.config.editing.workspace import Workspace
 from gateway.config.parsing.tree import FilePosition, Key, Mapping, Node, Scalar, Sequence, to_python, without
@@ -21,6 +26,33 @@ from gateway.config.tags.tag_tables import TagTable
 
 _DEVICE_DEPTH: Final = 2
 _TAG_DEPTH: Final = 4
+
+
+class TagFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """The type of a tag's values, and the names of its values and bits."""
+
+    openapi_name: ClassVar[str] = "ConfigurationTagFacts"
+
+    type: str
+    states: tuple[str, ...]
+
+
+def tag_facts(workspace: Workspace, driver: str, path: Path, written: object) -> TagFacts | None:
+    """Return the facts of the tag at `path`, or None unless it is a valid tag of the driver."""
+    if driver not in workspace.kinds.drivers:
+        return None
+    template, defaults = (workspace.value_at((*path[:2], key)) for key in ("use", "defaults"))
+    keys = inherited_settings(workspace, template, defaults, path[3])
+    keys = merged(keys, written) if isinstance(written, dict) else keys
+    if "expr" in keys:  # the type may depend on other tags
+        return None
+    try:
+        tag = workspace.kinds.drivers[driver].tag.model_validate(keys)
+    except ValidationError:  # validation of the configuration reports it
+        return None
+    if any(True for _ in tag.problems()):
+        return None
+    return TagFacts(type=tag.point_type().value, states=(*tag.labels.values(), *tag.flags.values()))
 
 
 class EntryView(msgspec.Struct, kw_only=True):

@@ -1,4 +1,9 @@
-"""The service `redundancy`: runs the role and the parts, and reports their state."""
+"""The service `redundancy`: runs the role and the parts, and reports their state.
+
+`create_parts`: the list of the pair's parts.
+
+`role_families`: the metrics of the role.
+"""
 
 from __future__ import annotations
 
@@ -15,20 +20,23 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import first_few
 from gateway.core.health.components import Component, ComponentKind, ComponentState
-from gateway.core.health.metrics import Family
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.service import Service, ServiceHealth
+from gateway.features.redundancy.backlog.notifications import NotificationExchange
+from gateway.features.redundancy.backlog.part import Backlog
+from gateway.features.redundancy.commands.part import PairCommands
 from gateway.features.redundancy.config import PairSpec
 from gateway.features.redundancy.configuration.part import ConfigurationPart
+from gateway.features.redundancy.links import LinkHandover
 from gateway.features.redundancy.partner import Partner
-from gateway.features.redundancy.parts import create_parts
 from gateway.features.redundancy.ports import Pair, PairPart
 from gateway.features.redundancy.role.actions import RoleActions
 from gateway.features.redundancy.role.fitness import Fitness, describe
-from gateway.features.redundancy.role.metrics import role_families
 from gateway.features.redundancy.role.reachability import Reachability
 from gateway.features.redundancy.role.resources import fitness_of
 from gateway.features.redundancy.role.runner import RoleRunner
+from gateway.features.redundancy.sharing.part import StatePart
 from gateway.features.redundancy.views import FORCE_WARNING, PairGateway, PairView
 from gateway.pipeline.status.status import Status
 
@@ -220,3 +228,40 @@ def create(ports: Ports) -> PairService:
     spec = ports.site().section(PairSpec)
     assert spec is not None
     return PairService(ports, spec)
+
+
+def create_parts(pair: Pair) -> list[PairPart]:
+    """Create the parts of one gateway."""
+    backlog = Backlog(pair)
+    return [
+        backlog,
+        NotificationExchange(pair),
+        LinkHandover(pair),
+        PairCommands(pair),
+        StatePart(pair, on_totals=backlog.trust_totals),
+        ConfigurationPart(pair),
+    ]
+
+
+def role_families(
+    *,
+    is_active: bool = False,
+    is_forced: bool = False,
+    has_majority: bool = False,
+    is_partner_ready: bool = False,
+    activations: int = 0,
+) -> Iterator[Family]:
+    """Yield the metrics of one gateway."""
+    for name, text, value in (
+        ("active", "1 while this gateway is the active one of its pair", is_active),
+        ("forced", "1 while the active role is forced", is_forced),
+        ("majority", "1 while this gateway reaches a majority", has_majority),
+        ("partner_ready", "1 while the partner is reachable and has a majority", is_partner_ready),
+    ):
+        yield Family(name=f"gateway_redundancy_{name}", help=text, kind="gauge", samples=(Sample(value),))
+    yield Family(
+        name="gateway_redundancy_activations_total",
+        help="Times that this gateway has become active",
+        kind="counter",
+        samples=(Sample(activations),),
+    )

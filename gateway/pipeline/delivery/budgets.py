@@ -1,6 +1,8 @@
 """The data budgets of all uplinks.
 
 Usage is counted every second, saved every minute, and alarmed before it runs out.
+
+`BudgetFile`: persists the uplinks' data budget usage across restarts.
 """
 
 from __future__ import annotations
@@ -20,9 +22,9 @@ from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.formatting import rfc3339, size
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.budget import ALARM_AT, BudgetMeter, BudgetUse
-from gateway.pipeline.delivery.budget_file import BudgetFile
 from gateway.pipeline.delivery.throttling import ThrottlingLevel
 from gateway.pipeline.flow.outbox import Outbox
 from gateway.pipeline.flow.reporting.downsampling import Downsampler
@@ -33,6 +35,8 @@ _log = logging.getLogger("gateway.uplink")
 
 SAVE_EVERY_NS: Final = 60_000_000_000  # at most this much usage history is lost in a power cut
 MESSAGE_BYTES: Final = 500.0  # assumed message size of a rule that has sent nothing since startup
+
+FILE: Final = "budgets"
 
 
 class Budgets:
@@ -204,3 +208,18 @@ def _waiting_bytes(box: Outbox) -> float:
 def _describe_usage(meter: BudgetMeter) -> str:
     share = meter.use.used / meter.limit
     return f"{share:.0%} of its budget of {size(meter.limit)}, until {rfc3339(meter.use.end_ns)[:10]}"
+
+
+class BudgetFile:
+    """The file that stores budget usage. Every method blocks."""
+
+    def __init__(self, filesystem: FileSystem, state: Path) -> None:
+        self._file: Final = AtomicFile(filesystem, state / FILE)
+
+    def read(self) -> dict[str, BudgetUse]:
+        """Return the usage by uplink key. Raises `StorageError` if the file is corrupt."""
+        return self._file.read_json(dict[str, BudgetUse], default={})
+
+    def write(self, uses: Mapping[str, BudgetUse]) -> None:
+        """Store the usage durably. Raises `StorageError`."""
+        self._file.write(msgspec.json.encode(uses))

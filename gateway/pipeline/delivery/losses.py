@@ -1,11 +1,14 @@
-"""Logs dropped records, and keeps each data loss on disk until an operator acknowledges it."""
+"""Logs dropped records, and keeps each data loss on disk until an operator acknowledges it.
+
+`LossMarks`: empty files that tell the next run of losses which a full disk kept from being saved.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -23,8 +26,8 @@ from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.state_directory import LOSSES
-from gateway.pipeline.delivery.loss_marks import LossMarks
+from gateway.disk.marker_files import MarkerFiles
+from gateway.disk.state_directory import LOSSES, UNSAVED_LOSSES
 from gateway.pipeline.flow.outbox import Background
 
 _log = logging.getLogger("gateway.losses")
@@ -255,3 +258,44 @@ class LossRegister(Part):
 
 def _key_of(loss: DataLoss) -> _Key:
     return loss.kind, loss.name, loss.reason
+
+
+class LossMarks:
+    """One mark for each kind of receiver and reason. An empty file needs no space. All methods block."""
+
+    def __init__(self, filesystem: FileSystem, state: Path) -> None:
+        self._files: Final = MarkerFiles(filesystem, state, prefix=UNSAVED_LOSSES)
+
+    @property
+    def exist(self) -> bool:
+        """Whether there are marks. Does not block."""
+        return bool(self._files.names)
+
+    def read(self, now: str) -> list[DataLoss]:
+        """Return the losses of earlier runs, with unknown receivers and counts, and dated `now`."""
+        self._files.load()
+        return [
+            DataLoss(kind=kind, name="(named in the log)", reason=reason, records=0, first=now, last=now)
+            for kind in ReceiverKind
+            for reason in DropReason
+            if _name(kind, reason) in self._files.names
+        ]
+
+    def add(self, losses: Iterable[DataLoss]) -> None:
+        """Mark losses. Raises `StorageError`."""
+        self._change(self._files.names | {_name(loss.kind, loss.reason) for loss in losses})
+
+    def clear(self) -> None:
+        """Remove all marks. Raises `StorageError`."""
+        self._change(set())
+
+    def _change(self, wanted: Iterable[str]) -> None:
+        try:
+            self._files.replace(wanted)
+        except OSError as error:
+            path = error.filename or self._files.directory
+            raise StorageError(f"{path}: cannot be written: {error.strerror}") from error
+
+
+def _name(kind: ReceiverKind, reason: DropReason) -> str:
+    return f"{UNSAVED_LOSSES}-{kind.value}-{reason.value}"

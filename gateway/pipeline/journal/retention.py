@@ -1,4 +1,7 @@
-"""Age and size limits for history that uplinks no longer need."""
+"""Age and size limits for history that uplinks no longer need.
+
+`DiskShortage`: decides how much history must give way while disk space is low.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +13,11 @@ from typing import Final, Protocol
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
 from gateway.disk.log import Log
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
-from gateway.disk.writer import State
-from gateway.pipeline.journal.disk_shortage import DiskShortage
+from gateway.disk.writer import State, Writer
 from gateway.pipeline.journal.lanes.lane_trimming import LaneTrimming
 from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
@@ -24,6 +27,9 @@ _log = logging.getLogger("gateway.history")
 AGGREGATES_SHARE_MAX: Final = 0.5  # of `max`; beyond it the oldest aggregates are deleted
 OVERRUN_SHARE_MAX: Final = 0.25  # of `max`; how much the journal may grow while compaction makes space
 RESERVE_SEGMENTS: Final = 2  # history is deleted to keep disk space free for this many segments
+
+LASTING_NS: Final = 60 * NS_PER_S  # after this long, the whole reserve is restored
+CHECKS_AHEAD: Final = 2  # until then, space is freed for the writes of this many checks
 
 
 class RetainedLane(Protocol):
@@ -331,3 +337,37 @@ class Retention:
             self._deleted_early_bytes += size
         if is_early and records:
             lane.report_loss(None, LossCause.DISK_FULL, records, segments[-1].last)
+
+
+class DiskShortage:
+    """Follows a shortage from check to check, because another program may need the space only briefly."""
+
+    def __init__(self) -> None:
+        self._since_ns: int | None = None
+        self._bytes_put = 0
+        self._was_refused = False
+
+    def bytes_to_free(
+        self, writers: Sequence[Writer], *, missing_bytes: int, free_bytes: int | None, now_ns: int
+    ) -> int:
+        """Return how much to delete now. `missing_bytes` is what the reserve lacks. Call it every second."""
+        put = sum(writer.bytes_put for writer in writers)
+        recent, self._bytes_put = put - (self._bytes_put or put), put
+        was_refused, self._was_refused = self._was_refused, False
+        if missing_bytes <= 0:
+            self._since_ns = None
+            return 0
+        if self._since_ns is None:
+            self._since_ns = now_ns
+        if any(writer.is_deleting for writer in writers):  # the free space does not show that yet
+            return 0
+        if now_ns - self._since_ns >= LASTING_NS:
+            return missing_bytes
+        waiting = put - sum(writer.bytes_durable for writer in writers)
+        if free_bytes is not None and (needed := waiting + CHECKS_AHEAD * recent - free_bytes) > 0:
+            return min(needed, missing_bytes)
+        if any(writer.state is State.FULL for writer in writers):
+            # Either a quota hides the shortage, or it is over and the writer has not retried yet.
+            self._was_refused = not was_refused
+            return waiting if was_refused else 0
+        return 0

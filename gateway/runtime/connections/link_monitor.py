@@ -1,9 +1,13 @@
-"""Derives the status, health and metrics of the running links from their drivers' reports."""
+"""Derives the status, health and metrics of the running links from their drivers' reports.
+
+`effective_report`, `lost_devices`: the state that users see for a link, whatever its driver: up only while
+values can flow.
+"""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -15,6 +19,7 @@ from gateway.core.clock import Clock
 from gateway.core.driver import (
     CompiledLink,
     LinkReport,
+    LinkState,
     OnDemandDriver,
 )
 from gateway.core.formatting import first_few, rfc3339
@@ -22,6 +27,8 @@ from gateway.core.frames import FrameLog
 from gateway.core.health.components import Component, ComponentState
 from gateway.core.health.metrics import Family, Sample
 from gateway.core.health.rates import Rates, StateTimes
+from gateway.core.point import Layout
+from gateway.core.quality import BAD, COMM_LOST, INVALID, NOT_YET_READ, Quality
 from gateway.core.service import Part
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import Compiled, Link
@@ -30,7 +37,6 @@ from gateway.pipeline.status.reports import Reports
 from gateway.pipeline.views.source import DeviceStatus, LinkStatus, UnresponsiveLinkStatus
 from gateway.runtime.connections.failed_driver import ClosedDriver
 from gateway.runtime.connections.link_components import link_component
-from gateway.runtime.connections.link_state import effective_report, lost_devices
 from gateway.runtime.pulse_store import StoredPulses
 
 if TYPE_CHECKING:
@@ -257,4 +263,52 @@ def _devices(report: LinkReport, specs: Mapping[str, DeviceSpec], driver: object
             is_waiting=only_listens and device.state == "unknown",
         )
         for device in report.devices
+    )
+
+
+def effective_report(report: LinkReport, qualities: Iterable[Quality | tuple[Quality, ...]]) -> LinkReport:
+    """Return the report, with another state and a reason if the connection is open but delivers nothing.
+
+    `qualities` has the current quality of each of the link's layouts. It is read only if no device is `ok`.
+    A passive link stays up while it waits for a device; its driver decides when the device is overdue.
+    """
+    if not report.is_up or not report.devices:
+        return report
+    devices = []
+    for device in report.devices:
+        if device.state == "ok" or (report.is_passive and device.state == "unknown"):
+            return report
+        devices.append(device)
+    if all(device.state == "demoted" for device in devices):
+        return _with_state(
+            report, LinkState.DOWN, "connected, but no device is responding", devices[0].reason
+        )
+    is_lost = False
+    for quality in qualities:
+        for bits in set(quality) if isinstance(quality, tuple) else (quality,):
+            if not bits & BAD or bits & INVALID:  # an invalid value still shows that the device delivers data
+                return report
+            is_lost = is_lost or bool(bits & COMM_LOST)
+    if all(device.reason for device in devices):
+        return _with_state(report, LinkState.DOWN, "connected, but no tag has a value", devices[0].reason)
+    if is_lost:
+        return _with_state(report, LinkState.CONNECTING, "connected, waiting for the first value")
+    return report  # nothing has been read yet, or the tags are only written
+
+
+def lost_devices(report: LinkReport, layouts: Iterable[Layout], image: Image) -> set[str]:
+    """Return the degraded devices whose requests have failed, and of which no tag could be read."""
+    lost = {device.name for device in report.devices if device.state == "degraded" and device.failures}
+    for layout in layouts if lost else ():
+        if layout.device in lost and image.has(layout):
+            quality = image.snapshot(layout).quality
+            qualities = (quality,) if isinstance(quality, int) else quality
+            if not all(bits & (COMM_LOST | NOT_YET_READ) for bits in qualities):
+                lost.remove(layout.device)
+    return lost
+
+
+def _with_state(report: LinkReport, state: LinkState, *reasons: str) -> LinkReport:
+    return msgspec.structs.replace(
+        report, state=state, reason=": ".join(filter(None, reasons)), is_unresponsive=True
     )

@@ -2,6 +2,8 @@
 
 `NewestPublished`: decides which records get the `is_historical` flag, so that a host does not take them as
 current.
+
+`parts`: splits encoded metrics that are too large for one message.
 """
 
 from __future__ import annotations
@@ -16,7 +18,6 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ, STALE, SUBSTITUTED
 from gateway.kit.sparkplug.wire.columns import BirthRow
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
-from gateway.kit.sparkplug.wire.parts import parts
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry, Position
 from gateway.pipeline.flow.outbox_entry import EntrySource
@@ -26,6 +27,8 @@ from gateway.uplink.sparkplug.plant import Plant
 _OVERHEAD_BYTES: Final = 32  # overhead per message besides topic and metrics: headers, timestamp, seq
 
 _NEVER: Position = (0, 0)
+
+_MORE = 0x80
 
 
 def metric_bytes_max(topic: bytes, packet_bytes_max: int) -> int:
@@ -276,3 +279,29 @@ class NewestPublished:
             self.needs_rebirth = True  # the newer record may not have included all of its points
             return True
         return False
+
+
+def parts(metrics: bytes, bytes_max: int) -> Iterator[bytes]:
+    """Split metrics encoded by `MetricColumns` into chunks of at most `bytes_max` bytes, in order.
+
+    A single metric above the limit becomes an oversized chunk of its own.
+    """
+    start = end = 0
+    while end < len(metrics):
+        stop = _metric_end(metrics, end)
+        if stop - start > bytes_max and end > start:
+            yield metrics[start:end]
+            start = end
+        end = stop
+    if end > start:
+        yield metrics[start:end]
+
+
+def _metric_end(data: bytes, start: int) -> int:
+    """Return the end offset of the metric at `start`: a one-byte tag, a varint length and the content."""
+    at, length, shift = start + 1, 0, 0
+    while data[at] & _MORE:
+        length |= (data[at] & 0x7F) << shift
+        shift += 7
+        at += 1
+    return at + 1 + (length | data[at] << shift)

@@ -7,9 +7,8 @@ import re
 import pytest
 import yaml
 
-from gateway.config.editing.device_copies import COPIED_TAGS_MAX, COPIES_MAX
+from gateway.config.editing.device_copies import COPIED_TAGS_MAX, COPIES_MAX, count_up
 from gateway.config.editing.document import EditError
-from gateway.config.editing.series import count_up
 from gateway.config.load import check
 from gateway.config.resolve.served_tables import served_table
 from gateway.pipeline.plan.kinds import kinds

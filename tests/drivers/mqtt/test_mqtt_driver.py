@@ -10,7 +10,7 @@ from drivers.mqtt import cases, explain
 from gateway.core.driver import LinkState
 from gateway.core.errors import ConfigError
 from gateway.core.quality import BAD, COMM_LOST
-from gateway.runtime.connections.link_state import effective_report
+from gateway.runtime.connections.link_monitor import effective_report
 from tests.drivers.mqtt.mqtt_driver_rig import Rig, compile_link
 from tests.drivers.mqtt.mqtt_virtual_rig import run_connected
 

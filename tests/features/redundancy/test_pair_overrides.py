@@ -15,7 +15,7 @@ from tests.support.virtual_time import run
 pytestmark = pytest.mark.simulation
 
 
-@reaches("gateway.cluster.commanding.pending_releases.RELEASES_MAX")
+@reaches("gateway.cluster.commanding.overrides.RELEASES_MAX")
 def test_an_override_is_confirmed_only_when_the_active_gateway_enforces_it(tmp_path, monkeypatch):
     monkeypatch.setattr(overrides, "RELEASES_MAX", 1)
 

@@ -13,7 +13,7 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.driver import DeviceReport, DeviceState, LinkReport, LinkState
 from gateway.core.quality import parse
 from gateway.pipeline.plan.kinds import kinds
-from gateway.runtime.connections.link_state import effective_report
+from gateway.runtime.connections.link_monitor import effective_report
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.support.dead_port import dead_port

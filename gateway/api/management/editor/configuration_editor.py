@@ -1,4 +1,8 @@
-"""Applies the operations of forms to a user's draft: edit, authorise, validate, then save."""
+"""Applies the operations of forms to a user's draft: edit, authorise, validate, then save.
+
+`summarise_change`: describes a configuration change in one line for the audit log, with names but without
+values.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +23,16 @@ from gateway.api.management.editor.configuration_drafts import DraftSecrets
 from gateway.api.management.editor.configuration_faults import blocking_faults, faults_with_paths
 from gateway.api.management.editor.configuration_files import check_changed_size
 from gateway.api.management.editor.configuration_secrets import BYTES_MAX
-from gateway.api.management.editor.configuration_summary import summarise_change
 from gateway.api.request import ApiError, Caller, Fault
 from gateway.change.transaction import Transaction
 from gateway.config.credentials import credential_path, is_credential_name
+from gateway.config.editing.changes import Change, changes_between
 from gateway.config.editing.document import EditError
 from gateway.config.editing.native_tags import with_native_key
 from gateway.config.editing.operations import EditResult, Operation, StaleVersionError, apply_operations
 from gateway.config.editing.workspace import Workspace
 from gateway.core.clock import Clock
+from gateway.core.formatting import first_few
 from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult, Effect
 
 T = TypeVar("T")
@@ -45,6 +50,9 @@ _COMMIT_POLL_S: Final = 0.1
 _COMMIT_POLLS: Final = 50
 
 TryOut = Callable[[Mapping[str, bytes | None]], Awaitable[ConfigDryRunResult]]
+
+_VERBS: Final = {"add": "added", "set": "changed", "remove": "removed"}
+_NAMED: Final = 3  # the other changes are counted
 
 
 class Proposal(msgspec.Struct, frozen=True, kw_only=True):
@@ -288,3 +296,25 @@ class DraftEditor:
         if faults:
             count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
             raise ApiError(422, f"{count}: {faults[0].text}", faults=tuple(faults[:FAULTS_MAX]))
+
+
+def summarise_change(drafts: DraftFiles, proposed: dict[str, bytes | None]) -> str:
+    """Return the entries that the proposed files add, change or remove. Blocks."""
+    before = OpenDraft(stored=None, secrets=DraftSecrets(), on_disk=drafts.files().read(), changes={})
+    after = msgspec.structs.replace(before, changes=proposed)
+    try:
+        changes = changes_between(drafts.shared_workspace(before), drafts.shared_workspace(after))
+    except EditError:  # as when the change repairs a file with a syntax error
+        return "the entries could not be compared"
+    return first_few([_describe(change) for change in changes], _NAMED)
+
+
+def _describe(change: Change) -> str:
+    match change.path:
+        case ("devices", device, "tags", tag):
+            entry = f"tag {device}/{tag}"
+        case ("devices" | "links" | "uplinks" | "templates" as section, name):
+            entry = f"{str(section).removesuffix('s')} {name}"
+        case path:
+            entry = " ".join(str(part + 1) if isinstance(part, int) else part for part in path)
+    return f"{_VERBS[change.op]} {entry}"

@@ -1,21 +1,23 @@
-"""The part that runs a replicator for each shared table, and lets the standby follow the active gateway."""
+"""The part that runs a replicator for each shared table, and lets the standby follow the active gateway.
+
+`StoredTags`: the values that drivers store themselves, as one shared table.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
-from gateway.api.ports import Devices
+from gateway.api.ports import Devices, Ports
 from gateway.config.plugins.features import features
 from gateway.core.pair.duty import Duty
-from gateway.core.pair.shared_state import Follower, SharedTable
+from gateway.core.pair.shared_state import Absence, Entries, Follower, Replacement, SharedTable
 from gateway.core.service import ServiceHealth
 from gateway.features.redundancy.ports import NotActiveError, Pair, PairPart
 from gateway.features.redundancy.sharing.replicator import FAILURES, Replicator
-from gateway.features.redundancy.sharing.stored_tags import StoredTags
 from gateway.features.redundancy.sharing.totals import SharedTotals
 from gateway.features.redundancy.sharing.users import SharedUsers
 
@@ -111,3 +113,23 @@ class StatePart(PairPart):
             self._errors[name] = str(error)
         else:
             self._errors.pop(name, None)
+
+
+class StoredTags:
+    """A `TableOwner` for all running drivers that are a `SharingDriver`."""
+
+    def __init__(self, ports: Ports) -> None:
+        self._devices: Final = ports.host(Devices)
+
+    async def shared_entries(self) -> Entries:
+        """Return the values, by the identities of their tags."""
+        values: dict[str, bytes] = {}
+        for driver in self._devices.sharing_drivers():
+            values |= (await driver.shared_entries()).values
+        return Entries(values, Absence.MISSING, confirms_edits=True)
+
+    async def merge_entries(self, changes: Mapping[str, Replacement]) -> Collection[str]:
+        """Offer the changes to each driver."""
+        return [
+            key for driver in self._devices.sharing_drivers() for key in await driver.merge_entries(changes)
+        ]

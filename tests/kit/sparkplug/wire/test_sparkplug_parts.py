@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.kit.sparkplug.wire.parts import parts
 from gateway.kit.sparkplug.wire.protobuf import encode_delimited
+from gateway.uplink.sparkplug.metric_publisher import parts
 
 
 @given(st.lists(st.integers(0, 400), max_size=20), st.integers(1, 900))
