@@ -115,6 +115,17 @@ class Writer:
     `put`, `delete`, `flush`, `collect` and `close` run on the owner's thread, the rest on the writer thread.
     """
 
+    # For speed: CPython is slower with 30 or more attributes in `__dict__`.
+    __slots__ = (
+        "__dict__", "__weakref__", "_checks_completed", "_checks_requested", "_current", "_deletions",
+        "_directory", "_due", "_file", "_filesystem", "_finished", "_group_bytes", "_interval_ns",
+        "_is_closing", "_is_idle", "_is_pausing", "_is_unlinked", "_jobs", "_lock", "_monotonic_ns",
+        "_notify", "_packer", "_reserve_bytes", "_reserved", "_retry_s", "_saved_bytes", "_saved_segment",
+        "_segment", "_thread", "_waiting", "_waits_for_flush", "_waits_for_iteration", "bytes_durable",
+        "bytes_put", "bytes_written", "commits", "commits_ns", "committed", "failure", "latencies_ns",
+        "on_failure", "on_saving", "state",
+    )  # fmt: skip
+
     def __init__(
         self, directory: Path, *, filesystem: FileSystem, settings: LogSettings, notify: Notify
     ) -> None:

@@ -75,9 +75,9 @@ class RequestQueue:
         """Return whether any request is waiting to be sent."""
         return bool(self._reads or self.urgent or self.inquiries or self.probe_device)
 
-    def has_reads(self) -> bool:
-        """Return whether a scan's request is waiting to be sent."""
-        return bool(self._reads)
+    def can_fill(self) -> bool:
+        """Return whether the queued reads can use all of the session's capacity."""
+        return len(self._reads) >= self._session.in_flight_max
 
     def levels(self) -> tuple[Level, ...]:
         """Return the depths and limits of the read, command and in-flight queues."""

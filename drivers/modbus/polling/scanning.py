@@ -134,15 +134,16 @@ class Scanning:
         Journaling and publishing several batches together is much cheaper. Only continuous scans wait, and
         only while devices respond quickly and other reads keep the link busy.
         """
-        job = events[0].token if len(events) == 1 and events[0].__class__ is Response else None
-        may_wait = (
-            isinstance(job, ReadJob)
-            and job.scan.is_continuous
-            and not job.is_named
-            and now_ns - job.sent_ns < GATHER_NS // 2
-            and 0 < len(self._ended) < GATHERED_SCANS
-            and self._queue.has_reads()
-        )
+        may_wait = 0 < len(self._ended) < GATHERED_SCANS and self._queue.can_fill()
+        for event in events if may_wait else ():
+            job = event.token
+            may_wait &= (
+                event.__class__ is Response
+                and isinstance(job, ReadJob)
+                and job.scan.is_continuous
+                and not job.is_named
+                and now_ns - job.sent_ns < GATHER_NS // 2
+            )
         if not may_wait:
             self.advance()
         elif self.advance_by_ns is None:

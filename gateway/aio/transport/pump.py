@@ -113,6 +113,16 @@ class Pump(Receiver):
     half-working link.
     """
 
+    # For speed: CPython is slower with 30 or more attributes in `__dict__`.
+    __slots__ = (
+        "_acknowledged_bytes", "_backlog", "_clock", "_drain_poll_s",
+        "_drain_wait_s", "_is_closed", "_is_datagram", "_is_drain_due", "_is_gathering", "_is_paused",
+        "_is_reading_paused", "_is_wake_due", "_loop", "_may_send", "_on_ending", "_on_first_data",
+        "_on_made", "_on_send_progress", "_owner", "_reason", "_received_before", "_reports_drain",
+        "_session", "_socket", "_spent_ns", "_timer", "_traffic", "_transport", "close_cause", "error",
+        "lost",
+    )  # fmt: skip
+
     def __init__(
         self,
         owner: Owner,

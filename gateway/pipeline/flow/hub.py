@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from gateway.pipeline.flow.expressions import BlockExpressions
 
 
+_HISTORY: Final = Cause.HISTORY  # looking up an enum member is slow in Python 3.11
 HOLD_NS_MAX: Final = 20_000_000
 
 
@@ -48,6 +49,17 @@ class Hub:
     It updates the image and the calculated tags. `StreamReports` decides what is reported, `Sequencer`
     numbers and journals the reports, and `Ageing` changes the quality of values that are no longer read.
     """
+
+    # For speed: CPython is slower with 30 or more attributes in `__dict__`.
+    __slots__ = (
+        "__dict__", "__weakref__", "_ageing", "_clock", "_deadbands", "_expressions", "_frozen", "_held_ns",
+        "_is_putting_windows", "_journal", "_late_calculation", "_manual_values", "_marks_time",
+        "_message_parts", "_overrides", "_reports", "_sequencer", "_set_alarm", "_spans", "_timed", "_urgent",
+        "abandon_scans", "counters", "delivered_streams", "each_second", "image", "messages", "needs_scan",
+        "offline_reason", "on_commit", "pace", "read_in_parts", "report_clock", "report_state", "resend",
+        "resettable_counters", "source_times", "staleness", "supplied", "take_throttled_count", "throttle",
+        "unsynchronised_ns", "virtual", "windows",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -326,7 +338,7 @@ class Hub:
         skipped = [
             column
             for part in parts
-            if late is not None and part.layout is batch.layout and part.cause is Cause.HISTORY
+            if late is not None and part.layout is batch.layout and part.cause is _HISTORY
             for column in (late.skipped(part) if part.is_late else part.columns or ())
         ]
         message = join_message(batch, parts, skipped)
@@ -387,7 +399,7 @@ class Hub:
         """Pass a batch to the image, the streams and the tags that are calculated from it."""
         if self._message_parts is not None:
             self._message_parts.append(batch)
-        if batch.cause is Cause.HISTORY:  # historical values must not change the current state
+        if batch.cause is _HISTORY:  # historical values must not change the current state
             self.counters.batches += 1
             self.counters.values += len(batch.values)
             parts = *self._deadbands.release(batch), batch

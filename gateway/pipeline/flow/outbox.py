@@ -94,6 +94,16 @@ class Outbox:
     it. The outbox never has the only copy: records that leave the window are read from the journal.
     """
 
+    # For speed: CPython is slower with 30 or more attributes in `__dict__`.
+    __slots__ = (
+        "__dict__", "__weakref__", "_ahead", "_awaits_commit", "_background", "_busy_reader", "_chunk",
+        "_committed", "_credit", "_cursor", "_fail", "_holes", "_is_journal_working", "_last", "_on_commit",
+        "_on_filled", "_open_reader", "_replay", "_start", "_tail", "_tail_values", "_taken", "_unread",
+        "_unwritten", "_wake", "_withheld", "counts", "downsampled_values", "in_flight", "is_compressing",
+        "is_followed", "is_online", "is_paused", "may_preload", "offered", "rename", "replayed", "sent",
+        "sent_bytes", "spilled", "stored", "thinning", "traffic",
+    )  # fmt: skip
+
     def __init__(
         self,
         *,

@@ -139,6 +139,7 @@ _SURROGATE_TEXT: Final = 2  # msgpack extension: text with lone surrogates
 _SURROGATE_STRUCTURE: Final = (
     3  # msgpack extension: a structure with lone surrogates in a key, stored as pairs
 )
+_HISTORY: Final = Cause.HISTORY  # looking up an enum member is slow in Python 3.11
 LAYOUT_ID_BYTES: Final = 4
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -191,7 +192,7 @@ def encode_batch(batch: Batch, layout_id: bytes, copied: frozenset[int] | None =
     The history ignores the columns in `copied`.
     """
     values: tuple[Any, ...] = batch.values
-    is_history = batch.cause is Cause.HISTORY
+    is_history = batch.cause is _HISTORY
     rest: tuple[object, ...] = (
         (batch.missing, True) if is_history else (batch.missing,) if batch.missing else ()
     )

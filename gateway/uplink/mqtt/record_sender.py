@@ -20,6 +20,7 @@ from gateway.pipeline.flow.uplink import Route, Routes
 from gateway.uplink.mqtt.retained import RetainedTopics
 from gateway.uplink.undeliverable import UndeliverableRecords, drop_unrouted
 
+_HISTORY: Final = Cause.HISTORY  # looking up an enum member is slow in Python 3.11
 OVERHEAD_BYTES: Final = 10  # overhead per message, in addition to topic and payload
 
 
@@ -94,7 +95,7 @@ class RecordSender:
         blocks: list[_Block] = []
         for entry in entries:
             before, batch, is_urgent = len(blocks), entry.batch, self._feed.is_urgent(entry)
-            is_past = entry.is_historical or batch.cause is Cause.HISTORY
+            is_past = entry.is_historical or batch.cause is _HISTORY
             try:
                 routes = self.routes(entry.stream, batch.layout)
                 if not routes:  # spares most records the call
@@ -126,7 +127,7 @@ class RecordSender:
         if len(block.messages) == 1 < len(self._blocks) and not (route.retain or self.refused_topics):
             return self._send_single_messages(messages, room_bytes, qos)
         # A retained message must be the current value, so history is not retained.
-        retain = route.retain and server.retain_available and entry.batch.cause is not Cause.HISTORY
+        retain = route.retain and server.retain_available and entry.batch.cause is not _HISTORY
         waiting = block.messages[block.sent : block.sent + messages]
         store = self._store if self.refused_topics else None
         if store is not None:

@@ -65,6 +65,16 @@ def _nothing_announced(_feed: UplinkFeed) -> tuple[Mapping[str, bytes], Discover
 class MqttUplink:
     """The MQTT implementation of `Owner` and `Uplink`. Unacknowledged records remain in the journal."""
 
+    # For speed: CPython is slower with 30 or more attributes in `__dict__`.
+    __slots__ = (
+        "__dict__", "__weakref__", "_announcements", "_announcing", "_check_timer", "_clock",
+        "_command_subscriptions", "_connect_sent_ns", "_documents", "_feed", "_flow", "_hangups",
+        "_idle_check_ns", "_is_connected", "_is_v5", "_messages", "_monitor", "_on_command", "_password",
+        "_password_ends_ns", "_records", "_rejections", "_retained", "_scheduler", "_send_timer", "_store",
+        "_subscriptions", "_undeliverable", "_values", "connections", "counters", "endpoint", "name",
+        "rule_counts", "session",
+    )  # fmt: skip
+
     def __init__(
         self,
         *,

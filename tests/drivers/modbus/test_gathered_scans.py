@@ -23,7 +23,7 @@ class TimingSink(RecordingSink):
         return super().put_all(batches)
 
 
-def poll(*, scan="continuous", devices=30, delay_s=0.0001, responses=100, wait_s=0.0):
+def poll(*, scan="continuous", devices=30, delay_s=0.0001, responses=100, wait_s=0.0, depth=1):
     """Poll devices that number their responses and then fall silent. Stop `wait_s` after that."""
     units = range(1, devices + 1)
     plc, sink, silent = Plc(*units), TimingSink(), asyncio.Event()
@@ -40,19 +40,21 @@ def poll(*, scan="continuous", devices=30, delay_s=0.0001, responses=100, wait_s
         await asyncio.sleep(wait_s)
 
     plc.reply, plc.delay_s = reply, delay_s
-    site = f"links: {{plc: {{driver: modbus, host: 10.0.0.1}}}}\nscan: {{normal: {scan}}}\ndevices:\n"
+    site = f"links: {{plc: {{driver: modbus, host: 10.0.0.1, max_in_flight: {depth}}}}}\n"
+    site += f"scan: {{normal: {scan}}}\ndevices:\n"
     for unit in units:
         site += f'  d{unit}: {{link: plc, unit: {unit}, tags: {{a: {{at: "hr:0", type: uint16}}}}}}\n'
     driven(site, script, plc=plc, shown=sink)
-    assert [batch.values[0] for batch in sink.batches] == list(range(1, responses + 1))
+    numbers = [batch.values[0] for batch in sink.batches]
+    assert (numbers if depth == 1 else sorted(numbers)) == list(range(1, responses + 1))
     return sink
 
 
 @pytest.mark.parametrize("responses", [100, 101])
-@pytest.mark.parametrize("wait_s", [0, 0.2])
-def test_no_result_is_held_back_by_a_silent_device_or_lost_at_a_stop(responses, wait_s):
-    sink = poll(responses=responses, wait_s=wait_s)
-    assert 1 < sink.largest_group <= GATHERED_SCANS
+@pytest.mark.parametrize(("wait_s", "depth"), [(0, 1), (0.2, 1), (0.2, 4)])
+def test_no_result_is_held_back_by_a_silent_device_or_lost_at_a_stop(responses, wait_s, depth):
+    sink = poll(responses=responses, wait_s=wait_s, depth=depth)
+    assert 1 < sink.largest_group < GATHERED_SCANS + depth
     assert max(sink.delays_ns) <= GATHER_NS + MS
 
 

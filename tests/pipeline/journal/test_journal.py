@@ -393,6 +393,25 @@ def test_append_all_stores_the_same_as_separate_appends(together: int) -> None:
     assert expected == other
 
 
+def test_append_all_counts_mixed_streams_like_separate_appends() -> None:
+    def backlogs(together):
+        bench = Bench(FaultyFileSystem())
+        cursors = [bench.cursor(streams, streams=streams) for streams in ("a", "b", "ab")]
+        batches = [
+            (Batch(layout=LAYOUT, values=(seq, 1), received_ns=0, epoch=1, seq=seq), stream)
+            for seq, stream in enumerate("aaabbab" * 3, start=1)
+        ]
+        for first in range(0, len(batches), together):
+            bench.journal.append_all(batches[first : first + together], lane=N)
+        return [
+            (cursor.accepted, cursor.backlog.records, part.after, part.upto, part.records, part.plain_bytes)
+            for cursor in cursors
+            for part in cursor.backlog.slices
+        ]
+
+    assert backlogs(9) == backlogs(1) != []
+
+
 def test_closed_reader_resumes_at_its_position() -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor()

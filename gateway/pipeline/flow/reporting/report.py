@@ -7,7 +7,7 @@ import functools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress
 from operator import eq, itemgetter, ne
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -25,6 +25,10 @@ class ReportOn(enum.Enum):
     CHANGE = "change"  # the value moved beyond its deadband since the last report, or its quality changed
     SCAN = "scan"  # every time the value is read
     BEND = "bend"  # the trend bends at this value: see `bends.py`
+
+
+_EVENT: Final = Kind.EVENT  # looking up an enum member is slow in Python 3.11
+_ON_SCAN: Final = ReportOn.SCAN
 
 
 class ReportPolicy(msgspec.Struct, frozen=True):
@@ -127,14 +131,14 @@ class Reporter:
 
     def offer(self, batch: Batch, now_ns: int) -> Batch | None:
         """Return the part of `batch` to report now as a new batch, or None if there is nothing to report."""
-        if batch.kind is Kind.EVENT:
+        if batch.kind is _EVENT:
             return self._events(batch, now_ns)
         latest = self._latest
         if batch.columns is not None:
             return self._offer_part(batch, batch.columns, now_ns)
         if self._pick is not None:
             batch = self._select_rows(batch)
-        if latest is None or self._policy.on is ReportOn.SCAN:
+        if latest is None or self._policy.on is _ON_SCAN:
             self._latest = batch
             if self._throttle_ns and self._deferred:  # this scan replaces the deferred one
                 self.throttled_values += len(batch.values)
@@ -186,7 +190,7 @@ class Reporter:
             self._withheld_after = latest
             return None
         self._latest = batch
-        is_each_scan = self._policy.on is ReportOn.SCAN
+        is_each_scan = self._policy.on is _ON_SCAN
         if self._throttle_ns:
             replaced = set(self._deferred).intersection(rows.values())
             self.throttled_values += sum(
@@ -208,7 +212,7 @@ class Reporter:
             return None
         ready: list[int] = []
         if self._deferred:
-            is_each_scan = self._policy.on is ReportOn.SCAN
+            is_each_scan = self._policy.on is _ON_SCAN
             if is_each_scan and batch.part is None:
                 return self._send_all(batch, now_ns)
             changed = self._deferred if is_each_scan else self._changed_rows(batch)

@@ -68,6 +68,16 @@ class Lane:
     except for `log.segments`.
     """
 
+    # For speed: CPython is slower with 30 or more attributes in `__dict__`.
+    __slots__ = (
+        "__dict__", "__weakref__", "_boot_id", "_boots", "_clock", "_counts", "_elapsed_base_ns",
+        "_inventory_updated_at", "_maintained_ns", "_newest", "_on_loss", "_saved_low", "_saved_ns",
+        "_segment_elapsed_ns", "_settings", "copies", "cursor_table", "cursors", "data_end", "definitions",
+        "deleted_segments", "epoch", "inventory", "is_changed", "is_precise", "is_save_due", "keeps_history",
+        "limits", "log", "pinned", "priority", "records", "segment_indexes", "sizes", "startup", "thinning",
+        "totals", "trimming",
+    )  # fmt: skip
+
     def __init__(
         self,
         priority: Priority,
