@@ -12,6 +12,7 @@ from typing import Final
 YOUNG_MAX: Final = 10_000
 """The generation 0 threshold. Thousands of values are in flight at a time, and none forms a reference cycle.
 """
+_UNFROZEN_MAX: Final = 25_000  # this many objects take only a few milliseconds to scan
 _NEVER: Final = 1 << 30
 
 
@@ -42,14 +43,16 @@ class LongLived:
         self._frozen_max = 0  # number of frozen objects above which all are unfrozen and collected
 
     def freeze(self) -> None:
-        """Collect garbage and freeze all remaining objects.
+        """Collect garbage and freeze the remaining objects, unless a reload has added only a few.
 
         A replaced configuration leaves a few frozen reference cycles. They are collected only once the frozen
         count has grown by a quarter, so that small changes stay cheap. The first call collects only young
         objects: a full collection would take 5 % of the start time to free about a hundred more.
         """
         gc.collect(2 if self._frozen_max else 0)
-        gc.freeze()
+        # Freezing also catches open connections, whose memory would then stay in use after they close.
+        if not self._frozen_max or len(gc.get_objects()) > _UNFROZEN_MAX:
+            gc.freeze()
         if self._frozen_max and gc.get_freeze_count() > self._frozen_max:
             gc.unfreeze()
             gc.collect()

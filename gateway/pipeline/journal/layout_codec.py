@@ -196,6 +196,8 @@ class Layouts:
                 self._reconstructed.pop(key, None)
                 changed.append(layout)
         self._used = used
+        for layout in self._contents.keys() - self._live.values():  # replaced by an equal layout
+            del self._contents[layout]
         return changed
 
     def register(self, layout: Layout) -> tuple[bytes, bytes]:

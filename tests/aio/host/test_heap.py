@@ -32,7 +32,7 @@ gc.collect()
 found["later"], found["replaced"] = later() is not None, replaced() is not None
 settle()
 found["replaced, after a small reload"] = replaced() is not None
-more = [Node() for _ in range(gc.get_freeze_count() // 3)]
+more = [Node() for _ in range(30_000 + gc.get_freeze_count() // 3)]
 settle()
 found["replaced, after a large one"] = replaced() is not None
 found["walked through again"] = any(one is more[0] for one in gc.get_objects())
@@ -53,3 +53,9 @@ def test_long_lived_objects_stay_frozen_until_a_large_reload() -> None:
         "replaced, after a large one": False,
         "walked through again": False,
     }
+
+
+def test_small_reload_does_not_freeze_open_connections() -> None:
+    steps = "settle(); open_now = [Node()]; settle(); closed = dropped(open_now.pop()); settle()"
+    script = f"{SCRIPT.partition('found = ')[0]}{steps}\nassert closed() is None"
+    subprocess.run([sys.executable, "-c", script], check=True)

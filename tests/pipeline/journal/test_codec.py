@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import sys
 from typing import Literal
 
 import msgspec
@@ -185,3 +186,12 @@ def test_released_versions_read_history_values_as_interrogation_values() -> None
     assert codec.thin_batch(body, lambda _: ([0], (3,))) is not None
     thinned = codec.thin_batch(body, lambda _: ([0], (3,))) or b""
     assert codec.decode_batch(Entry(5, (3, 7), 1, 9, thinned, 0), layout).cause is Cause.HISTORY
+
+
+def test_layout_is_released_when_a_reload_replaces_it_with_an_equal_one() -> None:
+    layouts, first = Layouts(), layout_with(site="north")
+    references = sys.getrefcount(first)
+    layouts.use([first])
+    layouts.use([layout_with(site="north")])
+    remaining = sys.getrefcount(first)
+    assert remaining == references
