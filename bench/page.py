@@ -82,7 +82,7 @@ def render_blocks(results: Results) -> dict[str, str]:
         "release": _table(["compared with release", *RELEASE], [[rows["previous release"].note, *release]]),
         "history": _table(["", "gateway", "VictoriaMetrics", "ratio"], history),
         "operations": _table(["", "time", "compared with", "ratio"], operations),
-        "backlog": f"A backlog drains into PostgreSQL at {backlog_rate} values/s, besides the live values.",
+        "backlog": f"A backlog drains into PostgreSQL at {backlog_rate} values/s, without live values.",
         "costs": _table(["part", "added to", "memory, MB", "start-up CPU, s", "CPU, % of a core"], costs),
         "machine": f"The tables were measured with {results.machine}.",
     }

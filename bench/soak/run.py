@@ -28,6 +28,7 @@ from bench.soak.sampling import take_sample
 from bench.soak.verdict import Sample, find_trends
 from gateway.aio.clock import SystemClock
 from gateway.api.users.store import Role, UserStore
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.config.values import duration_ns
 from gateway.core.clock import TrustedClock
@@ -52,7 +53,8 @@ SMALL_LIMITS: Final = (
     ("areas/ward-and-radiology.yaml", "keep: 1h\n  max: 500MB", "keep: 5m\n  max: 16MB"),
 )
 RELOAD_CHANGES: Final = (("timeout: 3s", "timeout: 4s"), ("high: 95", "high: 87"))  # a link and an alarm
-ALWAYS_ON: Final = frozenset({"hl7", "dicom"})  # these senders keep unaccepted documents only while they run
+# Switching these off would lose their documents. The FHIR server is cut off by a proxy instead.
+ALWAYS_ON: Final = frozenset({"hl7", "dicom", "fhir"})
 
 
 class Soak:
@@ -76,7 +78,7 @@ class Soak:
             witness=self.checker,
             directory=directory,
             step_ns=demo.STEP_NS,
-            message_every_ns=demo.MESSAGE_EVERY_NS // 2,  # fills SQLite's write-ahead log in the warm-up
+            message_every_ns=demo.MESSAGE_EVERY_NS // 3,  # fills the FHIR client's cache during the warm-up
             image_every_ns=demo.IMAGE_EVERY_NS,
         )
         self._client = GatewayClient(f"http://{self._site.http}", timeout_s=TIMEOUT_S)
@@ -88,10 +90,14 @@ class Soak:
         """Run all cycles, then wait for the values and documents that are still due."""
         with broker(self._directory) as mosquitto, closing(self._client), ExitStack() as processes:
             # Only the gateway loses the broker, so that the checker sees every message.
-            proxy = FaultProxy(mosquitto.port)
-            await proxy.repair()
             port = dict(self._site.uplinks["broker"].model)["url"].address.port
-            self._edit("gateway.yaml", f"{HOST}:{port}", f"{HOST}:{proxy.port}")
+            documents = self._site.section(DocumentsSpec)
+            assert documents is not None
+            fhir_port = dict(documents.destinations["records"].model)["url"].host.port
+            proxies = [
+                await self._insert_proxy("gateway.yaml", port, target=mosquitto.port),
+                await self._insert_proxy("areas/ward-and-radiology.yaml", fhir_port, target=fhir_port),
+            ]
             async with self._group as group:
                 self._tasks["checker"] = group.create_task(self._check_messages(mosquitto.port))
                 for name in simulators_of(self._site):
@@ -100,7 +106,7 @@ class Soak:
                 visits = visitor.visit_console(url, self.counts, round_s=self._cycle_s / 5)
                 observers = group.create_task(visits), group.create_task(self._sample())
                 for cycle in range(self._cycles):
-                    await asyncio.gather(self._disturb(cycle, proxy), asyncio.sleep(self._cycle_s))
+                    await asyncio.gather(self._disturb(cycle, proxies), asyncio.sleep(self._cycle_s))
                     print(f"cycle {cycle + 1} of {self._cycles}: {self.checker.values}", flush=True)
                 for task in observers:
                     task.cancel()
@@ -111,7 +117,14 @@ class Soak:
                 await asyncio.to_thread(processes.close)
                 for task in self._tasks.values():
                     task.cancel()
-            await proxy.close()
+            for proxy in proxies:
+                await proxy.close()
+
+    async def _insert_proxy(self, file: str, port: int, *, target: int) -> FaultProxy:
+        proxy = FaultProxy(target)
+        await proxy.repair()
+        self._edit(file, f"{HOST}:{port}", f"{HOST}:{proxy.port}")
+        return proxy
 
     def _start_processes(self, stack: ExitStack) -> str:
         """Start the gateway and its console, and return the console's URL."""
@@ -140,19 +153,21 @@ class Soak:
                     self.checker.on_message(message.topic, message.payload)
                 await asyncio.sleep(0.1)
 
-    async def _disturb(self, cycle: int, proxy: FaultProxy) -> None:
-        """Cut off the broker and half of the devices, and reload during the outage and after it."""
+    async def _disturb(self, cycle: int, proxies: list[FaultProxy]) -> None:
+        """Cut off the servers and half of the devices, and reload during the outage and after it."""
         devices = sorted(simulators_of(self._site).keys() - ALWAYS_ON)[cycle % 2 :: 2]
         pause_s = self._cycle_s * OUTAGE_SHARE
         await asyncio.sleep(pause_s)
-        await proxy.block(Fault.HANG if cycle % 3 == 2 else Fault.REFUSE)
+        for proxy in proxies:
+            await proxy.block(Fault.HANG if cycle % 3 == 2 else Fault.REFUSE)
         for name in devices:
             self._tasks[name].cancel()
         await asyncio.gather(self._reload(), asyncio.sleep(pause_s))
         await asyncio.wait([self._tasks[name] for name in devices])
         for name in devices:
             self._start_simulator(name)
-        await proxy.repair()
+        for proxy in proxies:
+            await proxy.repair()
         self.counts.update({"broker outages": 1, "device outages": len(devices)})
         await asyncio.sleep(2 * pause_s)
         await self._reload()

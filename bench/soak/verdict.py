@@ -1,13 +1,14 @@
 """Decides whether the resources that a soak test sampled have levelled off.
 
 The first third of the run is warm-up. The last third is compared with the middle third: by medians, so that
-short peaks during outages do not count, but disk use by its maximum, because retention makes it a sawtooth.
+short peaks during outages do not count. Disk use is compared by its 90th percentile, because retention makes
+it a sawtooth.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from statistics import median
+from statistics import median, quantiles
 from typing import Final, NamedTuple
 
 Sample = Mapping[str, Mapping[str, float]]  # resource → process or directory → amount
@@ -57,6 +58,6 @@ def find_trends(samples: Sequence[Sample]) -> list[Trend]:
     trends = []
     for resource, owner in sorted(series):
         amounts = [[sample[resource].get(owner, 0) for sample in part] for part in thirds]
-        levels = [max(part) if resource == DISK else median(part) for part in amounts]
+        levels = [quantiles(part, n=10)[-1] if resource == DISK else median(part) for part in amounts]
         trends.append(Trend(resource, owner, *levels))
     return trends
