@@ -17,11 +17,11 @@ ARG EXTRAS=opcua,can,s7,openid,dicom,storage,nats,fleet,postgres,kafka,sunspec
 WORKDIR /source
 # The libraries come first, so that their layer stays cached when only the gateway changes. All are hash-checked wheels.
 COPY pyproject.toml ./
-COPY locks/build.txt locks/package.txt locks/
+COPY locks/build.txt locks/manual.txt locks/package.txt locks/
 COPY script/components script/
 RUN export PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 \
     && python3 -m venv /tools \
-    && /tools/bin/pip install --quiet --require-hashes -r locks/build.txt \
+    && /tools/bin/pip install --quiet --require-hashes -r locks/build.txt -r locks/manual.txt \
     && /tools/bin/python script/components lock "$EXTRAS" \
         "$(python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')" >/tools/lock.txt \
     && python3 -m venv --without-pip /opt/edge-gateway \
@@ -29,7 +29,8 @@ RUN export PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 \
         --no-deps --no-compile -r /tools/lock.txt
 COPY . .
 # The modules are compiled now, because the root file system is read-only later.
-RUN /tools/bin/python -m hatchling build --target wheel --directory /wheel \
+RUN /tools/bin/python -m script.manual_site \
+    && GATEWAY_MANUAL_SITE=/source/build/manual /tools/bin/python -m hatchling build --target wheel --directory /wheel \
     && /tools/bin/pip --python /opt/edge-gateway/bin/python install --quiet --no-deps --no-index --no-compile /wheel/*.whl \
     && python3 -m compileall -q -j 0 --invalidation-mode unchecked-hash /opt/edge-gateway/lib \
     && chmod -R a+rX /opt/edge-gateway

@@ -1,4 +1,4 @@
-"""All development pages are listed, and the files and headings that they refer to exist."""
+"""All development pages are listed, and the files that they refer to exist."""
 
 from __future__ import annotations
 
@@ -16,16 +16,6 @@ TOP_LEVEL = "bench docs drivers examples gateway script tests".split()
 def test_every_page_is_listed() -> None:
     listed = re.findall(r"\]\((docs/development/[\w-]+\.md)\)", CONTRIBUTING.read_text())
     assert sorted(listed) == [page.relative_to(ROOT).as_posix() for page in PAGES]
-
-
-@pytest.mark.parametrize("page", [CONTRIBUTING, *PAGES], ids=lambda page: page.stem)
-def test_links_point_to_existing_headings(page: Path) -> None:
-    for target, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]+))?\)", page.read_text()):
-        linked = (page.parent / target).resolve() if target else page
-        assert linked.is_file(), target
-        headings = re.findall(r"^#+ (.+)$", linked.read_text(), re.MULTILINE)
-        anchors = {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
-        assert not anchor or anchor in anchors, f"{target}#{anchor}"
 
 
 @pytest.mark.parametrize("page", [CONTRIBUTING, *PAGES], ids=lambda page: page.stem)

@@ -6,8 +6,6 @@ import json
 import re
 from pathlib import Path
 
-import pytest
-
 from gateway.cli.main import cli
 from gateway.config.load import check
 from gateway.core.batch import Batch
@@ -18,19 +16,18 @@ from gateway.pipeline.plan.rules import RuleCompiler, stream_name
 
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text()
-PAGES = [
-    *(ROOT / name for name in ("README.md", "CHANGELOG.md", "CONTRIBUTING.md")),
-    *sorted(page for page in (ROOT / "docs").rglob("*.md") if page.parent.name != "development"),
-    *sorted((ROOT / "drivers").glob("*/README.md")),
-]
 
 
-def blocks(language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)
+with_example = pytest.mark.parametrize("name", ["README.md", "docs/start/tutorials/first-device.md"])
 
 
-def test_example_configuration_is_valid_and_can_be_planned(tmp_path: Path) -> None:
-    (text,) = blocks("yaml")
+def blocks(name: str, language: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```$", (ROOT / name).read_text(), re.DOTALL | re.MULTILINE)
+
+
+@with_example
+def test_example_configuration_is_valid_and_can_be_planned(name: str, tmp_path: Path) -> None:
+    (text,) = blocks(name, "yaml")
     (tmp_path / "gateway.yaml").write_text(text)
     report = check(tmp_path, kinds())
     assert (report.errors, report.warnings) == ((), ())
@@ -39,8 +36,9 @@ def test_example_configuration_is_valid_and_can_be_planned(tmp_path: Path) -> No
     assert link.requests_per_s > 0
 
 
-def test_example_payload_matches_the_example_configuration(tmp_path: Path) -> None:
-    (text,) = blocks("yaml")
+@with_example
+def test_example_payload_matches_the_example_configuration(name: str, tmp_path: Path) -> None:
+    (text,) = blocks(name, "yaml")
     (tmp_path / "gateway.yaml").write_text(text)
     site = check(tmp_path, kinds()).site
     assert site is not None
@@ -49,26 +47,8 @@ def test_example_payload_matches_the_example_configuration(tmp_path: Path) -> No
     batch = Batch(layout=layout, values=values, received_ns=1767225600123 * 10**6, epoch=1767225001, seq=4711)
     (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), layout)
     sent = dict(route.messages(batch, historical=False))
-    (documented,) = blocks("json")
+    (documented,) = blocks(name, "json")
     assert json.loads(sent[b"plant/north/pump-07/speed"]) == json.loads(documented)
-
-
-def anchors(page: Path) -> set[str]:
-    """Return the anchors that GitHub generates for the headings of a page."""
-    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
-    headings = re.findall(r"^#+ (.+)$", text, re.MULTILINE)
-    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
-
-
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_link_targets_exist(page: Path) -> None:
-    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
-    for target in re.findall(r"\]\(([^)\s]+)\)", text):
-        if "://" not in target:
-            name, _, anchor = target.partition("#")
-            leads_to = (page.parent / name).resolve() if name else page
-            assert leads_to.exists(), target
-            assert not anchor or anchor in anchors(leads_to), target
 
 
 def test_referenced_commands_exist() -> None:

@@ -20,7 +20,11 @@ def manual_index() -> Path | None:
         Path("/usr", _MANUAL),  # the Debian package
     )
     return next(
-        (path / "README.md" for path in candidates if (path / "docs/connect/commissioning.md").is_file()),
+        (
+            path / "docs/README.md"
+            for path in candidates
+            if (path / "docs/connect/commissioning.md").is_file()
+        ),
         None,
     )
 

@@ -17,6 +17,12 @@ _YAML: Final = re.compile(r"\{[^{}]*: |\{\}|\w\.md\b")
 _SENTENCE_END: Final = re.compile(r"(?<=\.) (?=[A-Z`“])")
 
 
+def manual_page(description: str) -> str:
+    """Return the file name of the manual's page that a description names, or an empty string."""
+    match = re.search(r"[\w-]+\.md\b", description)
+    return match[0] if match else ""
+
+
 def form_help(description: str, labels: Mapping[str, str], *, has_rows: bool, is_secret: bool) -> str:
     """Return a description with labels instead of keys, and without YAML or names of manual pages.
 

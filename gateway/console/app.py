@@ -41,6 +41,7 @@ from gateway.api.web.server_tls import NoCertificateError, ServerTls
 from gateway.api.web.web_connection import connected_ns
 from gateway.console.certificate_pages import CertificatePages
 from gateway.console.frame import Frame
+from gateway.console.help_pages import HelpPages
 from gateway.console.history_csv import history_csv
 from gateway.console.live import LiveTabs
 from gateway.console.local_routes import OWN_ROUTES
@@ -104,6 +105,7 @@ class ConsoleApp:
             *CertificatePages(tls, self.gateway, self.visitors).routes(),
             Route("/api/v1/{path:path}", self._api, methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
             *(Route(page.path, self._page(page)) for page in self._parts.routed),
+            *HelpPages(self._frame, self.visitors).routes(),
             Route("/{path:path}", self._not_found),
         )
         error_handlers = dict.fromkeys(

@@ -2,6 +2,16 @@
 
 from __future__ import annotations
 
+from typing import Final
+
+# The manual is static, so its pages may neither call the API nor submit forms.
+HELP_POLICY: Final = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+    "form-action 'none'; base-uri 'none'; frame-ancestors 'none'"
+)
+# SVG diagrams have inline styles, and never need scripts.
+PICTURE_POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; sandbox"
+
 
 def content_policy(*, style_nonce: str = "") -> str:
     """Return the Content-Security-Policy header.

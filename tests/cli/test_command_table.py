@@ -167,4 +167,4 @@ def test_subcommands_of_shipped_features_are_in_their_groups():
 
 def test_the_help_names_the_first_steps_and_the_manual():
     assert "gateway init site" in help_sections()["Start here"]
-    assert invoke("--help").output.endswith(f"Manual: {ROOT / 'README.md'}\n")
+    assert invoke("--help").output.endswith(f"Manual: {ROOT / 'docs/README.md'}\n")

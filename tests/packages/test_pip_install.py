@@ -12,6 +12,7 @@ import sys
 import sysconfig
 import tarfile
 import venv
+import zipfile
 from pathlib import Path
 from urllib.parse import quote
 
@@ -69,6 +70,11 @@ def test_wheel_runs_demo_and_runs_plant_after_installing_suggested_extras(python
     assert advice, error_output
     environment.pip(*shlex.split(advice[1]))
     run_plant_demo(environment.gateway)
+
+
+def test_the_wheel_has_the_built_manual(python_files):
+    with zipfile.ZipFile(only_match(python_files, "*.whl")) as wheel:
+        assert "gateway/share/manual/assets/sections.js" in wheel.namelist()
 
 
 def test_the_sdist_has_nothing_that_git_ignores(python_files):

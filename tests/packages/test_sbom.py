@@ -218,3 +218,7 @@ def test_wheel_sbom_lists_every_requirement(python_files) -> None:
 @pytest.mark.parametrize(("files", "option"), [("python_files", "--wheel"), ("debian_files", "--fast")])
 def test_build_is_reproducible(files, option, request, tmp_path) -> None:
     assert digests(build(tmp_path, option)) == digests(request.getfixturevalue(files))
+
+
+def test_the_package_has_the_built_manual(unpacked) -> None:
+    assert (unpacked / "usr/share/doc/edge-gateway/html/index.html").is_file()

@@ -77,7 +77,7 @@ def test_every_link_in_the_manual_resolves(home: Path) -> None:
 
 
 def test_the_help_names_the_installed_manual(gateway, home: Path) -> None:
-    assert gateway("--help").stdout.endswith(f"Manual: {home / MANUAL}/README.md\n")
+    assert gateway("--help").stdout.endswith(f"Manual: {home / MANUAL}/docs/README.md\n")
 
 
 def test_the_examples_run(home: Path) -> None:

@@ -11,7 +11,7 @@ from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 from pydantic_core import core_schema
 
-from gateway.config.form_help import form_help
+from gateway.config.form_help import form_help, manual_page
 from gateway.config.form_hints import LINK_OVERRIDES, FormHints, hints_of
 from gateway.config.form_vocabulary import OTHER, STANDARD, default_label, group_titles
 from gateway.config.model import Model
@@ -65,6 +65,7 @@ class FormField(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     label: str
     shape: Shape
     help: str = ""
+    manual: str = ""  # the page of the manual that the help links to
     is_required: bool = False
     is_common: bool = False
     is_action: bool = False  # exactly one of the group's actions is written
@@ -209,6 +210,7 @@ class Shapes:
                         is_required=field.key in required,
                         is_common=field.key in common,
                         help=hints.help[field.key] if field.key in hints.help else _help(field, fields),
+                        manual=manual_page(field.help),
                         section="" if field.key in common else titles.get(field.key, OTHER),
                         is_override=titles.get(field.key) == LINK_OVERRIDES,
                     )

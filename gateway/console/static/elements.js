@@ -14,6 +14,11 @@ export function element(name, properties = {}, ...children) {
 /** Returns the nodes of a message or help text, in which pairs of backticks mark code. */
 export const richText = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? element("code", {}, part) : part));
 
+/** Returns a link to a topic of the manual. It opens a new tab, so that a form keeps its values. */
+export function helpLink(topic, text, properties = {}) {
+  return element("a", { href: `${document.body.dataset.base ?? ""}help?${new URLSearchParams({ topic })}`, target: "_blank", ...properties }, text);
+}
+
 /** Renders a diff from the API, with one figure per file. */
 export function differences(files) {
   const stateLabels = { new: "new", gone: "deleted", changed: "" };

@@ -2,7 +2,7 @@
 // A control with parts also has `find(path)`, which returns the field that should show an error at that path.
 
 import { button } from "./dialogs.js";
-import { element, richText } from "./elements.js";
+import { element, helpLink, richText } from "./elements.js";
 import { groupControl } from "./entry-group.js";
 import { choiceInput, commaInput, freeInput, isMapping, isScalar, isUnset, menuInput, newId, pairInput, secretInput, splitList, stateInput, textInput, tickInput, valueText } from "./entry-inputs.js";
 
@@ -174,9 +174,10 @@ function addPlainTextNote(node, id, kind) {
 }
 
 /** Adds the label, the help and the place for errors to a control whose input has `id`. */
-export function framed(control, { id, label, help = "", is_required: isRequired, is_lifted: isLifted, isRow }) {
+export function framed(control, { id, key, label, help = "", manual, is_required: isRequired, is_lifted: isLifted, isRow }) {
   const text = control.hasOwnHelp ? "" : [help, !isRow && control.remark].filter(Boolean).join(" ");
-  const helpNode = text ? element("p", { className: "help", id: `${id}-help` }, richText(text)) : null;
+  const more = manual ? [" ", helpLink(`${manual}/${key}`, "Learn more")] : null;
+  const helpNode = text ? element("p", { className: "help", id: `${id}-help` }, richText(text), more) : null;
   const error = element("p", { className: "error", id: `${id}-error` });
   const title = [label, isRequired ? element("span", { className: "optional" }, "required") : null];
   const className = isRow ? "visually-hidden" : null;

@@ -3,7 +3,7 @@
 import { editorUrl } from "./configuration-review.js";
 import { ask, button, openDialog, useStyles } from "./dialogs.js";
 import { edit } from "./draft.js";
-import { element, richText } from "./elements.js";
+import { element, helpLink, richText } from "./elements.js";
 import { faultElsewhere, faultText, sentence } from "./entry-faults.js";
 import { planEdit, planNew } from "./entry-plans.js";
 import { removeEntry } from "./entry-removal.js";
@@ -14,6 +14,13 @@ import { toJson } from "./json.js";
 const editorLink = (place) => element("a", { href: editorUrl(place) }, "Open the editor");
 const notice = (level, text, place) => element("p", { className: `notice ${level}` }, richText(sentence(text)), " ", place ? editorLink(place) : null);
 
+/** Returns the topic of the manual for a plan: its section of the configuration, and its driver or kind. */
+function helpTopic({ main: { entry, parent, choice }, driver }) {
+  const [section, , key, , tagKey] = entry?.path ?? parent;
+  if (key === "alarm" || tagKey === "alarm") return "alarm";
+  return `${key === "tags" ? key : section}/${choice?.driver ?? choice?.fixed?.driver ?? choice?.fixed?.kind ?? driver ?? ""}`;
+}
+
 class EntryForm {
   constructor(dialog, { forms, secrets }, plan) {
     Object.assign(this, { dialog, forms, secrets, plan, isEdited: false, isBusy: false, savedPath: null });
@@ -21,15 +28,18 @@ class EntryForm {
     this.test = plan.hasTest ? connectionTest((...args) => this.attempt(...args), (keys) => this.askAgain(keys)) : null;
     const save = element("button", { className: "main", disabled: Boolean(plan.readOnly) }, plan.saveLabel ?? "Save to draft");
     const remove = plan.removal && !plan.readOnly ? button("Remove …", () => this.remove(remove), "quiet danger") : null;
+    const currentHelp = () => helpLink(helpTopic(plan), "Help", { className: "button quiet" });
+    const help = currentHelp();
     this.node = element("form", { noValidate: true },
       plan.about ? element("p", { className: "hint" }, plan.about) : null,
       plan.readOnly ? notice("uncertain", plan.readOnly.read_only, plan.readOnly) : null,
       plan.notice ? notice("", plan.notice.text, plan.notice.place) : null,
       element("fieldset", { disabled: Boolean(plan.readOnly) }, plan.nodes), this.failures, this.test?.result,
-      element("div", { className: "dialog-actions" }, element("span", { className: "start actions" }, this.test?.button, remove), button("Cancel", () => dialog.close()), save));
+      element("div", { className: "dialog-actions" }, element("span", { className: "start actions" }, this.test?.button, remove, help), button("Cancel", () => dialog.close()), save));
     this.node.addEventListener("input", () => {
       this.isEdited = true;
       this.test?.clear();
+      help.href = currentHelp().href; // the protocol may have changed
     });
     this.node.addEventListener("submit", (event) => {
       event.preventDefault();

@@ -1,4 +1,4 @@
-// Decides what a form consists of. A plan is { title, about, nodes, parts(), main, hasTest, notice, readOnly, removal }.
+// Decides what a form consists of. A plan is { title, about, nodes, parts(), main, hasTest, notice, readOnly, removal, driver }.
 
 import { element } from "./elements.js";
 import { Part, menuField } from "./entry-part.js";
@@ -129,7 +129,7 @@ export async function planNew(form, { kind, path, preset = {} }) {
   if (kind === "tag") {
     const [{ shape, device }, entry] = await Promise.all([describe(forms, path), readEntry(path)]);
     const main = new Part(form, { parent: path, layout: "named", hasName: true, preset, inherited: tagDefaults(device), ...tagChoices(shape.values) });
-    return withCompanion(form, null, main, { title: `Add a tag to ${path[1]}`, readOnly: entry.read_only && entry });
+    return withCompanion(form, null, main, { title: `Add a tag to ${path[1]}`, driver: device.driver, readOnly: entry.read_only && entry });
   }
   const collection = collectionOf(forms, kind);
   if (!collection) throw new Error(`there is no form for ${kind}`);
@@ -167,6 +167,7 @@ export async function planEdit(form, { path, preset = {} }) {
   const subject = tag ? `${isTag ? "" : " of"} ${path[1]}/${path[3]}` : collection?.layout === "named" ? ` ${path.at(-1)}` : "";
   return withCompanion(form, collection, main, {
     title: `${exists || entry.exists ? "Edit" : "Add"} ${noun}${subject}`,
+    driver: device?.driver,
     about: content.chooser || tag ? "" : variant?.title || collection?.about,
     readOnly: !override && entry.read_only && entry,
     notice: override && { text: `This tag comes from the template or map ${device.value.use}. What you enter here applies only to ${path[1]}.`, place: tag },

@@ -1,0 +1,65 @@
+"""Maps the topics that the console's forms link to onto sections of the manual.
+
+A form's topic is `SECTION/DRIVER` or `SECTION/KIND`. A field's topic is `PAGE/KEY`, where PAGE is the file
+that its description names. If a topic is not listed, the console uses its first part.
+"""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+from typing import Final
+
+from script.manual_site.pages import Manual
+
+TOPICS: Final = {
+    "alarm": "docs/operate/alarms.md#conditions",
+    "commands": "docs/send/commands.md",
+    "devices": "docs/connect/commissioning.md",
+    "documents": "docs/hospitals/documents.md#routes",
+    "expose": "docs/reference/configuration.md#expose",
+    "gateway": "docs/reference/configuration.md#gateway",
+    "journal": "docs/operate/history.md",
+    "links": "docs/reference/configuration.md#links",
+    "notify": "docs/operate/alarms.md#email-webhooks-and-mqtt",
+    "publish": "docs/send/publishing.md",
+    "records": "docs/send/records.md",
+    "scan": "docs/reference/configuration.md#scan",
+    "tags": "docs/connect/tags.md",
+    "templates": "docs/connect/devices.md#templates",
+    "uplinks": "docs/reference/configuration.md#uplinks",
+    "uplinks/http": "docs/send/databases.md#http",
+    "uplinks/influx": "docs/send/databases.md#influxdb-and-victoriametrics",
+    "uplinks/kafka": "docs/send/databases.md#kafka",
+    "uplinks/mqtt": "docs/reference/configuration.md#kind-mqtt",
+    "uplinks/postgres": "docs/send/databases.md#postgresql",
+    "uplinks/sparkplug": "docs/send/sparkplug.md",
+    "alarms.md/alarm": "docs/operate/alarms.md#conditions",
+    "databases.md/table": "docs/send/databases.md#one-row-per-scan-in-your-own-table",
+    "publishing.md/home_assistant": "docs/send/publishing.md#home-assistant",
+    "publishing.md/template": "docs/send/publishing.md#templates",
+    "slow-lines.md/budget": "docs/send/slow-lines.md#budgets",
+    "slow-lines.md/on": "docs/send/slow-lines.md#swinging-door-compression",
+    "slow-lines.md/traffic": "docs/send/slow-lines.md#priorities",
+    "tags.md/expr": "docs/connect/tags.md#expressions",
+}
+# A driver's form links to the first of these headings that its README has, or else to the top.
+_DRIVER_ANCHORS: Final = {
+    "devices": (),
+    "documents": (),
+    "expose": ("server", "outstation", "the-gateway-as-a-server"),
+    "links": ("transports", "connections", "keys"),
+    "tags": ("addresses", "points", "tags", "tag", "types"),
+}
+
+
+def topics(manual: Manual) -> dict[str, str]:
+    """Return the page of each topic, with its anchor if there is one."""
+    found = dict(TOPICS)
+    for name, page in manual.pages.items():
+        path = PurePosixPath(name)
+        found[path.name] = manual.find(path.name) or name
+        if path.parts[0] == "drivers" and path.name == "README.md":
+            for section, anchors in _DRIVER_ANCHORS.items():
+                fragment = next((f"#{anchor}" for anchor in anchors if anchor in page.anchors), "")
+                found[f"{section}/{path.parent.name}"] = name + fragment
+    return found
