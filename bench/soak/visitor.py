@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import urllib.request
 from collections import Counter
@@ -13,6 +14,7 @@ from websockets.asyncio.client import connect
 from bench.operation.console import log_in
 
 NAME: Final = "erik"
+ROUNDS_PER_LOGIN: Final = 10  # a session without keyboard or mouse input expires
 TIMEOUT_S: Final = 120
 TREND: Final = "tag=campus/power&tag=water-tank/level&tag=boiler-1/flow_temp"
 PATHS: Final = (
@@ -32,8 +34,7 @@ PATHS: Final = (
 
 async def visit_console(url: str, counts: Counter[str], *, round_s: float) -> None:
     """Open all pages every `round_s` while receiving live values, until cancelled or a request fails."""
-    cookie = await asyncio.to_thread(log_in, url, NAME)
-    headers = {"Cookie": cookie, "Origin": url}
+    headers = {"Origin": url}
 
     def fetch(path: str) -> str:
         request = urllib.request.Request(f"{url}/{path}", headers=headers)
@@ -53,7 +54,9 @@ async def visit_console(url: str, counts: Counter[str], *, round_s: float) -> No
                     counts["live values"] += len(values) // 2
                 await tab.send('"seen"')
 
-    while True:
+    for number in itertools.count():
+        if number % ROUNDS_PER_LOGIN == 0:
+            headers["Cookie"] = await asyncio.to_thread(log_in, url, NAME)
         overview = await asyncio.to_thread(fetch, "")
         catalogue = int(overview.partition('data-catalogue="')[2].partition('"')[0])
         async with asyncio.TaskGroup() as group:
