@@ -29,6 +29,7 @@ pytest_plugins = [
     "tests.harness.port_shares",
     "tests.harness.process_state",
     "tests.harness.reporting",
+    "tests.harness.resuming",
     "tests.harness.scheduling",
 ]
 # These rigs contain complete tests that are shared by several storage engines.

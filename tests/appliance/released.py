@@ -63,13 +63,20 @@ documents:
 """
 
 
+def export_commit(commit: str, directory: Path) -> Path:
+    """Write all files of a commit to `directory`, and return it."""
+    directory.mkdir(exist_ok=True)
+    archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
+    subprocess.run(["tar", "-xC", directory], input=archive, check=True)
+    return directory
+
+
 def released_package(commit: str, *options: str) -> Path:
     """Return the package of a released commit, built once by its own `script/package` with `options`."""
     cached = cache_directory() / f"released-{commit}-python3.{sys.version_info[1]}.deb"
     if not cached.exists():
         with tempfile.TemporaryDirectory() as work:
-            archive = subprocess.run(["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE, check=True)
-            subprocess.run(["tar", "-xC", work], input=archive.stdout, check=True)
+            export_commit(commit, Path(work))
             environment = os.environ | {"PYTHON": sys.executable}
             subprocess.run([f"{work}/script/package", "--fast", *options], env=environment, check=True)
             (built,) = Path(work, "dist").glob("*.deb")
@@ -252,22 +259,25 @@ class Versions(Appliance):
         return [json.loads(payload) for name, payload in lines if name == topic]
 
 
-def main(package: str) -> int:
-    """Run the checks. `package` is the current version."""
-    old, table = released_package(RELEASED), CheckTable()
+def main(package: str, commit: str = RELEASED) -> int:
+    """Run the checks. `package` is the current version, and `commit` the release to start from."""
+    old, table = released_package(commit), CheckTable()
     with tempfile.TemporaryDirectory(prefix="edge-gateway-released-") as work:
         machine = Machine(cached_root()[0], Path(work))
         shutil.copy(old, machine.root / "srv/old.deb")
         shutil.copy(package, machine.root / "srv/new.deb")
         versions = Versions(machine)
+        downgrade = {  # these expect a release without alarms, documents and the console
+            "new features": versions.uses_new_features,
+            "back": versions.downgrades,
+            "upgrade again": versions.upgrades_again,
+        }
         try:
             machine.boot()
             for label, step in {
-                f"the package of {RELEASED}": versions.released_runs,
+                f"the package of {commit}": versions.released_runs,
                 "upgrade": versions.upgrades,
-                "new features": versions.uses_new_features,
-                "back": versions.downgrades,
-                "upgrade again": versions.upgrades_again,
+                **(downgrade if commit == RELEASED else {}),
                 "all of this lost nothing": versions.loses_nothing,
                 "purge": versions.purges,
             }.items():
@@ -277,7 +287,7 @@ def main(package: str) -> int:
                     break
         finally:
             machine.shut_down()
-    print(f"test-appliance, from {RELEASED}: {'FAILED' if table.failed else 'passed'}")
+    print(f"test-appliance, from {commit}: {'FAILED' if table.failed else 'passed'}")
     return 1 if table.failed else 0
 
 

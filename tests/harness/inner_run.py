@@ -14,7 +14,7 @@ def run_pytest(
     folder: Path, module: str, *options: str, ci: str = "", prefix: tuple[str, ...] = ()
 ) -> tuple[int, str]:
     """Write `module` to tests/test_one.py, run pytest, and return its exit code and output."""
-    (folder / "tests").mkdir()
+    (folder / "tests").mkdir(exist_ok=True)
     (folder / "tests/test_one.py").write_text(module)
     settings = ["-p", "tests.conftest", "-c", ROOT / "pyproject.toml", "--rootdir", folder]
     done = subprocess.run(

@@ -2,10 +2,14 @@
 
 import json
 import os
+import shutil
 import ssl
 import subprocess
+import sys
 import tarfile
+import tempfile
 from contextlib import contextmanager
+from pathlib import Path
 
 from tests.cli.container.rig import Container, descendants
 from tests.packages.building import ROOT, only_match
@@ -16,7 +20,7 @@ from tests.system.waiting import until
 USER = "10001"
 
 
-def build_image(folder):
+def build_image(folder, source=ROOT):
     """Run `script/package --image` on a base from Debian's archive, as no registry may be reachable."""
     (folder / "storage.conf").write_text(
         f'[storage]\ndriver = "vfs"\ngraphroot = "{folder}/graph"\nrunroot = "{folder}/run"\n'
@@ -31,7 +35,9 @@ def build_image(folder):
         return subprocess.run(command, env=environment, check=True, stdout=subprocess.PIPE, text=True).stdout
 
     buildah = require("buildah")
-    run(require("mmdebstrap"), "--quiet", "--variant=minbase", "bookworm", folder / "base.tar")
+    # mmdebstrap copies these two files from this machine
+    clear = '--customize-hook=truncate --size=0 "$1/etc/hostname" "$1/etc/resolv.conf"'
+    run(require("mmdebstrap"), "--quiet", "--variant=minbase", clear, "bookworm", folder / "base.tar")
     base = run(buildah, "from", "scratch").strip()
     run(buildah, "add", "--quiet", base, folder / "base.tar", "/")
     run(buildah, "commit", "--quiet", "--rm", base, "localhost/base")
@@ -42,7 +48,7 @@ def build_image(folder):
         f"--volume={authorities}:/run/authorities.pem:ro",
         f"--volume={folder}/pip.conf:/etc/pip.conf:ro",
     ]
-    run(ROOT / "script/package", "--image", "--base", "localhost/base", "--output", folder, "--", *volumes)
+    run(source / "script/package", "--image", "--base", "localhost/base", "--output", folder, "--", *volumes)
     run(buildah, "rmi", "--all", "--force")
     return only_match(folder, "edge-gateway_*.image.tar")
 
@@ -60,12 +66,13 @@ class Image:
                 data = files.extractfile(layer).read()
                 subprocess.run(["tar", "-x", "--numeric-owner", "-C", root], input=data, check=True)
 
-    def command(self, mounts, arguments=None, user=USER):
+    def command(self, mounts, arguments=None, user=USER, host_network=False):
         """Return the equivalent of `docker run --read-only --network none --cap-drop all`."""
         variables = [word for entry in self.config["Env"] for word in ("--setenv", *entry.split("=", 1))]
         return [
             *(require("bwrap"), "--ro-bind", self.root, "/", "--proc", "/proc", "--dev", "/dev", *mounts),
-            *("--unshare-pid", "--as-pid-1", "--unshare-net", "--unshare-uts", "--hostname", "3f2a9c1b7d0e"),
+            *("--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", "3f2a9c1b7d0e"),
+            *(() if host_network else ("--unshare-net",)),
             *(
                 "--clearenv",
                 *variables,
@@ -120,3 +127,9 @@ class Image:
             if container.process.poll() is None:
                 os.kill(container.pid, 9)
             container.exit_code()
+
+
+if __name__ == "__main__":  # script/release builds the image into the given directory
+    Path(sys.argv[1]).mkdir()
+    with tempfile.TemporaryDirectory() as work:
+        shutil.move(build_image(Path(work)), sys.argv[1])
