@@ -47,7 +47,7 @@ def test_the_menu_is_grouped_and_follows_the_role(tmp_path):
     assert list(full) == ["Plant", "Setup", "Gateway"]
     assert full["Plant"][0] == "Overview"
     assert "Configuration" in full["Setup"]
-    assert (full["Gateway"], limited["Gateway"]) == (["System", "Users"], ["System"])
+    assert (full["Gateway"], limited["Gateway"]) == (["System", "Users", "Help"], ["System", "Help"])
     assert "Configuration" not in limited.get("Setup", ())
 
 
