@@ -43,7 +43,7 @@ def _variables(specs: Mapping[str, TagSpec], model: type[VariableTag]) -> dict[s
 class VariablePlan(Generic[V]):
     """The variables of one link, by layout and column. A subclass sets `tag_model`."""
 
-    tag_model: type[Any]  # a `VariableTag` whose variables have the type V
+    tag_model: type  # a `VariableTag` whose variables have the type V
     problems: Sequence[Problem] = ()
 
     def __init__(self, link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> None:

@@ -19,6 +19,7 @@ from gateway.pipeline.flow.calculated.span_join import SpanJoin
 from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_parts import UpdateContext
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.calculated.virtual_state import RestorableEvaluator
 from gateway.pipeline.flow.expressions import ValueAndQuality
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.batch_rows import columns_of
@@ -161,7 +162,7 @@ class VirtualTagsWithSpans(VirtualTags):
         self.join.adopt_counts({identity: total.count for identity, total in totals.items()})
         return super().adopt_totals(totals, received_ns, monotonic_ns)
 
-    def adopt(self, other: VirtualTags | None, image: Image) -> None:
+    def adopt(self, other: RestorableEvaluator | None, image: Image) -> None:
         """As `VirtualTags.adopt`."""
         super().adopt(other, image)
         before = other.join if isinstance(other, VirtualTagsWithSpans) else SpanJoin(VirtualPlan(), ())
