@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Sequence
+from itertools import starmap
 from operator import sub
 from typing import Any
 
@@ -146,12 +147,12 @@ def _pack_summaries(elided: dict[int, Elided]) -> StoredSummaries:
 
 def _unpack_summaries(stored: StoredSummaries) -> dict[int, Elided]:
     count = len(stored.indexes)
-    parts = map(
-        Elided,
+    fields = zip(
         unpack_integers(stored.counts, count),
         unpack_values(stored.minima, count),
         unpack_values(stored.maxima, count),
         join_planes(array("d"), stored.areas),
         join_planes(array("d"), stored.area_errors),
+        strict=True,
     )
-    return dict(zip(stored.indexes, parts, strict=True))
+    return dict(zip(stored.indexes, starmap(Elided, fields), strict=True))
