@@ -58,7 +58,7 @@ from gateway.kit.device_health import DeviceHealth, SharedLinkState
 from gateway.kit.link_keys import limits_of
 from gateway.kit.ranges import ranges_of
 from gateway.kit.writes.commands import CommandExecutor
-from gateway.pipeline.flow.reporting.report import deadband_of
+from gateway.pipeline.flow.reporting.deadbands import deadband_of
 
 POLL_NS: Final = 5_000_000_000  # default event poll interval per class
 QUIET_POLL_NS: Final = 60_000_000_000  # default for polled classes when others are unsolicited

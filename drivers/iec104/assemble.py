@@ -34,7 +34,7 @@ from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.kit.link_keys import backoff_of, limits_of, open_tls
 from gateway.kit.writes.commands import CommandExecutor
-from gateway.pipeline.flow.reporting.report import deadband_of
+from gateway.pipeline.flow.reporting.deadbands import deadband_of
 
 _FREEZES: Final = {
     "none": Freeze.READ,

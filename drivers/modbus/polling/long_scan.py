@@ -6,7 +6,7 @@ from typing import Final
 
 from drivers.modbus.polling.scan import BlockRead
 from gateway.core.batch import Batch, Part
-from gateway.pipeline.flow.reporting.report import slice_batch
+from gateway.pipeline.flow.reporting.batch_rows import slice_batch
 
 
 class LongScan:

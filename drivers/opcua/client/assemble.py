@@ -20,7 +20,7 @@ from gateway.core.ports import Sink
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.event_batcher import EventBatcher
 from gateway.kit.link_keys import limits_of
-from gateway.pipeline.flow.reporting.report import deadband_of
+from gateway.pipeline.flow.reporting.deadbands import deadband_of
 
 if TYPE_CHECKING:  # the driver module imports asyncua, which may not be installed
     from drivers.opcua.client.driver import OpcUaClient

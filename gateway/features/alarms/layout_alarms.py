@@ -16,7 +16,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.quality import BAD, INVALID, Quality
 from gateway.features.alarms.alarm import Alarm, ChangeWindow, ClockReading, Limit, Rate, Reading, State
 from gateway.features.alarms.register import AlarmRegister
-from gateway.pipeline.flow.reporting.report import picker
+from gateway.pipeline.flow.reporting.batch_rows import picker
 
 Range: TypeAlias = tuple[Any, Any]
 _EMPTY_NUMBER_RANGE: Final[Range] = (math.inf, -math.inf)  # an empty range of numbers

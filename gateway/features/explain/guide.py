@@ -26,7 +26,8 @@ from gateway.features.explain.downstream import downstream_steps
 from gateway.features.explain.payloads import ExplainRequest, Explanation, Message
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.commands.rules import command_spec
-from gateway.pipeline.flow.reporting.report import PointReportState, deadband_of
+from gateway.pipeline.flow.reporting.deadbands import deadband_of
+from gateway.pipeline.flow.reporting.report import PointReportState
 from gateway.pipeline.flow.times import unsynchronised
 from gateway.pipeline.flow.uplink import CustomMessages, Routes
 from gateway.pipeline.plan.compiled import Compiled

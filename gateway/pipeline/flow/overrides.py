@@ -12,7 +12,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, BLOCKED, SUBSTITUTED, UNCERTAIN, Quality
 from gateway.pipeline.flow.frozen_values import FrozenValues, as_stale
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.reporting.report import slice_batch
+from gateway.pipeline.flow.reporting.batch_rows import slice_batch
 
 OverrideValue: TypeAlias = tuple[Value, Quality]
 OUT_OF_SERVICE: Final[OverrideValue] = (None, BAD | BLOCKED)

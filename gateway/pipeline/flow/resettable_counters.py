@@ -15,7 +15,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import FrozenCounter
 from gateway.core.quality import BAD, NOT_YET_READ, SUBSTITUTED, Quality
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.reporting.report import slice_batch
+from gateway.pipeline.flow.reporting.batch_rows import slice_batch
 
 COUNTER_RESTARTED: Final = 1
 """Native flag of a resettable counter: the device counter restarted, so the count is discontinuous."""

@@ -9,9 +9,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Priority
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.receipts import COMMITTED, joint_receipt
-from gateway.pipeline.flow.reporting.report import (
-    split_by_read_time,
-)
+from gateway.pipeline.flow.reporting.batch_rows import split_by_read_time
 from gateway.pipeline.flow.stream import ReportStream
 
 

@@ -10,8 +10,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
 from gateway.core.values.raw_conversion import element_quality
-from gateway.pipeline.flow.reporting.batch_rows import item_at
-from gateway.pipeline.flow.reporting.report import picker
+from gateway.pipeline.flow.reporting.batch_rows import item_at, picker
 from gateway.pipeline.windows.plan import MeterSum, MeterTerm
 from gateway.pipeline.windows.saved import SavedMeter
 

@@ -12,8 +12,7 @@ from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.pipeline.delivery.served.event_routes import EventRoutes, SourceId
 from gateway.pipeline.delivery.served.set_aside import Origin, Record, SetAsideEvents
 from gateway.pipeline.flow.outbox_entry import Entry
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
-from gateway.pipeline.flow.reporting.report import slice_batch
+from gateway.pipeline.flow.reporting.batch_rows import columns_of, slice_batch
 
 
 class Origins(Protocol):

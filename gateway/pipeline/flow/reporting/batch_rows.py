@@ -1,15 +1,75 @@
-"""Reads and splits the rows of a batch whose device times need attention."""
+"""Reads, selects and splits the rows of a batch."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from typing import Any, Final
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.pipeline.flow.reporting.report import slice_batch
+from gateway.pipeline.flow.scan_parts import UNREAD_NS
 
 UNCERTAIN_TIME: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
+
+
+def slice_batch(batch: Batch, *, columns: tuple[int, ...] | None, rows: Sequence[int] | None) -> Batch:
+    """Return a copy of `batch` with only `rows` (None for all), ready to be numbered."""
+    values, quality, source = batch.values, batch.quality, batch.source_time_ns
+    time_quality, native, missing = batch.time_quality, batch.native, batch.missing
+    if rows is not None:
+        pick = picker(rows)
+        values = pick(values)
+        if isinstance(quality, tuple):
+            quality = pick(quality)
+        if isinstance(source, tuple):
+            source = pick(source)
+        if isinstance(time_quality, tuple):
+            time_quality = pick(time_quality)
+        if isinstance(native, tuple):
+            native = pick(native)
+        if isinstance(missing, tuple):
+            missing = pick(missing)
+    if isinstance(quality, tuple) and quality.count(quality[0]) == len(quality):
+        quality = quality[0]
+    return Batch(
+        layout=batch.layout,
+        values=values,
+        received_ns=batch.received_ns,
+        monotonic_ns=batch.monotonic_ns,
+        quality=quality,
+        columns=columns,
+        kind=batch.kind,
+        cause=batch.cause,
+        source_time_ns=source,
+        time_quality=time_quality,
+        native=native,
+        missing=missing,
+        read_ns=batch.read_ns,
+    )
+
+
+def split_by_read_time(batch: Batch) -> Iterator[Batch]:
+    """Split a report with `read_ns` into one batch for each time at which its values were received."""
+    groups = batch.by_read_time()
+    for time_ns, rows in groups:
+        if time_ns == UNREAD_NS:
+            continue
+        columns = batch.columns
+        if len(groups) > 1:
+            columns = tuple(rows if columns is None else [columns[row] for row in rows])
+        part = slice_batch(batch, columns=columns, rows=list(rows) if len(groups) > 1 else None)
+        part.monotonic_ns = max(0, batch.monotonic_ns - max(0, batch.received_ns - time_ns))
+        part.received_ns, part.read_ns = time_ns, None
+        yield part
+
+
+def picker(columns: Sequence[int]) -> Any:
+    """Return a function that selects the given indexes of a tuple, as a tuple."""
+    if len(columns) == 1:
+        only = columns[0]
+        return lambda column: (column[only],)
+    return itemgetter(*columns) if columns else lambda _column: ()
 
 
 def has_repeats_out_of_order(batch: Batch, ordered: list[int]) -> bool:

@@ -15,14 +15,10 @@ import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind, Part
 from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.pipeline.flow.reporting.batch_rows import slice_batch
+from gateway.pipeline.flow.reporting.deadbands import deadband_of
 from gateway.pipeline.flow.reporting.event_heartbeats import EventHeartbeats
-from gateway.pipeline.flow.reporting.report import (
-    PointReportState,
-    Reporter,
-    ReportPolicy,
-    deadband_of,
-    slice_batch,
-)
+from gateway.pipeline.flow.reporting.report import PointReportState, Reporter, ReportPolicy
 from gateway.pipeline.flow.scan_parts import merge_part, unread_scan
 
 _NEVER_NS: Final = 1 << 63

@@ -11,7 +11,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.reporting.batch_rows import columns_of, select_rows
-from gateway.pipeline.flow.reporting.report import deadband_of
+from gateway.pipeline.flow.reporting.deadbands import deadband_of
 
 _NUMBERS: Final = (float, int)
 

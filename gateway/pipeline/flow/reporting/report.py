@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import enum
 import functools
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import compress
-from operator import eq, itemgetter, ne
-from typing import Any, Final
+from operator import eq, ne
+from typing import Final
 
 import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind, Part
 from gateway.core.errors import LocalProtocolError
-from gateway.core.point import DevicePoints, Layout, Point, SharedPoints, Value
+from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
+from gateway.pipeline.flow.reporting.batch_rows import expand_column, item_at, picker, slice_batch
+from gateway.pipeline.flow.reporting.deadbands import beyond_deadband, deadband_of, deadbands_of
 from gateway.pipeline.flow.reporting.event_heartbeats import NEVER_NS, TOGETHER_SHARE, EventHeartbeats
-from gateway.pipeline.flow.scan_parts import UNREAD_NS, merge_part, unread_scan
+from gateway.pipeline.flow.scan_parts import merge_part, unread_scan
 
 
 class ReportOn(enum.Enum):
@@ -62,24 +64,10 @@ class Reporter:
     """
 
     __slots__ = (
-        "_columns",
-        "_deadbands",
-        "_deferred",
-        "_event_heartbeats",
-        "_index_of",
-        "_last",
-        "_last_quality",
-        "_latest",
-        "_layout",
-        "_min_ns",
-        "_pick",
-        "_policy",
-        "_sent_ns",
-        "_throttle_ns",
-        "_withheld_after",
-        "deadline_ns",
-        "throttled_values",
-    )
+        "_columns", "_deadbands", "_deferred", "_event_heartbeats", "_index_of", "_last", "_last_quality",
+        "_latest", "_layout", "_min_ns", "_pick", "_policy", "_sent_ns", "_throttle_ns", "_withheld_after",
+        "deadline_ns", "throttled_values",
+    )  # fmt: skip
 
     def __init__(
         self, layout: Layout, *, policy: ReportPolicy, columns: tuple[int, ...] | None = None
@@ -94,7 +82,7 @@ class Reporter:
         self._pick = None if columns is None else picker(columns)
         layout_columns = range(len(layout)) if columns is None else columns
         self._index_of = _indexes(layout_columns)
-        self._deadbands = _deadbands(layout, layout_columns)
+        self._deadbands = deadbands_of(layout, layout_columns)
         self._latest: Batch | None = None  # latest values of all selected columns
         self._withheld_after: Batch | None = None  # `_latest` when a named read was last withheld
         # last reported values; copied to a list on a partial update
@@ -269,7 +257,7 @@ class Reporter:
         last, bands = self._last, self._deadbands
         changed = _indexes_that_differ(batch.values, last)
         if bands is not None and changed:
-            changed = _beyond_deadband(changed, batch.values, last, bands)
+            changed = beyond_deadband(changed, batch.values, last, bands)
         quality, old_quality = batch.quality, self._last_quality
         if quality.__class__ is int and old_quality.__class__ is int:
             return changed if quality == old_quality else list(range(len(last)))
@@ -417,15 +405,17 @@ class Reporter:
         """
         count = len(latest.values)
         values, quality = list(latest.values), _as_list(latest.quality, count)
-        times, doubts = _column(latest.source_time_ns, count), _column(latest.time_quality, count)
+        times = list(expand_column(latest.source_time_ns, count))
+        doubts = list(expand_column(latest.time_quality, count))
         sent_quality, last = _as_list(self._last_quality, count), self._mutable_last()
         # other points keep their read time
         read_ns = list(latest.read_ns or (latest.received_ns,) * len(self._layout))
         for row, column in zip(range(len(columns)) if rows is None else rows, columns, strict=True):
             index, read_ns[column] = self._index_of[column], events.received_ns
             values[index] = last[index] = events.values[row]
-            quality[index] = sent_quality[index] = _at(events.quality, row)
-            times[index], doubts[index] = _at(events.source_time_ns, row), _at(events.time_quality, row)
+            quality[index] = sent_quality[index] = item_at(events.quality, row)
+            times[index] = item_at(events.source_time_ns, row)
+            doubts[index] = item_at(events.time_quality, row)
         self._last_quality = sent_quality
         self._latest = msgspec.structs.replace(
             latest,
@@ -439,65 +429,6 @@ class Reporter:
         )
 
 
-def _at(column: Any, row: int) -> Any:
-    return column[row] if isinstance(column, tuple) else column
-
-
-def _column(column: Any, count: int) -> list[Any]:
-    return list(column) if isinstance(column, tuple) else [column] * count
-
-
-def slice_batch(batch: Batch, *, columns: tuple[int, ...] | None, rows: Sequence[int] | None) -> Batch:
-    """Return a copy of `batch` with only `rows` (None for all), ready to be numbered."""
-    values, quality, source = batch.values, batch.quality, batch.source_time_ns
-    time_quality, native, missing = batch.time_quality, batch.native, batch.missing
-    if rows is not None:
-        pick = picker(rows)
-        values = pick(values)
-        if isinstance(quality, tuple):
-            quality = pick(quality)
-        if isinstance(source, tuple):
-            source = pick(source)
-        if isinstance(time_quality, tuple):
-            time_quality = pick(time_quality)
-        if isinstance(native, tuple):
-            native = pick(native)
-        if isinstance(missing, tuple):
-            missing = pick(missing)
-    if isinstance(quality, tuple) and quality.count(quality[0]) == len(quality):
-        quality = quality[0]
-    return Batch(
-        layout=batch.layout,
-        values=values,
-        received_ns=batch.received_ns,
-        monotonic_ns=batch.monotonic_ns,
-        quality=quality,
-        columns=columns,
-        kind=batch.kind,
-        cause=batch.cause,
-        source_time_ns=source,
-        time_quality=time_quality,
-        native=native,
-        missing=missing,
-        read_ns=batch.read_ns,
-    )
-
-
-def split_by_read_time(batch: Batch) -> Iterator[Batch]:
-    """Split a report with `read_ns` into one batch for each time at which its values were received."""
-    groups = batch.by_read_time()
-    for time_ns, rows in groups:
-        if time_ns == UNREAD_NS:
-            continue
-        columns = batch.columns
-        if len(groups) > 1:
-            columns = tuple(rows if columns is None else [columns[row] for row in rows])
-        part = slice_batch(batch, columns=columns, rows=list(rows) if len(groups) > 1 else None)
-        part.monotonic_ns = max(0, batch.monotonic_ns - max(0, batch.received_ns - time_ns))
-        part.received_ns, part.read_ns = time_ns, None
-        yield part
-
-
 def _indexes_that_differ(new: Sequence[object], old: Sequence[object]) -> list[int]:
     """Return the indexes at which two sequences differ. This is a hot path, so it avoids a Python loop."""
     return list(compress(range(len(old)), map(ne, new, old)))
@@ -509,62 +440,10 @@ def _normalise_columns(layout: Layout, columns: tuple[int, ...] | None) -> tuple
     return None if is_whole and columns == tuple(range(len(layout))) else columns
 
 
-def picker(columns: Sequence[int]) -> Any:
-    """Return a function that selects the given indexes of a tuple, as a tuple."""
-    if len(columns) == 1:
-        only = columns[0]
-        return lambda column: (column[only],)
-    return itemgetter(*columns) if columns else lambda _column: ()
-
-
 @functools.lru_cache(maxsize=256)
 def _indexes(columns: range | tuple[int, ...]) -> Mapping[int, int]:
     """Return the index of each column. Reporters with equal columns share the result."""
     return {column: index for index, column in enumerate(columns)}
-
-
-def _deadbands(layout: Layout, columns: Sequence[int]) -> list[float] | None:
-    """Return the deadbands of the columns, or None if none has one."""
-    points = layout.points if isinstance(layout.points, DevicePoints) else layout.declared_points
-    if not (_has_deadband(points.shared) if isinstance(points, DevicePoints) else _any_deadband(points)):
-        return None
-    bands = [deadband_of(layout, column) for column in columns]
-    return bands if any(bands) else None
-
-
-@functools.lru_cache(maxsize=256)
-def _has_deadband(shared: SharedPoints) -> bool:
-    return _any_deadband(shared.points)
-
-
-def _any_deadband(points: Sequence[Point]) -> bool:
-    return any(True for point in points if point.deadband or point.deadband_percent)
-
-
-def deadband_of(layout: Layout, column: int) -> float:
-    """Return the change that a point must exceed to be reported, in engineering units."""
-    point = layout.declared_points[column]
-    if point.deadband_percent and point.low is not None and point.high is not None:
-        return max(point.deadband, (point.high - point.low) * point.deadband_percent / 100)
-    return point.deadband
-
-
-def _beyond_deadband(
-    indexes: list[int], new: Sequence[Any], old: Sequence[Any], bands: Sequence[float]
-) -> list[int]:
-    """Return the indexes whose value moved by more than its deadband (0 for none), with a fast path for
-    numbers.
-    """
-    try:
-        return [index for index in indexes if not abs(new[index] - old[index]) <= bands[index]]
-    except TypeError:
-        return [p for p in indexes if not bands[p] or _exceeds(new[p], old[p], bands[p])]
-
-
-def _exceeds(new: Value, old: Value, band: float) -> bool:
-    if isinstance(new, (int, float)) and isinstance(old, (int, float)):
-        return abs(new - old) > band
-    return True  # a change to or from None is always reported
 
 
 def _as_list(quality: Quality | Sequence[Quality], count: int) -> list[Quality]:
