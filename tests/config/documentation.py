@@ -113,7 +113,9 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
         Exposure, Exposed, EventServerLink, DeviceBridge, ServerBridge,
     ),
     ROOT / "docs/send/cloud-brokers.md": (HttpProxy,),
-    ROOT / "docs/connect/messages.md": (messages.MessageKeys, messages.QualityField, messages.MessageTag),
+    ROOT / "docs/reference/message-keys.md": (
+        messages.MessageKeys, messages.QualityField, messages.MessageTag,
+    ),
     ROOT / "docs/send/slow-lines.md": (Budget,),
     ROOT / "docs/operate/alarms.md": (
         TagAlarm, AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm,
