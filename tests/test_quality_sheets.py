@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.support import protocols
+
 ROOT = Path(__file__).parents[1]
 SHEETS = sorted(path for package in ("drivers", "gateway") for path in (ROOT / package).rglob("quality.yaml"))
 
@@ -38,3 +40,7 @@ def test_every_driver_and_uplink_has_a_sheet() -> None:
     plugins = [*(ROOT / "drivers").glob("*/plugin.py"), *(ROOT / "gateway" / "uplink").glob("*/plugin.py")]
     assert plugins
     assert [str(path.parent) for path in plugins if path.with_name("quality.yaml") not in SHEETS] == []
+
+
+def test_the_table_of_protocols_is_current() -> None:
+    assert protocols.PAGE.read_text() == protocols.render(), "run `python -m tests.support.protocols`"

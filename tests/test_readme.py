@@ -6,6 +6,8 @@ import json
 import re
 from pathlib import Path
 
+import pytest
+
 from gateway.cli.main import cli
 from gateway.config.load import check
 from gateway.core.batch import Batch

@@ -8,9 +8,9 @@ peers:
   rusty-bacnet: {status: done, proof: *peers}
   a real device, router or BBMD: {status: exempt, why: "none was available"}
   bacpypes3, rusty-bacnet, a router and a BBMD in network namespaces, and Wireshark: {status: done, proof: [tests/drivers/bacnet/wire/test_bacnet_wire_interop.py]}
-  segmented requests, and text in JIS X 0208: {status: todo, why: "not implemented"}
 
 reading:
+  segmented requests, and text in JIS X 0208: {status: todo, why: "not implemented"}
   addresses in common notations: {status: done, proof: &config [tests/drivers/bacnet/test_bacnet_config.py]}
   test cases and explain: {status: done, proof: *config}
   Who-Is, fixed addresses and devices behind routers: {status: done, proof: &polling [tests/drivers/bacnet/test_bacnet_polling.py]}

@@ -3,6 +3,14 @@
 protocol: CAN 2.0 A and B, CAN FD, J1939, CANopen
 stack: {status: done, how: "in-house decoder and sans-IO stacks in wire/; cantools parses databases, python-can opens adapters"}
 
+peers:
+  cantools: {status: done, proof: [tests/drivers/can/signals/test_signals_cantools.py]}
+  can-j1939: {status: done, proof: [tests/drivers/can/j1939/test_j1939_peers.py]}
+  canopen for Python: {status: done, proof: [tests/drivers/can/canopen/test_canopen_peers.py]}
+  SocketCAN with emulated controllers in a virtual machine: {status: done, proof: [tests/drivers/can/test_linux_guest.py]}
+  Wireshark: {status: done, proof: [tests/drivers/can/j1939/test_j1939_wireshark.py]}
+  real adapters: {status: todo, why: "the build machines have no CAN hardware"}
+
 bus:
   Linux network interfaces, with kernel filters, timestamps and drop counts: {status: done, how: "tested with a UDP socket in the ordinary tests, and with Debian's kernel and emulated controllers in qemu", proof: [tests/drivers/can/test_linux_guest.py, tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/test_can_driver.py]}
   interface state and bit rate, with the command that corrects them: {status: done, proof: [tests/drivers/can/bus/test_bus_interface_state.py]}
@@ -17,7 +25,6 @@ bus:
   a command counts as sent only once its frame was on the bus, and nothing is queued behind a stuck frame: {status: done, proof: [tests/drivers/can/bus/test_bus_confirmations.py, tests/drivers/can/test_linux_guest.py]}
   transmit confirmation with python-can adapters and Linux slcan: {status: todo, why: "these adapters report only that they accepted a frame, so a frame that counts as sent can still be in the adapter's buffer"}
   a value keeps its timestamp until it is received again: {status: done, proof: [tests/drivers/can/test_can_timestamps.py]}
-  real adapters: {status: todo, why: "the build machines have no CAN hardware"}
 
 signals:
   real-world DBC files; invalid parts are skipped: {status: done, how: "each error is reported with its file and line; files that cantools can parse give the same result", proof: [tests/drivers/can/database/test_database_dbc.py, tests/drivers/can/signals/test_signals_torture.py]}

@@ -13,6 +13,13 @@
 protocol: DNP3 (IEEE 1815)
 stack: {status: done, how: "in-house sans-IO stack in wire/"}
 
+peers:
+  opendnp3: {status: done, proof: [tests/drivers/dnp3/test_dnp3_interop.py]}
+  dnp3py: {status: done, proof: [tests/drivers/dnp3/test_dnp3_dnp3py.py]}
+  py1815: {status: done, proof: [tests/drivers/dnp3/test_dnp3_py1815.py]}
+  Wireshark: {status: done, proof: [tests/drivers/dnp3/serving/test_dnp3_served_wireshark.py]}
+  real outstations and control centres: {status: exempt, why: "none was available"}
+
 link:
   frames in any segmentation, after noise and missing octets: {status: done, proof: &link [tests/drivers/dnp3/wire/test_dnp3_link.py, tests/drivers/dnp3/wire/test_dnp3_wireshark.py]}
   confirmed data, reset, frame count, test, status, keep-alive: {status: done, how: "tested between the gateway's own master and outstation over a link that loses frames, and with dnp3py, which confirms the master's frames", proof: [tests/drivers/dnp3/wire/test_dnp3_link.py, tests/drivers/dnp3/test_dnp3_dnp3py.py]}

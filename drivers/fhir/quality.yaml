@@ -2,6 +2,12 @@
 protocol: FHIR R4
 stack: {status: done, how: "gateway/pipeline/translate/documents/json_document.py handles JSON; documents.py provides the field paths for routes and maps"}
 
+peers:
+  HAPI FHIR and node-fhir-server-core, as servers: {status: done, proof: [tests/system/documents/test_fhir_rest.py]}
+  fhirpy and fhir-kit-client, as clients: {status: done, proof: [tests/drivers/fhir/server/test_fhir_clients.py]}
+  the validators of Medplum and the npm package fhir: {status: done, proof: [tests/drivers/fhir/test_fhir_node_verdicts.py]}
+  real hospital systems: {status: exempt, why: "none was available"}
+
 resources:
   element paths such as code.coding[0].system, read and written: {status: done, proof: [tests/pipeline/translate/documents/test_document.py, tests/drivers/fhir/test_fhir_documents.py]}
   a written Observation is valid against the R4 definitions: {status: done, proof: [tests/drivers/fhir/test_fhir_documents.py]}

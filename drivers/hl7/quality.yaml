@@ -7,6 +7,11 @@
 protocol: HL7 v2.x
 stack: {status: done, how: "in-house parser in wire/; documents.py provides the field paths for routes and maps"}
 
+peers:
+  HAPI HL7v2: {status: done, proof: [tests/system/documents/test_mllp_hapi.py]}
+  python-hl7, hl7apy, Medplum and node-hl7: {status: done, proof: [tests/system/documents/test_mllp_peers.py]}
+  real hospital systems: {status: exempt, why: "none was available"}
+
 messages:
   delimiters chosen by the sender in MSH-1 and MSH-2: {status: done, proof: &message [tests/drivers/hl7/test_hl7_message.py]}
   segments, fields, repetitions, components, subcomponents: {status: done, proof: *message}

@@ -11,6 +11,12 @@
 protocol: IEC 60870-5-104 (with the application layer of IEC 60870-5-101)
 stack: {status: done, how: "in-house sans-IO stack in wire/"}
 
+peers:
+  c104 (lib60870-C): {status: done, proof: [tests/drivers/iec104/test_iec104_interop.py]}
+  Scapy: {status: done, proof: [tests/drivers/iec104/test_iec104_scapy.py]}
+  Wireshark: {status: done, proof: [tests/drivers/iec104/test_iec104_wireshark.py]}
+  real stations and control centres: {status: exempt, why: "none was available"}
+
 frames:
   I, S and U frames in any segmentation, several ASDUs in one segment: {status: done, proof: &apci [tests/drivers/iec104/wire/test_iec104_apci.py, tests/drivers/iec104/test_iec104_wireshark.py]}
   a wrong start octet or a length below 4 closes the connection: {status: done, proof: *apci}

@@ -3,6 +3,14 @@
 protocol: Modbus (MODBUS Application Protocol Specification V1.1b3)
 stack: {status: done, how: "in-house sans-IO stack in wire/, see docs/development/modbus.md"}
 
+peers:
+  pymodbus: {status: done, proof: [tests/drivers/modbus/polling/test_driver_interop.py]}
+  mbpoll (libmodbus): {status: done, proof: [tests/drivers/modbus/wire/test_wire_interop.py]}
+  Wireshark: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_interop.py]}
+  real adapters: {status: todo, why: "all serial tests use pseudo-terminals; no real UART, USB adapter or parity was tested"}
+  real devices: {status: exempt, why: "none was available"}
+  unplugging a real USB adapter: {status: exempt, why: "none was available"}
+
 transports:
   tcp: {status: done, proof: [tests/drivers/modbus/wire/test_wire_mbap.py, tests/drivers/modbus/polling/test_driver_interop.py]}
   tls: {status: done, how: "client and server; the role in a client's certificate determines its permissions", proof: [tests/drivers/modbus/polling/test_transport_interop.py, tests/drivers/modbus/test_transport.py, tests/drivers/modbus/serving/test_role.py, tests/system/protocols/test_server_transports.py]}
@@ -12,7 +20,6 @@ transports:
   rtu over tcp, ascii over tcp: {status: done, proof: [tests/drivers/modbus/polling/test_transport_interop.py]}
   unplugging and reconnecting: {status: done, proof: [tests/aio/transport/test_serial.py, tests/drivers/modbus/polling/test_transport_interop.py]}
   a port that hangs or does not transmit does not delay other links: {status: done, proof: [tests/aio/transport/test_serial.py]}
-  real adapters: {status: todo, why: "all serial tests use pseudo-terminals; no real UART, USB adapter or parity was tested"}
   rs-485 direction control: {status: todo, why: "the bytes of TIOCSRS485 are compared with linux/serial.h, and a simulated kernel responds (tests/aio/transport/test_rs485.py); no port with an RS-485 mode was tested"}
   broadcasts on a serial line: {status: done, proof: [tests/drivers/modbus/test_transport.py]}
 

@@ -3,9 +3,15 @@
 #
 # Sources: the OPC Foundation's specification, version 1.05, which is freely available, and its node set and type dictionary.
 #
-# Peers in the tests: node-opcua, asyncua, gopcua, Eclipse Milo and open62541.
 protocol: OPC UA (IEC 62541), binary encoding over TCP
 stack: {status: done, how: "in-house sans-IO stack in wire/"}
+
+peers:
+  asyncua and node-opcua: {status: done, proof: [tests/drivers/opcua/server/test_opcua_interop.py]}
+  Eclipse Milo and open62541: {status: done, proof: [tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
+  gopcua, as a client: {status: done, proof: [tests/drivers/opcua/server/test_opcua_go_client.py]}
+  Wireshark: {status: done, proof: [tests/drivers/opcua/server/test_opcua_interop.py]}
+  real controllers and SCADA products: {status: exempt, why: "none was available"}
 
 wire:
   standard structures, compiled on first use: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_structures.py]}

@@ -103,10 +103,10 @@ class Database:
 class Postgres:
     """A server that can crash and start again on the same port. Members of `certified` need a certificate."""
 
-    def __init__(self, folder: Path, settings: str) -> None:
+    def __init__(self, folder: Path, settings: str, port: int | None = None) -> None:
         require("postgresql")
         self.folder = folder
-        self.port = free_port()
+        self.port = port or free_port()
         self.admin = Database(self, SUPERUSER)
         self.data = folder / "data"
         self._programs = max(
@@ -173,13 +173,13 @@ class Postgres:
 
 
 @contextmanager
-def postgres(settings: str = TEST_SETTINGS) -> Iterator[Postgres]:
+def postgres(settings: str = TEST_SETTINGS, *, port: int | None = None) -> Iterator[Postgres]:
     """Run a new server. Skip or fail the test if PostgreSQL is not installed."""
     with tempfile.TemporaryDirectory(
         prefix="postgres-"
     ) as folder:  # other users cannot enter pytest's folders
         _hand_over(Path(folder))
-        server = Postgres(Path(folder), settings)
+        server = Postgres(Path(folder), settings, port)
         try:
             server.start()
             server.admin.execute("CREATE ROLE certified")

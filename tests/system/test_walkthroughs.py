@@ -6,12 +6,7 @@ The pages use the standard ports, so each walkthrough runs in its own network na
 from __future__ import annotations
 
 import json
-import os
 import re
-import shlex
-import socket
-import subprocess
-import sys
 import time
 import tomllib
 from pathlib import Path
@@ -22,6 +17,7 @@ from gateway.config.keys.console import ConsoleSection
 from gateway.config.models import HttpSection
 from tests.drivers.dicom.namespace import run_in_namespace
 from tests.support.peers import require
+from tests.system.terminals import Terminals
 from tests.system.waiting import ROOT, until
 
 TRY_IT = re.compile(r"^#+ +try it\b", re.IGNORECASE | re.MULTILINE)
@@ -41,13 +37,13 @@ class Walkthrough:
         blocks = dict(re.findall(r"^```(\w+)\n(.*?)^```$", self.text, re.DOTALL | re.MULTILINE))
         prose = re.sub(r"^```.*?^```$", "", self.text, flags=re.DOTALL | re.MULTILINE)
         self.configuration = blocks["yaml"]
-        self.commands = [shlex.split(line) for line in re.findall(r"^    (\S.*)$", prose, re.MULTILINE)]
+        self.commands = re.findall(r"^    (\S.*)$", prose, re.MULTILINE)
         self.documented = [message(line.replace(",…}", "}")) for line in blocks["text"].splitlines()]
         assert self.text.count("```") == 4, (
             "a block besides the configuration and the output would not be run"
         )
         assert self.documented
-        self.mentioned = [shlex.split(command) for command in re.findall(r"`(gateway [^`]+)`", prose)]
+        self.mentioned = re.findall(r"`(gateway [^`]+)`", prose.replace("\n", " "))
 
     def missing_topics(self, output: str) -> list[str]:
         """Return the topics of the documented messages that are missing from the subscriber's output."""
@@ -71,48 +67,22 @@ def is_like(payload: dict[str, object], printed: dict[str, object]) -> bool:
     )
 
 
-def has_broker() -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", 1883)) == 0
-
-
 def follow_the_page(folder: Path) -> None:
     """Run the walkthrough. The caller provides private namespaces, so all programs exit with this one."""
     walkthrough = Walkthrough(folder.name)
     (folder / "trial.yaml").write_text(walkthrough.configuration)
-    subprocess.run(["ip", "link", "set", "lo", "multicast", "on"], check=True)
-    subprocess.run(["ip", "route", "add", "224.0.0.0/4", "dev", "lo"], check=True)
-    activated = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    programs: dict[Path, subprocess.Popen[bytes]] = {}
+    terminals = Terminals(folder)
+    programs = [terminals.start(command) for command in walkthrough.commands]
 
-    def start(command: list[str]) -> Path:
-        terminal = folder / f"terminal-{len(programs)}"
-        with terminal.open("wb") as output:
-            programs[terminal] = subprocess.Popen(
-                command, cwd=folder, env=activated, stdin=subprocess.PIPE, stdout=output, stderr=output
-            )
-        return terminal
-
-    def screens() -> str:
-        return "".join(f"\n$ {process.args}\n{path.read_text()[-900:]}" for path, process in programs.items())
-
-    def shows_all(subscriber: Path) -> bool:
+    def shows_all() -> bool:
         time.sleep(0.25)  # each poll rereads the whole output
-        return not walkthrough.missing_topics(subscriber.read_text())
+        return not walkthrough.missing_topics(programs[0].output)
 
-    broker = start([require("mosquitto"), "-v"])
-    until(has_broker, screens)
-    subscriber = start(walkthrough.commands[0])
-    until(lambda: "SUBACK" in broker.read_text(), screens)
-    for command in walkthrough.commands[1:]:
-        start(command)
-    until(lambda: shows_all(subscriber), screens)
-    if folder.name == "fhir":
-        until(lambda: re.search(r"POST /r4.*: 200", screens()), screens)
+    until(shows_all, terminals.screens)
     for command in walkthrough.mentioned:
-        subprocess.run(command, cwd=folder, env=activated, check=True)
-    assert all(process.poll() is None for process in programs.values()), screens()
-    assert "Traceback" not in screens(), screens()
+        assert terminals.run(command).process.returncode == 0, terminals.screens()
+    assert all(program.process.poll() is None for program in programs), terminals.screens()
+    terminals.assert_no_traceback()
 
 
 @pytest.mark.interop
@@ -141,7 +111,9 @@ def test_every_try_it_section_of_the_manual_is_run() -> None:
         for _ in TRY_IT.finditer(page.read_text())
     ]
     assert sorted(sections) == [f"drivers/{kind}/README.md" for kind in KINDS]
-    linked = re.findall(r"\(drivers/(\w+)/README.md#try-it\)", (ROOT / "README.md").read_text())
+    linked = re.findall(
+        r"/drivers/(\w+)/README.md#try-it\)", (ROOT / "docs/start/tutorials/try-a-protocol.md").read_text()
+    )
     assert set(linked) == set(KINDS)
 
 

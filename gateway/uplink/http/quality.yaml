@@ -1,8 +1,13 @@
 # Features of the HTTP uplink, and the tests that prove them.
 # done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
 # The documentation claims only features that are `done`.
-protocol: HTTP/1.1 POST; tested with Python's http.server and tinyproxy
+protocol: HTTP/1.1 POST
 stack: {status: done, how: "h11 and gateway/kit/http/web_client.py; batching and retries in gateway/uplink/batching"}
+
+peers:
+  Python's http.server: {status: done, proof: [tests/uplink/http/test_http_sink.py]}
+  tinyproxy: {status: done, proof: [tests/uplink/http/test_http_sink.py]}
+  a real authorization server: {status: todo, why: "tokens are tested only against a mock"}
 
 uplink:
   the laws of the uplink conformance suite: {status: done, proof: [tests/uplink/http/test_http_laws.py::test_law]}
@@ -13,7 +18,6 @@ uplink:
   Retry-After, 413, no redirects, and no response bodies in the status: {status: done, proof: [tests/uplink/http/test_http_sink.py::test_statuses_are_classified_and_no_body_is_quoted, tests/uplink/http/test_http_sink.py::test_retry_after_in_seconds_or_as_a_date]}
   check, explain and plan: {status: done, proof: [tests/uplink/http/test_http_config.py]}
   the console's Test: {status: done, proof: [tests/uplink/http/test_http_sink.py::test_the_connection_test_posts_nothing]}
-  a real authorization server: {status: todo, why: "tokens are tested only against a mock"}
   a client secret in the form body, signed client assertions, AWS signatures: {status: todo, why: "not implemented"}
   errors for single messages in a 2xx response: {status: exempt, why: "there is no standard for them; any 2xx confirms the whole request"}
   commands: {status: exempt, why: "the uplink only posts"}

@@ -1,8 +1,13 @@
 # Features of the InfluxDB uplink, and the tests that prove them.
 # done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
 # The documentation claims only features that are `done`.
-protocol: InfluxDB line protocol over /write and /api/v2/write; tested with InfluxDB 1.6 and VictoriaMetrics 1.79
+protocol: InfluxDB line protocol over /write and /api/v2/write
 stack: {status: done, how: "the HTTP uplink's connection and the payload format influx; batching and retries in gateway/uplink/batching"}
+
+peers:
+  InfluxDB 1.6: {status: done, proof: [tests/uplink/influx/test_influx_servers.py]}
+  VictoriaMetrics 1.79: {status: done, proof: [tests/uplink/influx/test_influx_servers.py]}
+  real servers of InfluxDB 2 and 3: {status: todo, why: "none is packaged; checked against their documentation and a mock"}
 
 uplink:
   the laws of the uplink conformance suite: {status: done, proof: [tests/uplink/influx/test_influx_laws.py::test_law, tests/uplink/influx/test_influx_laws.py::test_law_at_victoria_metrics]}
@@ -19,7 +24,6 @@ uplink:
   check, explain and plan: {status: done, proof: [tests/uplink/http/test_http_config.py]}
   the console's Test: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_the_connection_test_stores_nothing]}
   partial writes of InfluxDB 2 and 3, against models: {status: done, proof: [tests/uplink/influx/test_partial_writes.py::test_each_field_is_stored_or_set_aside, tests/uplink/influx/test_partial_writes.py::test_an_expired_backlog_costs_one_more_request]}
-  real servers of InfluxDB 2 and 3: {status: todo, why: "none is packaged; checked against their documentation and a mock"}
   equal timestamps across a restart, or with another time between them: {status: todo, why: "only the last time of each tag is kept, in memory; the later value replaces the earlier. MQTT messages of one burst can share the gateway's time too"}
   shards that do not last whole hours: {status: todo, why: "a conflict applies to a whole hour, so acceptable values in it are set aside and arrive with the retries"}
   lines that VictoriaMetrics drops for its series limits or relabeling: {status: todo, why: "it confirms them, and reports them only in its own metrics"}

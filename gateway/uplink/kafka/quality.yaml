@@ -1,8 +1,12 @@
 # Features of the Kafka uplink, and the tests that prove them.
 # done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
 # The documentation claims only features that are `done`.
-protocol: Apache Kafka, producer, record format 2; tested with one broker of Kafka 4.1
+protocol: Apache Kafka, producer, record format 2
 stack: {status: done, how: "aiokafka's connections, SASL and codecs; batching and retries in gateway/uplink/batching"}
+
+peers:
+  one broker of Kafka 4.1: {status: done, proof: [tests/uplink/kafka/test_kafka_broker.py]}
+  a real cluster of several brokers, Event Hubs, Confluent Cloud, MSK and Redpanda: {status: todo, why: "three brokers had only single trials, and the automated tests use a mock; the services are not tested"}
 
 uplink:
   the laws of the uplink conformance suite: {status: done, proof: [tests/uplink/kafka/test_kafka_broker.py::test_law]}
@@ -17,7 +21,6 @@ uplink:
   advertised brokers replace the configured ones: {status: done, proof: [tests/uplink/kafka/test_kafka_sink.py::test_an_advertised_broker_replaces_the_configured_one]}
   an advertised address that has passed to another cluster is not used for reconnecting: {status: done, proof: [tests/uplink/kafka/test_kafka_sink.py::test_only_a_configured_broker_can_lead_to_another_cluster]}
   advertised brokers are remembered across a restart: {status: todo, why: "they are kept only in memory; list several in `brokers`"}
-  a real cluster of several brokers, Event Hubs, Confluent Cloud, MSK and Redpanda: {status: todo, why: "three brokers had only single trials, and the automated tests use a mock; the services are not tested"}
   SASL OAUTHBEARER, GSSAPI and AWS IAM: {status: todo, why: "not implemented"}
   an HTTP proxy: {status: todo, why: "aiokafka opens its own connections"}
   a size limit for responses: {status: todo, why: "aiokafka buffers a response of any announced size until the timeout"}

@@ -4,6 +4,12 @@
 protocol: MQTT 5.0 (OASIS Standard, 07 March 2019) and 3.1.1 (OASIS Standard, 29 October 2014), client
 stack: {status: done, how: "custom sans-IO session in wire/, see docs/development/mqtt.md"}
 
+peers:
+  mosquitto: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
+  Home Assistant: {status: done, proof: [tests/system/publishing/test_home_assistant.py]}
+  tinyproxy: {status: done, proof: [tests/uplink/mqtt/test_firewall.py]}
+  AWS IoT Core, Azure IoT Hub and Event Grid, EMQX and HiveMQ: {status: exempt, why: "the tests use scripted brokers that follow their documentation"}
+
 transports:
   tcp: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_mosquitto.py, tests/system/publishing/test_delivery.py]}
   tls with ca and client certificate: {status: done, proof: [tests/system/publishing/test_tls.py]}

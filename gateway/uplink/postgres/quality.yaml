@@ -1,8 +1,13 @@
 # Features of the PostgreSQL uplink, and the tests that prove them.
 # done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
 # The documentation claims only features that are `done`.
-protocol: PostgreSQL 12 and later; tested with PostgreSQL 15 and PgBouncer 1.18
+protocol: PostgreSQL 12 and later
 stack: {status: done, how: "asyncpg behind database.py; batching and retries in gateway/uplink/batching"}
+
+peers:
+  PostgreSQL 15: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py]}
+  PgBouncer 1.18: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_everything_works_through_pgbouncer]}
+  a real TimescaleDB: {status: todo, why: "it is not packaged for the test machines and had two trials; create_hypertable is tested only against a stand-in"}
 
 uplink:
   the laws of the uplink conformance suite: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py::test_law]}
@@ -26,7 +31,6 @@ uplink:
   check, plan, explain and test cases: {status: done, proof: [tests/uplink/postgres/test_postgres_config.py]}
   several hosts: {status: done, proof: [tests/uplink/postgres/test_postgres_connections.py::test_the_writable_host_is_used]}
   SCRAM channel binding: {status: todo, why: "asyncpg lacks it; channel_binding=require verifies the certificate instead"}
-  a real TimescaleDB: {status: todo, why: "it is not packaged for the test machines and had two trials; create_hypertable is tested only against a stand-in"}
   a device whose rows are often, but not always, rejected delays no other: {status: todo, why: "at a slow server, the search falls behind, and all values wait once it holds 50,000"}
   a missing table delays only its own rule: {status: todo, why: "a batch is one transaction; a second uplink separates the rules"}
   a repeated report that overtakes its original is stored once: {status: todo, why: "with live_first, or with two such reports in one batch, the rows have different keys"}

@@ -4,6 +4,11 @@
 protocol: Sparkplug 3.0 (Eclipse Foundation), edge node, over MQTT 5.0 and 3.1.1
 stack: {status: done, how: "custom payload codec and state machine in wire/, see docs/development/mqtt.md"}
 
+peers:
+  a host built on sparkplug-payload: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_interop.py]}
+  pysparkplug: {status: done, proof: [tests/system/publishing/test_sparkplug_host.py]}
+  a SCADA product: {status: exempt, why: "none was available"}
+
 uplink:
   "kind: sparkplug": {status: done, proof: [tests/system/publishing/test_sparkplug_node.py, tests/cases/config/sparkplug-rules/error.txt]}
   10,000 metrics across a rebirth, a kill and a restart, without a gap in seq: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}

@@ -1,6 +1,6 @@
-"""The README's "Your first device", followed in a browser, with a wheel installed outside the checkout.
+"""The tutorial "Your first device", followed in a browser, with a wheel installed outside the checkout.
 
-The commands and the labels are read from the README. Only the ports differ: tests cannot share the defaults.
+The commands and the labels are read from the page. Only the ports differ: tests cannot share the defaults.
 """
 
 import json
@@ -25,7 +25,8 @@ from tests.system.waiting import ROOT, until
 
 __all__ = ["broker", "meter"]
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
-SECTION = (ROOT / "README.md").read_text().partition("\n## Your first device\n")[2].partition("\n#")[0]
+PAGE = (ROOT / "docs/start/tutorials/first-device.md").read_text()
+SECTION = PAGE.partition("\n## In the console\n")[2].partition("\n#")[0]
 
 
 @pytest.fixture

@@ -1,0 +1,59 @@
+"""Generates the table of protocols from `quality.yaml` files: `python -m tests.support.protocols`."""
+
+from pathlib import Path
+
+import yaml
+
+ROOT = Path(__file__).parents[2]
+PAGE = ROOT / "docs/reference/protocols.md"
+WITHOUT_PROTOCOL = {"folder", "memory", "documents"}
+UPLINK_PAGES = {"mqtt": "publishing", "sparkplug": "sparkplug"}  # the others are in databases.md
+TEXT = """\
+# Protocols
+
+<!-- Generated from the quality.yaml files by `python -m tests.support.protocols`. -->
+
+These tables list each protocol with the peers that the automated tests run it against.
+All peers are software: no real device was tested. The file `quality.yaml` of each driver and uplink
+also lists every feature with its tests, and the missing features.
+
+## Drivers
+
+| `driver` | protocol | tested against | not tested against |
+|---|---|---|---|
+{drivers}
+
+The drivers [`folder`](../../drivers/folder/README.md) and [`memory`](../../drivers/memory/README.md)
+use no protocol.
+
+## Uplinks
+
+| `kind` | protocol | tested against | not tested against |
+|---|---|---|---|
+{uplinks}
+"""
+
+
+def rows(package, page_of):
+    for path in sorted((ROOT / package).glob("*/quality.yaml")):
+        if (name := path.parent.name) in WITHOUT_PROTOCOL:
+            continue
+        sheet = yaml.load(path.read_text(), yaml.CSafeLoader)
+        tested, untested = [], []
+        for peer, entry in sheet["peers"].items():
+            remark = entry.get("how") or entry.get("why", "")
+            remark = remark.partition(". ")[0].partition(" (tests/")[0]  # the sheet has the details
+            text = peer if remark in {"", "none was available"} else f"{peer} ({remark})"
+            (tested if entry["status"] == "done" else untested).append(text)
+        cells = [f"[`{name}`]({page_of(name)})", sheet["protocol"], "; ".join(tested), "; ".join(untested)]
+        yield f"| {' | '.join(cells)} |"
+
+
+def render():
+    drivers = rows("drivers", lambda name: f"../../drivers/{name}/README.md")
+    uplinks = rows("gateway/uplink", lambda name: f"../send/{UPLINK_PAGES.get(name, 'databases')}.md")
+    return TEXT.format(drivers="\n".join(drivers), uplinks="\n".join(uplinks))
+
+
+if __name__ == "__main__":
+    PAGE.write_text(render())
