@@ -122,10 +122,10 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
         AlarmsSection, AlarmPublish, AlarmCommands, NotifySection, MailServer, Recipient, MessageTopic,
     ),
     ROOT / "docs/send/records.md": (Record,),
-    ROOT / "docs/gateways/redundancy.md": (RedundancySection,),
+    ROOT / "docs/reference/redundancy-keys.md": (RedundancySection,),
     ROOT / "docs/send/shadow.md": (Sync,),
-    ROOT / "docs/gateways/storage.md": (StorageSection, EtcdSection, NatsSection, S3Section),
-    ROOT / "docs/gateways/sites.md": (
+    ROOT / "docs/reference/storage-keys.md": (StorageSection, EtcdSection, NatsSection, S3Section),
+    ROOT / "docs/reference/sites-keys.md": (
         SitesSection, OtherSite, SiteLine, SiteRule, SendByLabel, SendByClass, ClassPattern,
     ),
     ROOT / "docs/start/console.md": (ConsoleSection, ConsoleOpenId, ConsoleProxy),
