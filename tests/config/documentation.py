@@ -112,18 +112,15 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
         Publish, PublishReport, SlowReport, Buffer, AlarmBuffer, Replay, Commands, CommandPolicy,
         Exposure, Exposed, EventServerLink, DeviceBridge, ServerBridge,
     ),
-    ROOT / "docs/send/cloud-brokers.md": (HttpProxy,),
+    ROOT / "docs/reference/send-keys.md": (Record, Sync, Budget, HttpProxy),
     ROOT / "docs/reference/message-keys.md": (
         messages.MessageKeys, messages.QualityField, messages.MessageTag,
     ),
-    ROOT / "docs/send/slow-lines.md": (Budget,),
     ROOT / "docs/operate/alarms.md": (
         TagAlarm, AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm,
         AlarmsSection, AlarmPublish, AlarmCommands, NotifySection, MailServer, Recipient, MessageTopic,
     ),
-    ROOT / "docs/send/records.md": (Record,),
     ROOT / "docs/reference/redundancy-keys.md": (RedundancySection,),
-    ROOT / "docs/send/shadow.md": (Sync,),
     ROOT / "docs/reference/storage-keys.md": (StorageSection, EtcdSection, NatsSection, S3Section),
     ROOT / "docs/reference/sites-keys.md": (
         SitesSection, OtherSite, SiteLine, SiteRule, SendByLabel, SendByClass, ClassPattern,
