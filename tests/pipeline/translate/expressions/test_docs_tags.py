@@ -44,8 +44,9 @@ def test_calculated_tags_example_compiles_in_dependency_order(tmp_path: Path) ->
 
 
 def test_every_unit_is_listed() -> None:
+    tables = (Path(__file__).parents[4] / "docs/reference/tag-tables.md").read_text()
     for quantity, units in QUANTITIES.items():
-        assert f"| {quantity} | {' '.join(f'`{unit}`' for unit in units)} |" in TEXT
+        assert f"| {quantity} | {' '.join(f'`{unit}`' for unit in units)} |" in tables
 
 
 def test_every_name_and_function_is_explained() -> None:
