@@ -173,7 +173,7 @@ def test_malformed_file_is_rejected_with_its_position(kind: str, text: str | byt
 
 
 def test_every_column_is_in_the_documentation() -> None:
-    text = (CASES.parents[2] / "docs/connect/importing.md").read_text()
+    text = (CASES.parents[2] / "docs/reference/register-lists.md").read_text()
 
     for column, aliases in COLUMNS.items():
         assert f"| `{column}` | {', '.join(aliases)} |" in text

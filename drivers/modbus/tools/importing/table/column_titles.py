@@ -1,8 +1,8 @@
 """The column titles that are recognised in headers, in the languages of vendors and their customers.
 
 A word is a title normalised to lower-case letters and digits: "Register Address" is `registeraddress` and
-"Größe" is `grosse`. The first word of each column is the gateway's own name for it. importing.md lists
-them all.
+"Größe" is `grosse`. The first word of each column is the gateway's own name for it. register-lists.md
+lists them all.
 """
 # ruff: noqa: RUF001 - letters and signs as they stand in tables
 

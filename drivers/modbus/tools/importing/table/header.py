@@ -289,5 +289,5 @@ def no_header_message(sheets: Iterable[Sheet]) -> str:
     return (
         f"found no header{hint}. Expected a row with at least a name column (Name, Tag, Variable, Signal, "
         "Parameter, Description …) and an address column (Address, Register …), and optionally Type, Table, "
-        "Unit, Scale, R/W …: docs/connect/importing.md lists all accepted titles"
+        "Unit, Scale, R/W …: docs/reference/register-lists.md lists all accepted titles"
     )
