@@ -1,4 +1,4 @@
-"""The quality tables and messages in docs/send/bridges.md match the code.
+"""The manual's quality tables and messages for bridges match the code.
 
 Run this module as a program to regenerate the tables.
 """
@@ -28,6 +28,7 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.pipeline.plan.site_rig import compile_error
 
 DOCUMENT = Path(__file__).parents[3] / "docs/send/bridges.md"
+CONVERSIONS = Path(__file__).parents[3] / "docs/reference/bridge-conversions.md"
 TABLE_QUALITIES = (
     q.GOOD,
     q.UNCERTAIN | q.STALE,
@@ -147,7 +148,7 @@ def table(title: tuple[str, ...], *rows: tuple[str, ...]) -> str:
 
 
 def test_tables_match_the_code() -> None:
-    text = DOCUMENT.read_text()
+    text = CONVERSIONS.read_text()
     assert text == with_tables(text), "run `python -m tests.pipeline.plan.test_docs_bridges`"
 
 
@@ -166,4 +167,4 @@ def test_documented_cycle_error_matches_the_actual_error(tmp_path: Path) -> None
 
 
 if __name__ == "__main__":
-    DOCUMENT.write_text(with_tables(DOCUMENT.read_text()))
+    CONVERSIONS.write_text(with_tables(CONVERSIONS.read_text()))
