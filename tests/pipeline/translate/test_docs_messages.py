@@ -1,4 +1,4 @@
-"""Every example in docs/send/publishing.md and docs/send/commands.md matches the gateway's behaviour."""
+"""Every example of a payload or command in the manual matches the gateway's behaviour."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ from gateway.pipeline.translate.plans.plan import compile_rule
 from gateway.pipeline.translate.rule import RuleSpec, default_fields, default_time
 
 DOCS = Path(__file__).parents[3] / "docs"
-TEXT = (DOCS / "send/publishing.md").read_text() + (DOCS / "send/commands.md").read_text()
+PAGES = ("send/publishing.md", "reference/payload-formats.md", "send/commands.md")
+TEXT = "".join((DOCS / page).read_text() for page in PAGES)
 BLOCK = re.compile(
     r"^```yaml\n(?P<rule>.*?)^```$"
     r"|^<!-- (?P<name>[\w ]+?)(: (?P<batch>[\w ]+))? -->\n```text\n(?P<lines>.*?)^```$",
@@ -125,7 +126,7 @@ def test_every_example_matches_the_actual_output() -> None:
         else:
             result = CommandResult(id="a-17", outcome=Outcome.VERIFIED, value=1500.5)
             assert [build_reply(result, now_ns=1_700_000_000_200_000_000).decode()] == lines
-    assert seen == ["batch"] * 19 + ["commands", "reply"]
+    assert seen == ["batch"] * 17 + ["commands", "reply"]
     assert len(seen) * 2 + TEXT.count("```yaml") * 2 == TEXT.count("```")
 
 
