@@ -1,4 +1,4 @@
-"""The uplink's tables and views, as documented in docs/send/databases.md, and the code that creates them."""
+"""The uplink's tables and views (docs/reference/postgres-schema.md), and the code that creates them."""
 # ruff: noqa: S608 - only constants and quoted names are inserted
 
 from __future__ import annotations

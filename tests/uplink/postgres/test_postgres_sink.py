@@ -513,7 +513,8 @@ def test_the_manual_lists_the_columns_and_its_sql_runs(database, make_driver):
     columns = database.query(
         "SELECT column_name::text FROM information_schema.columns WHERE table_schema = 'gateway'"
     )
-    assert {name for (name,) in columns if f"`{name}`" not in page} == set()
+    reference = (ROOT / "docs/reference/postgres-schema.md").read_text()
+    assert {name for (name,) in columns if f"`{name}`" not in reference} == set()
     examples = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)
     assert examples
     for example in examples:
