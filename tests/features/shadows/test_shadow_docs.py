@@ -16,6 +16,7 @@ from gateway.terminal.text import table
 from tests.pipeline.plan.site_errors import errors_in
 
 PAGE = (Path(__file__).parents[3] / "docs/send/shadow.md").read_text()
+MESSAGES = (Path(__file__).parents[3] / "docs/reference/shadow-messages.md").read_text()
 BASE_CONFIG = """
 version: 1
 gateway: {name: gw}
@@ -33,7 +34,7 @@ def test_example_has_no_error(example: str, tmp_path: Path) -> None:
 
 
 def test_example_message_round_trips() -> None:
-    [example] = re.findall(r"```json\n(\{\"from\".*?)```", PAGE, re.DOTALL)
+    [example] = re.findall(r"```json\n(\{\"from\".*?)```", MESSAGES, re.DOTALL)
     update = decode(example.encode())
     assert isinstance(update, ReplicaUpdate)
     assert json.loads(encode_update(update)) == json.loads(example)
