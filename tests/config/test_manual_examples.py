@@ -84,6 +84,7 @@ AROUND = {  # by page: lines that its examples omit
     "docs/operate/forecasts.md": [UPLINKS],
     "docs/hospitals/patients.md": [PUMP, "links: {bus: {driver: modbus, host: 10.0.0.12}}"],
     "docs/send/publishing.md": [UPLINKS, PUMP],
+    "docs/reference/payload-formats.md": [UPLINKS, PUMP],
     "docs/gateways/redundancy.md": [
         'cluster: {name: north, member: 1, members: {1: "gw1:7400", 2: "gw2:7400", 3: "gw3:7400"}}'
     ],
@@ -111,6 +112,8 @@ WITHIN = {  # by page and first key: the fragment's parent keys and indentation
     ("docs/send/commands.md", "topic"): ("commands:\n  - uplink: cloud\n", 4),
     ("docs/send/publishing.md", "topic"): ("publish:\n  - uplink: cloud\n", 4),
     ("docs/send/publishing.md", "match"): ("publish:\n  - uplink: cloud\n", 4),
+    ("docs/reference/payload-formats.md", "topic"): ("publish:\n  - uplink: cloud\n", 4),
+    ("docs/reference/payload-formats.md", "match"): ("publish:\n  - uplink: cloud\n", 4),
     ("docs/gateways/sites.md", "rules"): ("sites:\n", 2),
     ("docs/gateways/sites.md", "others"): ("sites:\n", 2),
     ("drivers/can/README.md", "tags"): ("devices:\n  pump:\n    link: machine\n", 4),
