@@ -11,14 +11,12 @@ from drivers.fhir.definitions.resource import ID, Resource, UnreadableResourceEr
 from drivers.fhir.rest.resources import token_query, value_query
 
 RESOURCES_MAX: Final = 5_000
+_KEYS_MERGED: Final = 16  # the oldest keys are dropped, because a server that was reset reuses its ids
 _LOCATION: Final = re.compile(r"(?:^|/)([A-Z][A-Za-z]+)/([^/]+)(?:/_history/([^/]+))?$")
 
 
 class Write(NamedTuple):
-    """The data needed to decide whether a search should have returned a resource.
-
-    The content is not stored.
-    """
+    """The data needed to decide whether a search should have returned a resource, without its content."""
 
     version: str  # empty if the server did not report it
     subject: str  # `Patient/id`, or empty
@@ -48,15 +46,18 @@ class RecentWrites:
         ]
         paths = {str(entry.get("fullUrl")): path for entry, path, _ in located}
         for entry, path, version in located:
-            subject = str(_child(entry["resource"].get("subject"), "reference"))
-            keys = _keys(entry["resource"])
-            if path in self._writes:  # a conditional create may name only some of the stored identifiers
-                keys = tuple({*keys, *self._writes[path].keys})
-            self._add(path, Write(version, paths.get(subject, subject), keys))
+            reference = str(_child(entry["resource"].get("subject"), "reference"))
+            subject = paths.get(reference, reference)
+            keys = _keys(path, entry["resource"], subject)
+            if known := self.get(path):  # a conditional create may name only some of the stored identifiers
+                limit = max(len(keys), len(known.keys), _KEYS_MERGED)
+                keys = tuple(dict.fromkeys(keys + known.keys))[:limit]
+            self._add(path, Write(version, subject, keys))
 
     def record_read(self, path: str, resource: Resource, version: str) -> None:
         """Replace what is known about a resource by what the server has returned for its id."""
-        self._add(path, Write(version, str(_child(resource.get("subject"), "reference")), _keys(resource)))
+        subject = str(_child(resource.get("subject"), "reference"))
+        self._add(path, Write(version, subject, _keys(path, resource, subject)))
 
     def get(self, path: str) -> Write | None:
         """Return the last write of `Type/id`, or None if it is not remembered."""
@@ -81,8 +82,6 @@ class RecentWrites:
 
     def _add(self, path: str, write: Write) -> None:
         self.discard(path)
-        if write.subject:
-            write = write._replace(keys=tuple({*write.keys, hash((path.partition("/")[0], write.subject))}))
         self._writes[path] = write
         for key in write.keys:
             self._paths.setdefault(key, []).append(path)
@@ -106,8 +105,8 @@ def search_tokens(resource: Mapping[str, Any]) -> set[str]:
     return tokens
 
 
-def _keys(resource: Mapping[str, Any]) -> tuple[int, ...]:
-    return tuple({hash((resource.get("resourceType"), token)) for token in search_tokens(resource)})
+def _keys(path: str, resource: Mapping[str, Any], subject: str) -> tuple[int, ...]:
+    return tuple({hash((path.partition("/")[0], key)) for key in (*search_tokens(resource), subject) if key})
 
 
 def _locations(response: bytes) -> list[str]:

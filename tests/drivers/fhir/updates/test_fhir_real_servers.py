@@ -106,6 +106,18 @@ def test_oldest_recent_writes_are_evicted() -> None:
     assert recent.find_paths("Patient", ["s|0", "s|1"], []) == ["Patient/1"]
 
 
+def test_a_reused_id_keeps_only_its_latest_identifiers() -> None:
+    recent, sizes = RecentWrites(), []
+    response = b'{"entry": [{"response": {"location": "Encounter/1/_history/1"}}]}'
+    for n in range(100):
+        fields = {"identifier": [{"system": "s", "value": str(n)}], "subject": {"reference": f"Patient/{n}"}}
+        recent.record_transaction([{"resource": {"resourceType": "Encounter", **fields}}], response)
+        sizes.append(len(recent.get("Encounter/1").keys))
+    assert sizes[-1] == sizes[20]
+    assert [len(recent.find_paths("Encounter", [f"s|{n}"], [])) for n in (0, 98, 99)] == [0, 1, 1]
+    assert recent.paths_about("Encounter", ["Patient/99"]) == ["Encounter/1"]
+
+
 def test_a_confirmed_value_is_protected_and_a_repeat_changes_nothing() -> None:
     server = KeepsMeta()
     server.send(*(adt("A08", {8: "F"}, at=at(hour)) for hour in (6, 8, 10)))
