@@ -1,25 +1,21 @@
-"""Stores the configured tags and their lineage with the journal, so that it can be read without a site.
-
-`Scaling`, `DeviceScalings`, `scalings_of`: finds the tags whose readings after a change cannot be compared
-with those before it.
-"""
+"""Stores the configured tags and their lineage with the journal, so that it is readable without a site."""
 
 from __future__ import annotations
 
 import hashlib
 import logging
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import cache
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
 from gateway.config.resolve.field_points import FieldPoints
-from gateway.config.resolve.outlines import outline_of
+from gateway.config.resolve.outlines import outline_of, outline_without_tags
 from gateway.config.site import Site, TagSpec
-from gateway.config.tags.device_tags import per_template
+from gateway.config.tags.device_tags import per_template, summary_of
 from gateway.config.tags.virtual import VirtualTag
 from gateway.core.changes.outline import DeviceOutline, Outline, Succession, TagOutline
 from gateway.core.errors import StorageError
@@ -38,7 +34,7 @@ _log = logging.getLogger("gateway.history")
 
 FILE: Final = "history-tags"  # in the journal directory
 _NO_TAGS: Final = DeviceOutline("", "", "", {})
-
+_decode_tags: Final = msgspec.json.Decoder(dict[str, TagOutline]).decode
 _DECODING_KEYS: Final = ("type", "order", "encoding", "expr", "convert")
 
 
@@ -50,12 +46,13 @@ class Scaling(NamedTuple):
     decoding: str = ""  # a digest of the other settings
 
 
-class DeviceScalings(NamedTuple):
-    """The address of a device and its link, and its tags by name."""
+class _Device(NamedTuple):
+    """A stored device. Its tags remain JSON, so that unchanged ones are quick to compare and to copy."""
 
-    station: str
-    tags: Mapping[str, TagOutline]
-    scalings: Mapping[str, Scaling]
+    uid: str
+    place: tuple[str | None, str]  # its link's address and its station: another host may be another meter
+    tags: bytes
+    scalings: bytes  # empty if the device is not in the configuration
 
 
 def scalings_of(specs: Mapping[str, TagSpec]) -> dict[str, Scaling]:
@@ -73,25 +70,27 @@ def scalings_of(specs: Mapping[str, TagSpec]) -> dict[str, Scaling]:
     return scalings
 
 
-def redefined_tags(old: Mapping[str, DeviceScalings], new: Mapping[str, DeviceScalings]) -> Iterator[str]:
-    """Yield the identities of the tags with another address or scaling. Devices are keyed by identity."""
+def _redefined_tags(old: Mapping[str, _Device], new: Mapping[str, _Device]) -> Iterator[str]:
+    """Yield the identities of the tags with another address or scaling."""
+    by_identity = {device.uid or name: device for name, device in old.items()}
+    tags, scalings = cache(_decode_tags), cache(msgspec.json.Decoder(dict[str, Scaling]).decode)
     for device, after in new.items():
-        before = old.get(device)
-        if before is None or before == after:
+        before = by_identity.get(after.uid or device, after)
+        if before == after or not (before.scalings and after.scalings):
             continue
-        names = {tag.uid or name: name for name, tag in before.tags.items()}
-        for name, tag in after.tags.items():
-            old_name = names.get(tag.uid or name)
-            if old_name is None:
+        names = {tag.uid or name: name for name, tag in tags(before.tags).items()}
+        old_scalings, new_scalings = scalings(before.scalings), scalings(after.scalings)
+        for name, tag in tags(after.tags).items():
+            if (old_name := names.get(tag.uid or name)) is None:
                 continue
-            old_tag = before.tags[old_name]
+            old_tag = tags(before.tags)[old_name]
             ratio = 1.0 if old_tag.unit == tag.unit else convert_stored(1.0, old_tag.unit, tag.unit)
             if ratio is None:  # the history keeps such units in separate series
                 continue
-            if (before.station, old_tag.address) != (after.station, tag.address) or not _is_equivalent(
-                before.scalings.get(old_name, Scaling()), after.scalings.get(name, Scaling()), ratio
+            if (before.place, old_tag.address) != (after.place, tag.address) or not _is_equivalent(
+                old_scalings.get(old_name, Scaling()), new_scalings.get(name, Scaling()), ratio
             ):
-                yield f"{device}/{tag.uid or name}"
+                yield f"{after.uid or device}/{tag.uid or name}"
 
 
 def _is_equivalent(old: Scaling, new: Scaling, unit_ratio: float) -> bool:
@@ -111,7 +110,7 @@ class Calculations:
         self._points: Final = FieldPoints(site)
         signatures, units_of = Signatures(self._points), cache(self._units_of)
         for device, spec in site.devices.items():
-            for tag, model, references in per_template(spec.tags, _calculated):
+            for tag, model, references in summary_of(spec.tags, _calculated):
                 identity = self._points.identity(f"{device}/{tag}")
                 patterns = {text if "/" in text else f"{device}/{text}" for text in references}
                 inputs = sorted({item for pattern in patterns for item in units_of(pattern)})
@@ -167,27 +166,37 @@ class _Tags(msgspec.Struct, frozen=True):
     """An outline in which the tags of a template occur once."""
 
     links: tuple[Entry, ...] = ()
-    templates: list[dict[str, TagOutline]] = []
+    templates: list[msgspec.Raw] = []  # `TagOutline` by name
     devices: dict[str, tuple[str, str, str, int]] = {}  # uid, link, station and template
-    scalings: dict[int, dict[str, Scaling]] = {}  # by template
+    scalings: dict[int, msgspec.Raw] = {}  # `Scaling` by name, for each template
     calculations: dict[str, str] = {}  # see `Calculations.digests`
 
-    def device_scalings(self) -> dict[str, DeviceScalings]:
-        peers = {link.name: link.address for link in self.links}  # another host may be another meter
+    def encoded_devices(self) -> dict[str, _Device]:
+        peers = {link.name: link.address for link in self.links}
+        encoded = [(bytes(tags), bytes(self.scalings.get(n, b""))) for n, tags in enumerate(self.templates)]
         return {
-            uid or name: DeviceScalings(
-                f"{peers.get(link)} {station}", self.templates[template], self.scalings[template]
-            )
+            name: _Device(uid, (peers.get(link), station), *encoded[template])
             for name, (uid, link, station, template) in self.devices.items()
-            if template in self.scalings
         }
 
-    def outline(self) -> Outline:
+    def outline(self, without_tags: Container[str] = ()) -> Outline:
+        tags = cache(lambda template: _decode_tags(self.templates[template]))
         devices = {
-            name: DeviceOutline(uid, link, station, self.templates[template])
+            name: DeviceOutline(uid, link, station, {} if name in without_tags else tags(template))
             for name, (uid, link, station, template) in self.devices.items()
         }
         return Outline(links=self.links, devices=devices)
+
+
+def _lineage_after(
+    lineage: Lineage, old: _Tags, new: _Tags, calculated: Calculations, now_ns: int
+) -> Lineage:
+    before, after = old.encoded_devices(), new.encoded_devices()
+    pairs = Succession(old.outline(without_tags=before), new.outline(without_tags=after)).devices
+    same = {name for name, now in pairs.items() if name == now and before[name] == after[name]}
+    lineage = lineage.after(Succession(old.outline(same), new.outline(same)), now_ns)
+    redefined = calculated.redefined(old.calculations, _redefined_tags(before, after))
+    return lineage.with_redefined(redefined, now_ns)
 
 
 class _Stored(msgspec.Struct, frozen=True, kw_only=True):
@@ -217,8 +226,9 @@ class ConfiguredTags:
         """Return the names for history queries."""
         return HistoryNames(self._uids, cache(self._shared_tags), lineage)
 
+    @cached_property
     def digest(self) -> str:
-        """Return a text that changes with `stored_form`, and is much quicker to compute."""
+        """A text that changes with `stored_form`, and is much quicker to compute."""
         digest, seen = hashlib.sha256(self._site.version.encode()), set[tuple[int, ...]]()
         for device, uids in self._uids.items():
             key = self._template_of(device)
@@ -227,20 +237,37 @@ class ConfiguredTags:
             seen.add(key)
         return digest.hexdigest()
 
-    def stored_form(self) -> tuple[_Tags, Calculations]:
-        """Return all tags with their addresses, including those that drivers add, and the calculations."""
-        outline, numbers = outline_of(self._site), dict[tuple[int, ...], int]()
+    def stored_form(self, old: _Tags, source: ConfiguredTags | None) -> tuple[_Tags, Calculations]:
+        """Return all tags with their addresses, including those that drivers add, and the calculations.
+
+        Unchanged devices are copied from `old`, the stored form of `source`.
+        """
+        encoded = {
+            name: (device.tags, device.scalings)
+            for name, device in old.encoded_devices().items()
+            if source is not None and source.inputs_of(name) == self.inputs_of(name)
+        }
+        changed = outline_of(self._site, self._uids.keys() - encoded.keys())
+        devices = outline_without_tags(self._site).devices | changed.devices
         calculations = Calculations(self._site)
-        stored = _Tags(outline.links, calculations=calculations.digests)
+        stored = _Tags(changed.links, calculations=calculations.digests)
+        firsts, numbers = dict[tuple[int, ...], str](), dict[tuple[bytes, bytes], int]()
         for name, uids in self._uids.items():
-            device = outline.devices.get(name, _NO_TAGS)
-            number = numbers.setdefault((*self._template_of(name), id(device.tags)), len(numbers))
-            if number == len(stored.templates):
-                stored.templates.append(self._tags(name, device.tags))
-                if (spec := self._site.devices.get(name)) is not None:
-                    stored.scalings[number] = per_template(spec.tags, scalings_of)
+            device, spec = devices.get(name, _NO_TAGS), self._site.devices.get(name)
+            first = firsts.setdefault((*self._template_of(name), id(device.tags)), name)
+            if first not in encoded:
+                scalings = msgspec.json.encode(per_template(spec.tags, scalings_of)) if spec else b""
+                encoded[first] = msgspec.json.encode(self._tags(name, device.tags)), scalings
+            number = numbers.setdefault(encoded[first], len(numbers))
             stored.devices[name] = uids.device, device.link, device.station, number
+        stored.templates.extend(msgspec.Raw(tags) for tags, _ in numbers)
+        stored.scalings.update((n, msgspec.Raw(scalings)) for (_, scalings), n in numbers.items() if scalings)
         return stored, calculations
+
+    def inputs_of(self, device: str) -> object:
+        """Return everything that a device's stored tags depend on. A reload keeps unchanged `spec.tags`."""
+        spec = self._site.devices.get(device)
+        return spec and (id(spec.tags), spec.found), self._uids.get(device), self._points.get(device)
 
     def _template_of(self, device: str) -> tuple[int, ...]:
         return (id(self._uids[device].tags), *map(id, self._points[device]))
@@ -266,6 +293,7 @@ class RecordedTags:
     def __init__(self, filesystem: FileSystem, journal: Path) -> None:
         self._file: Final = AtomicFile(filesystem, journal / FILE)
         self._unsaved: _Stored | None = None
+        self._previous: ConfiguredTags | None = None
 
     def names(self) -> HistoryNames | None:
         """Return the names of the last active configuration, if they are stored. Raises `StorageError`."""
@@ -286,15 +314,15 @@ class RecordedTags:
         except StorageError as error:
             _log.warning("cannot read the earlier names of recorded tags", extra={"reason": str(error)})
             stored, may_create = _Stored(), True
-        if (may_create or stored.digest) and (digest := tags.digest()) != stored.digest:
-            (new, calculations), lineage = tags.stored_form(), stored.lineage
+        previous, self._previous = self._previous, tags
+        if (may_create or stored.digest) and tags.digest != stored.digest:
+            old, lineage = stored.decoded_tags(), stored.lineage
+            source = previous if previous and previous.digest == stored.digest else None
+            new, calculations = tags.stored_form(old, source)
             encoded = msgspec.Raw(msgspec.json.encode(new))
             if stored.digest and encoded != stored.tags:
-                old = stored.decoded_tags()
-                lineage = lineage.after(Succession(old.outline(), new.outline()), now_ns)
-                redefined = redefined_tags(old.device_scalings(), new.device_scalings())
-                lineage = lineage.with_redefined(calculations.redefined(old.calculations, redefined), now_ns)
-            stored = self._unsaved = _Stored(digest=digest, tags=encoded, lineage=lineage)
+                lineage = _lineage_after(lineage, old, new, calculations, now_ns)
+            stored = self._unsaved = _Stored(digest=tags.digest, tags=encoded, lineage=lineage)
         if self._unsaved is not None:
             try:
                 self._file.write(msgspec.json.encode(stored))
