@@ -1,4 +1,4 @@
-"""Size limits on requests from applications. `docs/gateways/storage.md` has the same table."""
+"""Size limits on requests from applications. `docs/reference/storage-api.md` has the same table."""
 
 from __future__ import annotations
 

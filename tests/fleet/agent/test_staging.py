@@ -81,7 +81,7 @@ def line() -> NetworkLink:
 def test_scheduled_download_delays_no_values_but_an_immediate_one_does(line: NetworkLink) -> None:
     at_once, staged = fetch(line), fetch(line, not_before_ms=FRIDAY_NIGHT_MS)
     assert at_once.hours == {10}
-    assert 8_000_000 < at_once.held_up_bytes < 10_000_000  # as stated in docs/gateways/fleet-updates.md
+    assert 8_000_000 < at_once.held_up_bytes < 10_000_000  # as stated in docs/development/fleet.md
     assert (staged.hours, staged.held_up_bytes) == ({22}, 0)
     assert staged.ended_ms < PUBLISHED_MS + DAY_MS
 

@@ -22,7 +22,7 @@ from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.objects.site import CHUNK_BYTES, Member, chunks_of, members
 
 CONTENT = random.Random(7).randbytes(2 * CHUNK_BYTES + 5)
-HEAD = bytes.fromhex("81 01 C6 00 10 00 00")  # as documented in docs/gateways/storage.md
+HEAD = bytes.fromhex("81 01 C6 00 10 00 00")  # as documented in docs/reference/storage-api.md
 
 
 class Device:
