@@ -19,7 +19,7 @@ import msgspec
 from gateway.core.aggregates.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Moment
-from gateway.core.point import Point, Value
+from gateway.core.point import Point
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.span_grid import Spans
 from gateway.pipeline.journal.span_order import SpanOrder
@@ -100,6 +100,7 @@ class Track:
         self._span = 0, 0, 0  # index, start and end of the span that was used last
         # function states from values before the first span
         self._before: list[State] = [None] * len(self._functions)
+        self._prior: Sample | None = None  # the last of these values
         self._covered: set[int] = set()  # spans at whose start a good value still held, if `_carries`
         self._carried: tuple[int, list[State]] | None = None  # cache: states before a span
 
@@ -121,10 +122,12 @@ class Track:
         if self._redefinitions is not None:
             self._redefinitions.add(sample)
             self._redefinitions.start_outage()  # the range can start within one
-        self._add_prior_value(sample.value)
+        self._add_prior_value(sample)
 
-    def _add_prior_value(self, value: Value) -> None:
-        number = to_number(value)
+    def _add_prior_value(self, sample: Sample) -> None:
+        if self._prior is not None and sample.is_stored and is_late(self._prior, sample):
+            return  # it belongs to an outage that ended before the first span
+        self._prior, number = sample, to_number(sample.value)
         for index, function in enumerate(self._functions):
             if function.carry is not None and number is not None:
                 state = function.of((number,), Times((0.0,)), ())
@@ -220,14 +223,6 @@ class Track:
             and _end_ns(current, sample) < sample.time_ns
         ):
             self.hold_until(_end_ns(current, sample))
-
-    def partial_bucket(self, until_ns: int) -> Bucket:
-        """Return the first span's aggregates as if the current value ended at `until_ns`, without changing
-        the track.
-        """
-        bucket = self._bucket(*self._spans.bounds(0), 0, self.summary(0, until_ns))
-        self._carried = None
-        return bucket
 
     def bucket(self, index: int) -> Bucket:
         """Return the aggregates of one span. It is fastest in ascending order."""
@@ -332,7 +327,7 @@ class Track:
             # After the clock was set back, an earlier time does not mean an earlier reading.
             is_prior = self._continues and not is_late and is_usable(sample)
             if is_prior and (sample.is_stored or not self._has_reached_spans()):
-                self._add_prior_value(sample.value)
+                self._add_prior_value(sample)
         elif sample.time_ns < self._spans.to_ns:
             self._summary_at(summaries, sample.time_ns).record(sample, is_late=is_late)
 

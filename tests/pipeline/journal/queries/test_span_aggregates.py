@@ -114,18 +114,18 @@ def test_what_a_window_has_counted_is_omitted_whatever_its_time() -> None:
     assert (span.count, span.good_ns, span.mean, span.maximum) == (1, 4 * S, 2, 3)
 
 
-def test_buffered_events_that_arrive_late_fill_the_gap() -> None:
-    past = HistoryModel()
+def record_outage(past: HistoryModel, buffered: tuple[float, float], current: float) -> int:
+    """Record a minute with an outage whose events arrive after the current value. Return its start."""
     start_ns = past.clock.wall_ns()
     past.put(FAN, (0.0,))
     past.wait(10 * S)
     past.put(FAN, (None,), quality=BAD | COMM_LOST)
     past.wait(30 * S)
-    past.put(FAN, (0.0,))
+    past.put(FAN, (current,))
     past.bench.seq += 1
     stored = Batch(
         layout=FAN,
-        values=(100.0, 0.0),
+        values=buffered,
         columns=(0, 0),
         source_time_ns=(start_ns + 10 * S, start_ns + 25 * S),
         received_ns=past.clock.wall_ns(),
@@ -137,6 +137,28 @@ def test_buffered_events_that_arrive_late_fill_the_gap() -> None:
     past.bench.journal.append(stored, lane=A, stream="a")
     past.bench.journal.commit()
     past.wait(20 * S)
+    return start_ns
+
+
+@pytest.mark.parametrize("first", range(1, 13))
+def test_delta_after_buffered_events_is_the_same_from_any_start_and_on_any_page(first: int) -> None:
+    past = HistoryModel()
+    start_ns = record_outage(past, (1000.0, 1010.0), 1020.0)
+    past.put(FAN, (1021.0,))
+    past.wait(5 * S)
+
+    def deltas(from_ns: int, **more: Any) -> list[float]:
+        rows = spans(past, from_ns, 5, functions=(FunctionCall("delta"),), **more)
+        return [FUNCTIONS["delta"].result(row.states[0], 0) for row in rows]
+
+    expected = [0, 0, 1000, 0, 0, 10, 0, 0, 10, 0, 0, 0, 1]
+    assert deltas(start_ns + first * 5 * S) == expected[first:]
+    assert deltas(start_ns, limit=first) == expected
+
+
+def test_buffered_events_that_arrive_late_fill_the_gap() -> None:
+    past = HistoryModel()
+    start_ns = record_outage(past, (100.0, 0.0), 0.0)
     [span] = spans(past, start_ns, 60)
     assert (span.mean, span.good, span.count) == (25, 1, 4)
 
