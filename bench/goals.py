@@ -5,6 +5,8 @@ from __future__ import annotations
 from math import inf
 from typing import Final, NamedTuple
 
+from bench.operation.regressions import CASES
+
 
 class Goal(NamedTuple):
     """The desired value of one figure of a row. Missing it is reported, but only `gate` can fail a run."""
@@ -30,11 +32,11 @@ RELEASED_COMPARISON_X: Final = 0.126
 RELEASED_SWARM_X: Final = 1.206
 
 GOALS: Final = (
-    Goal("maximum rate vs the previous release",
-         "previous release", "all change, rate x", 1.0, at_least=True, gate=1 / CPU_GATE),
+    *(Goal(f"values delivered, {case}, vs the previous release",
+           "previous release", f"{case}, rate x", 1.0 if spec.scan == "continuous" else 0.98,
+           at_least=True, gate=1 / CPU_GATE) for case, (spec, _) in CASES.items()),
     *(Goal(f"CPU per value, {case}, vs the previous release",
-           "previous release", f"{case}, CPU x", 1.0, gate=CPU_GATE)
-      for case in ("all change", "a tenth changes", "one in flight", "tag topics", "every second")),
+           "previous release", f"{case}, CPU x", 1.0, gate=CPU_GATE) for case in CASES),
     Goal("start-up CPU vs the previous release", "previous release", "start x", 1.0, gate=CPU_GATE),
     Goal("memory, 10,000 tags at 1 s, vs the previous release",
          "previous release", "every second, memory x", 1.0, gate=MEMORY_GATE),

@@ -100,10 +100,11 @@ def compare_releases(programs: Programs, folder: Path, plan: Plan, baseline: str
     for number, case in enumerate([*CASES] * ROUNDS):
         codes = [release, ROOT] if number % 2 else [ROOT, release]
         results = _measure(programs, folder / str(number), case, codes, plan)
-        figures.wrong += results[ROOT].wrong + results[ROOT].missing
+        own = results[ROOT]
+        figures.wrong += own.wrong + own.missing + own.bad + own.duplicates
         keys = {f"{case}, {name} x": key for name, key in METRICS.items()} | {"start x": "start s"}
         for name, key in keys.items():
-            current, previous = results[ROOT].get(key), results[release].get(key)
+            current, previous = own.get(key), results[release].get(key)
             if not current or not previous:
                 raise RigError(
                     f"{case}: a gateway was idle: {key} is {current}, and {previous} in {baseline}"

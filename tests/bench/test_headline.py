@@ -9,6 +9,7 @@ from bench.catalogue import rows
 from bench.goals import GOALS
 from bench.harness.rig import RigError
 from bench.harness.rows import Figures
+from bench.operation import regressions
 from bench.results_file import Results, load_results
 
 RELEASE = "previous release"
@@ -35,6 +36,8 @@ def bench(tmp_path, monkeypatch):
         (UNCHANGED | {"all change, CPU x": 1.02, "all change, rate x": 2.0}, 0),
         (UNCHANGED | {"all change, CPU x": 1.15}, 1),
         (UNCHANGED | {"all change, rate x": 0.85}, 1),
+        (UNCHANGED | {"tag topics, rate x": 0.5}, 1),
+        (UNCHANGED | {"one in flight, rate x": 0.5}, 1),
         (UNCHANGED | {"every second, memory x": 1.05}, 1),
         ({}, 1),
     ],
@@ -43,6 +46,15 @@ def test_gate_fails_on_a_regression_or_a_missing_figure(bench, extra, code):
     functions = {RELEASE: lambda: Figures(row=RELEASE, extra=extra)}
     assert bench(functions) == 0
     assert bench(functions, "--gate", "--only", RELEASE) == code
+
+
+@pytest.mark.parametrize("fault", ["wrong", "missing", "bad", "duplicates"])
+def test_faulty_values_count_against_this_version(tmp_path, monkeypatch, fault):
+    measured = dict.fromkeys([*regressions.METRICS.values(), fault], 1)
+    figures = Figures(row="", extra={"start s": 1}, **measured)
+    monkeypatch.setattr(regressions, "unpack_release", lambda *_: tmp_path)
+    monkeypatch.setattr(regressions, "_measure", lambda *_: {tmp_path: figures, regressions.ROOT: figures})
+    assert regressions.compare_releases(None, tmp_path, run.QUICK, "HEAD").wrong
 
 
 def test_failed_row_fails_the_run_and_is_the_only_one_repeated(bench, tmp_path):
