@@ -9,7 +9,6 @@ from typing import Final
 from drivers.fhir.config import FhirDestination, FhirSource
 from gateway.aio.connection_steps import certificate_paths, describe_http_status, step_connect, step_listen
 from gateway.aio.http.async_client import NoResponseError
-from gateway.aio.http.client_session import INVALID_RESPONSE
 from gateway.aio.tls import client_context
 from gateway.config.site import Site
 from gateway.core.contracts.connection_test import WAIT_S, Claim, ConnectionTest, Tester, no_claims
@@ -26,8 +25,7 @@ async def _test_destination(test: ConnectionTest) -> None:
     try:
         await _query_server(test)
     except NoResponseError as error:
-        reason, is_invalid, _quoted = str(error).partition(INVALID_RESPONSE)
-        raise LinkError(reason + is_invalid) from None
+        raise error.without_response_text() from None
 
 
 async def _query_server(test: ConnectionTest) -> None:

@@ -30,6 +30,11 @@ def split_found_expected(error: ValueError) -> tuple[str, str]:
     return found, expected
 
 
+def first_exception(error: BaseException) -> BaseException:
+    """Return the first exception inside nested groups, or `error` if it is not a group."""
+    return first_exception(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
+
+
 class GatewayError(Exception):
     """Base of all exceptions of the gateway."""
 
@@ -39,7 +44,7 @@ class ConfigError(GatewayError):
 
 
 class LinkError(GatewayError):
-    """A link cannot be opened or was lost. It is opened again; until then its points are bad/comm-lost."""
+    """A link cannot be opened or was lost. It is opened again; until then its tags are bad/comm-lost."""
 
 
 class PortInUseError(OSError):

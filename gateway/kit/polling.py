@@ -11,6 +11,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.aio.link_report import ReportedLink, link_report
+from gateway.aio.tasks.cancellation import is_cancelling
 from gateway.aio.tasks.waiting import wait_or_set
 from gateway.aio.transport.pump import explain
 from gateway.core.clock import Clock
@@ -316,10 +317,10 @@ class Polling(MethodAliases):
                 self._take(read, await self._read(polled.layout))
         except self._losses as error:
             failure = explain(error)
-        except asyncio.CancelledError:
-            if read.has_published:  # the link stops during a long scan
+        except (asyncio.CancelledError, SystemExit) as error:
+            failure = f"the driver raised {type(error).__name__}"  # unless `raise_if_cancelled` raises
+            if read.has_published and is_cancelling():  # the link stops during a long scan
                 self._publish(read)
-            raise
         finally:
             was_lost = read.is_closed  # by `link_lost`
             read.close()

@@ -70,11 +70,11 @@ class Responses:
 
     def add(self, reading: Reading, now_ns: int) -> None:
         """Store a response, and show it to read-backs and to the layout's other read."""
-        polled, columns = self.polled, reading.column_numbers()
-        if len(columns) != len(reading.values):
-            raise ValueError(
-                f"found {len(reading.values)} values, expected {len(columns)}: one for each column"
-            )
+        polled = self.polled
+        columns = range(len(polled.layout)) if reading.columns is None else reading.columns
+        for items in reading.values, reading.quality, reading.source_time_ns:
+            if isinstance(items, (tuple, list)) and len(items) != len(columns):
+                raise ValueError(f"found {len(items)} items, expected {len(columns)}: one for each column")
         at_ns = now_ns if reading.monotonic_ns is None else reading.monotonic_ns
         self._store(reading, at_ns)
         self.taken.append(columns)

@@ -47,7 +47,7 @@ def test_sensors_are_read_and_published(site: Path, monkeypatch: pytest.MonkeyPa
 @pytest.mark.parametrize(
     ("lacking", "reason"),
     [
-        ("levels", "the driver (HwmonDriver) does not fully implement LinkDriver"),
+        ("levels", "the driver (HwmonDriver) does not fully implement LinkDriver: it lacks levels"),
         ("__init__", "the driver failed: TypeError: "),
     ],
 )

@@ -6,6 +6,8 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
+import pytest
+
 from gateway.core import quality as q
 from gateway.core.driver import DeviceReport, LinkReport
 from gateway.core.point import Layout, Point, ValueType
@@ -27,6 +29,7 @@ class Rig:
         self.reads: Counter[str] = Counter()
         self.takes_s = {"a": 0.0, "b": 0.0}
         self.unresponsive: set[str] = set()
+        self.error: type[BaseException] = TimeoutError
         names = (("a", "fast", S), ("a", "slow", 600 * S), ("b", "fast", S))
         periods = {
             Layout(device=device, scan=scan, points=[Point(device=device, tag=scan, type=ValueType.INT)]): ns
@@ -39,7 +42,7 @@ class Rig:
         self.reads[f"{layout.device}/{layout.scan}"] += 1
         await asyncio.sleep(self.takes_s[layout.device])
         if layout.device in self.unresponsive:
-            raise TimeoutError("no answer")
+            raise self.error("no answer")
         if layout.scan == "slow":
             return Reading(values=(None,), quality=q.BAD | q.INVALID, reason="slow: found no number")
         return Reading(values=(7,))
@@ -148,5 +151,40 @@ def test_read_after_a_write_follows_the_scan_in_progress() -> None:
             await asyncio.sleep(0.01)
         await asyncio.sleep(0.7)
         assert rig.reads == {"a/fast": 1, "a/slow": 3, "b/fast": 1}
+
+    run_script(script)
+
+
+@pytest.mark.parametrize(
+    "reading", [Reading(values=()), Reading(values=(1, 2)), Reading(values=(1,), quality=(q.GOOD, q.BAD))]
+)
+def test_reading_that_does_not_fit_its_layout_is_not_stored(reading: Reading) -> None:
+    class Miscounting(Rig):
+        async def read(self, layout: Layout) -> Reading:
+            return reading
+
+    async def main() -> None:
+        rig, batches = Miscounting(), []
+        rig.sink.put = batches.append
+        with pytest.raises(ExceptionGroup) as caught:
+            async with asyncio.timeout(5):
+                await rig.polling.run()
+        assert caught.group_contains(ValueError, match="expected 1: one for each column")
+        assert not batches
+
+    run(main())
+
+
+@pytest.mark.parametrize("error", [asyncio.CancelledError, SystemExit])
+def test_library_that_cancels_or_exits_fails_only_that_read(error: type[BaseException]) -> None:
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(0.5)
+        rig.error, rig.unresponsive = error, {"b"}
+        await asyncio.sleep(1)
+        assert rig.sink.points["b/fast"] == (None, "bad/comm-lost")
+        assert error.__name__ in rig.device("b").reason
+        rig.unresponsive.clear()
+        await asyncio.sleep(1)
+        assert rig.sink.points["b/fast"] == (7, "good")
 
     run_script(script)

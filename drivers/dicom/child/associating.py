@@ -54,12 +54,12 @@ def association_failure(association: Association, calling: str, title: str, *, w
     if not isinstance(response, A_ASSOCIATE) or not response.result:
         tls_hint = ", or one side does not trust the other's certificate" if with_tls else ""
         return f"no association: the request timed out or was aborted{tls_hint}"
-    reason = str(response.reason_str)
-    if "alling AE" in reason:
+    cause = response.result_source, response.diagnostic  # the source and reason of A-ASSOCIATE-RJ
+    if cause == (1, 3):
         return (
             f"it does not know the calling AE title {calling}: register this title there with the "
             "gateway's address"
         )
-    if "alled AE" in reason:
+    if cause == (1, 7):
         return f"it rejected the called AE title {title}: check its AE title"
-    return f"it rejected the association: {reason}"
+    return f"it rejected the association: {response.reason_str}"

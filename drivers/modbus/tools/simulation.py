@@ -22,7 +22,7 @@ from gateway.aio.host.process import on_stop_signal
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec
-from gateway.core.errors import GatewayError, LinkError
+from gateway.core.errors import GatewayError, first_exception
 from gateway.kit.simulate.screen import print_line, show
 from gateway.kit.simulate.typed_values import read_value
 from gateway.terminal.console import Console
@@ -107,7 +107,7 @@ class _Run:
 
     async def run(self, for_s: float | None) -> int:
         on_stop_signal(self._stop.set)
-        failure: GatewayError | None = None
+        failure: BaseException | None = None
         try:
             async with asyncio.TaskGroup() as group:
                 tasks = [await self._start_server(group, server) for server in self._servers]
@@ -116,7 +116,7 @@ class _Run:
                 for task in tasks:
                     task.cancel()
         except* GatewayError as errors:
-            failure = _first(errors)
+            failure = first_exception(errors)
         if failure is not None:  # raised here so that it is not wrapped in an exception group
             raise failure
         print_line(self._board.summary(self._faults, now_s=time.monotonic()))
@@ -149,13 +149,6 @@ class _Run:
         self._board.last_reply = reply
         if reply and not self._console.is_terminal:
             print_line(reply)
-
-
-def _first(errors: BaseExceptionGroup[GatewayError]) -> GatewayError:
-    error: BaseException = errors
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error if isinstance(error, GatewayError) else LinkError(str(error))
 
 
 class Quit(Exception):

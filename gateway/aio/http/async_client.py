@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from typing import Any, Final, NamedTuple
 
-from gateway.aio.http.client_session import ClientSession, HttpResponse
+from gateway.aio.http.client_session import INVALID_RESPONSE, ClientSession, HttpResponse
 from gateway.aio.transport.pump import Owner, Pump
 from gateway.core.errors import LinkError
 
@@ -28,6 +28,10 @@ class NoResponseError(LinkError):
         """`was_kept` means that the connection had been idle, so the server may just have closed it."""
         super().__init__(reason)
         self.was_kept: Final = was_kept
+
+    def without_response_text(self) -> LinkError:
+        """Return the error without its quotation of an invalid response."""
+        return LinkError("".join(str(self).partition(INVALID_RESPONSE)[:2]))
 
 
 class HttpClient:

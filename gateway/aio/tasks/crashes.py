@@ -11,6 +11,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.errors import first_exception
 
 REPEATS: Final = 3
 """A task crashes repeatedly after this many crashes within `WINDOW_NS`."""
@@ -74,7 +75,7 @@ class CrashLog:
     def record(self, task: str, error: BaseException, *, parent: str, restart_s: float) -> None:
         """Record a crash of a task that is restarted after `restart_s`."""
         now_ns = self._clock.monotonic_ns()
-        loop = CrashLoop(task=task, parent=parent, error=type(error).__name__)
+        loop = CrashLoop(task=task, parent=parent, error=type(first_exception(error)).__name__)
         history = self._recent.setdefault(task, _History(loop, deque(maxlen=REPEATS)))
         history.loop, history.stable_ns = loop, now_ns + int(restart_s * NS_PER_S) + STABLE_NS
         history.times_ns.append(now_ns)

@@ -47,6 +47,13 @@ def package_name(package: EntryPoint) -> str:
     )
 
 
+def describe_missing(part: object, protocol: type) -> str:
+    """Return the end of a sentence that names the members of `protocol` that `part` lacks."""
+    members = sorted({*dir(protocol), *protocol.__annotations__})
+    missing = [name for name in members if not name.startswith("_") and not hasattr(part, name)]
+    return f"does not fully implement {protocol.__name__}: it lacks {', '.join(missing) or 'a member'}"
+
+
 def load_guarded(label: str, load: Callable[[], T]) -> T:
     """Call `load()` and convert any failure to `PluginError`. `label` names the plug-in in the message."""
     try:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final, Protocol
 
 from gateway.aio.http.async_client import HttpClient, NoResponseError, StreamedBody
-from gateway.aio.http.client_session import INVALID_RESPONSE, HttpResponse
+from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.openers import stream_opener
 from gateway.aio.transport.pump import Owner, Pump, Traffic
 from gateway.config.keys.web_address import WebAddress, parse_url
@@ -104,7 +104,7 @@ class WebClient:
                 return await self._http.request(method, target, fields, body, timeout_s=self._timeout_s)
             except NoResponseError as error:
                 if not error.was_kept:
-                    raise _without_response_text(error) from None
+                    raise error.without_response_text() from None
 
     async def _configured_headers(self) -> dict[str, str]:
         keys, secrets = self._keys, self._credentials.secrets
@@ -134,7 +134,7 @@ class WebClient:
                 login=(keys.client, self._credentials.secrets["secret_file"].strip()),
             )
         except NoResponseError as error:
-            raise _without_response_text(error) from None
+            raise error.without_response_text() from None
         except TokenResponseError as error:
             status = ", ".join(filter(None, (HttpResponse(status=error.status).status_text, error.code)))
             is_temporary = error.status >= 500 or error.status in {408, 429}
@@ -149,8 +149,3 @@ class WebClient:
             return await open_once(opener, owner, clock=self._clock, within_s=within_s, traffic=self.traffic)
 
         return HttpClient(str(address.host), connect, body_bytes_max=body_bytes_max)
-
-
-def _without_response_text(error: NoResponseError) -> LinkError:
-    reason, is_invalid, _quoted = str(error).partition(INVALID_RESPONSE)
-    return LinkError(reason + is_invalid)

@@ -181,13 +181,10 @@ class Budgets:
             alarm = Fault(code="budget", text=text, priority=AlarmPriority.HIGH)
             alarms.report(uplink_source(name), [alarm] if meter.is_nearly_used else [])
 
-    def warnings(self) -> list[str]:
-        """Return a `/healthz` warning for each budget that is nearly used up."""
-        return [
-            f"uplink {name} has used {_describe_usage(self._meters[name])}"
-            for name in self._meters
-            if name in self._nearly_used
-        ]
+    def warnings(self) -> dict[str, str]:
+        """Return the usage of each budget that is nearly used up, by uplink."""
+        names = [name for name in self._meters if name in self._nearly_used]
+        return {name: f"has used {_describe_usage(self._meters[name])}" for name in names}
 
     def status(self, name: str) -> BudgetStatus | None:
         """Return an uplink's budget status, or None if it has no budget."""

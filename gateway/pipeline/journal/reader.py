@@ -87,13 +87,6 @@ class Reader:
         self._streams: dict[int, str] = {}
         self._definitions: dict[bytes, tuple[Layout, str]] = {}
 
-    def skipped_range(self) -> tuple[Position, Position]:
-        """Return the range (after, upto] read since the last record, which had nothing for this reader.
-
-        Acknowledge it once a read reaches the end; otherwise an idle cursor's low mark never advances.
-        """
-        return self._last_returned, max(self._last_returned, self.position)
-
     def read(self, max_bytes: int = READ_BYTES, *, skip: tuple[Range, ...] = ()) -> list[Record]:
         """Return the next records from about `max_bytes` of the lane, omitting the ranges in `skip`
         (`cursor.ranges`).

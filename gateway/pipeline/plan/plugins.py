@@ -12,7 +12,13 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import drivers
 from drivers.kinds import SHIPPED_DRIVERS
 from gateway.config.kinds import DocumentModels
-from gateway.config.plugins.packages import PluginError, load_guarded, load_plugin, package_name
+from gateway.config.plugins.packages import (
+    PluginError,
+    describe_missing,
+    load_guarded,
+    load_plugin,
+    package_name,
+)
 from gateway.core.contracts.document_transport import MakeDestination, MakeSource
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
 from gateway.core.plugin import CONTRACT, DriverPlugin
@@ -133,7 +139,7 @@ def _guard_compiler(compile_link: CompileLink, origin: str) -> CompileLink:
             raise PluginError(f"{origin} failed: {type(error).__name__}: {error}") from error
         if not isinstance(parts, CompiledLink):
             raise PluginError(
-                f"{origin} returned {type(parts).__name__}, which does not fully implement CompiledLink"
+                f"{origin} returned {type(parts).__name__}, which {describe_missing(parts, CompiledLink)}"
             )
         return parts
 
@@ -214,7 +220,4 @@ def _folders() -> dict[str, Path]:
 
 @cache
 def _installed_entry_points() -> dict[str, EntryPoint]:
-    return {
-        entry_point.name: entry_point
-        for entry_point in sorted(entry_points(group=GROUP), key=lambda entry_point: entry_point.name)
-    }
+    return dict(sorted({entry.name: entry for entry in entry_points(group=GROUP)}.items()))

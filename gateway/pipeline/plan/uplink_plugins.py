@@ -10,7 +10,13 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from gateway.config.models import Uplink as UplinkModel
-from gateway.config.plugins.packages import PluginError, load_guarded, load_plugin, package_name
+from gateway.config.plugins.packages import (
+    PluginError,
+    describe_missing,
+    load_guarded,
+    load_plugin,
+    package_name,
+)
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
 from gateway.pipeline.flow.uplink import CONTRACT, CompiledUplink, Uplink, UplinkPlugin, UplinkPorts
@@ -68,7 +74,7 @@ def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledUplink:
         compiled: object = compiler(site, spec)
         if isinstance(compiled, CompiledUplink):
             return compiled
-        failure = f"returned {type(compiled).__name__}, which does not fully implement CompiledUplink"
+        failure = f"returned {type(compiled).__name__}, which {describe_missing(compiled, CompiledUplink)}"
     except Exception as error:  # noqa: BLE001 - third-party code; the error is reported with its location
         failure = f"failed: {type(error).__name__}: {error}"
     actual = f"kind '{spec.kind}': {_origin(spec.kind)} {failure}"
@@ -174,7 +180,4 @@ def _folders() -> tuple[str, ...]:
 
 @cache
 def _installed_entry_points() -> dict[str, EntryPoint]:
-    return {
-        entry_point.name: entry_point
-        for entry_point in sorted(entry_points(group=GROUP), key=lambda entry_point: entry_point.name)
-    }
+    return dict(sorted({entry.name: entry for entry in entry_points(group=GROUP)}.items()))

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.aio.tasks.supervisor import Supervisor
+from gateway.config.plugins.packages import describe_missing
 from gateway.config.site import LinkSpec
 from gateway.core.alarms import FaultReportingDriver, ReportedAlarms
 from gateway.core.clock import Clock
@@ -227,7 +228,7 @@ class Links(LinkMonitor):
             if isinstance(driver, ConditionalDriver):
                 driver.find_values_with(self._find_value)
             return driver
-        reason = f"the driver ({type(driver).__name__}) does not fully implement LinkDriver"
+        reason = f"the driver ({type(driver).__name__}) {describe_missing(driver, LinkDriver)}"
         _log.error(
             "driver cannot be used", extra={"link": spec.name, "driver": spec.driver, "reason": reason}
         )

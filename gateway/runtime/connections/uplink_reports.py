@@ -58,21 +58,22 @@ class UplinkReports:
 
     def warnings(self) -> tuple[str, ...]:
         """Return the warnings about stalled uplinks and about budgets."""
-        return (*dict.fromkeys(self._stall_warnings().values()), *self._budget_warnings().values())
+        budgets = [f"uplink {name} {usage}" for name, usage in self._policy.budgets.warnings().items()]
+        return (*dict.fromkeys(self._stall_warnings().values()), *budgets)
 
     def components(self) -> Iterator[Component]:
         """Yield one health component for each uplink, including removed ones that still
         have stored messages.
         """
         now_ns = self._clock.monotonic_ns()
-        stalls, budgets = self._stall_warnings(), self._budget_warnings()
+        stalls, budgets = self._stall_warnings(), self._policy.budgets.warnings()
         for name, running in self._running.items():
             report, store = running.uplink.report(), self._refused.by_uplink[name]
             state, reason = assess(report, running.stalled_ns(report, now_ns), store)
             message = stalls.get(name, "")
             if name in budgets and not state.is_problem:
-                state, message = ComponentState.DEGRADED, budgets[name]
-                reason = message.removeprefix(f"uplink {name} ")
+                state, reason = ComponentState.DEGRADED, budgets[name]
+                message = f"uplink {name} {reason}"
             outboxes = chain.from_iterable(self._deliveries.lanes_of(name))
             batches = sum(outbox.backlog for outbox in outboxes if not outbox.is_paused)
             pending, unit = pending_work(batches, store)
@@ -94,9 +95,6 @@ class UplinkReports:
                 depends_on=(component_id(ComponentKind.JOURNAL, JOURNAL_NAME),),
             )
         yield from orphaned_components(self._refused.by_uplink)
-
-    def _budget_warnings(self) -> dict[str, str]:
-        return {warning.split()[1]: warning for warning in self._policy.budgets.warnings()}  # "uplink NAME …"
 
     def _stall_warnings(self) -> dict[str, str]:
         """Return a warning for each stalled uplink.

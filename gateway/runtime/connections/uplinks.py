@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from gateway.api.ports import Ports
 from gateway.api.topics import FeatureTopics, UplinkTopics
+from gateway.config.plugins.packages import describe_missing
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
@@ -291,7 +292,7 @@ class Uplinks(FlowService[Compiled]):
         try:
             uplink: object = parts.make_uplink(ports)
             if not isinstance(uplink, Uplink):
-                raise TypeError(f"found {type(uplink).__name__}, which does not fully implement Uplink")
+                raise TypeError(f"found {type(uplink).__name__}, which {describe_missing(uplink, Uplink)}")
             return uplink if is_shipped(spec.kind) else GuardedUplink(uplink, spec)
         # one failing uplink must not stop the others; the traceback is logged
         except Exception as error:  # noqa: BLE001

@@ -120,6 +120,8 @@ class Collector(Generic[T]):
             if record.rule is not None and record.rule.model.topic:
                 drop_unrouted(entry, record.routes(entry.stream, entry.batch.layout))
             rows = self._sink.encode(record)
+            if not rows and record.needs_topic and record.rule is not None and not record.rule.model.topic:
+                raise ValueError("a rule without a topic has no messages: add a default in `complete_rule`")
         except Exception as error:  # noqa: BLE001 - a record that cannot be encoded must not block the next
             self._undeliverable.encoding_failed(entry, error)
             rows = ()

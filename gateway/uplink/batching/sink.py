@@ -4,9 +4,9 @@ A sink encodes records into rows, sends a list of rows, and classifies the outco
 
 | outcome of `send`                    | meaning                                  | the engine               |
 |--------------------------------------|------------------------------------------|--------------------------|
-| returns no refusals                  | all rows are stored durably              | acknowledges them        |
-| returns `Refusal`s                   | these are refused, the rest is stored    | sets them aside          |
-| `BatchRefusedError`                  | at least one unknown row is refused      | bisects the batch        |
+| returns nothing                      | all rows are stored durably              | acknowledges them        |
+| returns `RowRejection`s              | these are rejected, the rest is stored   | sets them aside          |
+| `BatchRejectedError`                 | at least one unknown row is rejected     | bisects the batch        |
 | `BatchTooLargeError`                 | the request is too large                 | sends smaller batches    |
 | `NotReadyError`                      | a login, right, table or topic is wrong  | waits, reports a problem |
 | `BusyError`                          | the receiver asks for a pause            | waits at least that long |
@@ -44,7 +44,7 @@ class BusyError(LinkError):
 
 
 class BatchRefusedError(GatewayError):
-    """The receiver refused at least one row without identifying it. All rows are sent again in parts.
+    """The receiver rejected at least one row without identifying it. All rows are sent again in parts.
 
     `is_certain` means that the response blames the data, as a violated constraint does. Otherwise the cause
     may be the configuration, so rows are set aside only if the receiver stores another row of the batch.
@@ -70,13 +70,14 @@ class Record(msgspec.Struct, gc=False):
     is_historical: bool  # replayed from the journal, or read from a device's history
     stream: str
     routes: Routes
+    needs_topic: bool = False  # `messages` was called
 
     def messages(self) -> list[tuple[bytes, bytes]]:
         """Return (topic, payload) pairs in the rule's format, or one JSON object for each alarm change.
 
         A publish rule without a topic has no messages: see `Uplink.complete_rule`.
         """
-        batch = self.batch
+        batch, self.needs_topic = self.batch, True
         return [
             message
             for route in self.routes(self.stream, batch.layout)
@@ -87,7 +88,7 @@ class Record(msgspec.Struct, gc=False):
 class Row(msgspec.Struct, Generic[T], eq=False, gc=False):
     """A unit of data for the receiver. It may hold a whole record if `Sink.split` can divide it."""
 
-    target: bytes  # table, measurement or topic; refused rows are listed and retried by target
+    target: bytes  # table, measurement or topic; rejected rows are listed and retried by target
     data: T
     size_bytes: int  # approximate size in a request, for batch limits and bandwidth shares
     count: int = 1  # the number of rows or messages that it stands for in the uplink's counters
@@ -95,18 +96,18 @@ class Row(msgspec.Struct, Generic[T], eq=False, gc=False):
 
 
 class Refusal(msgspec.Struct, Generic[T], frozen=True):
-    """A row that the receiver refused because of its content."""
+    """A row that the receiver rejected because of its content."""
 
     index: int  # position in the list that was passed to `send`
     reason: str
-    part: Row[T] | None = None  # set if only this part was refused; a row may have several such refusals
+    part: Row[T] | None = None  # set if only this part was rejected; a row may have several of these
 
 
 class Sink(ABC, Generic[T]):
     """The connection to one receiver.
 
     The engine never runs two of its coroutines at once, and cancels each at the uplink's `timeout`. After any
-    failure other than `BatchRefusedError` it calls `close`, and later `open`. Rows outlive a connection, and
+    failure other than a rejection it calls `close`, and later `open`. Rows outlive a connection, and
     a row may be sent again after it was stored.
     """
 
@@ -135,13 +136,13 @@ class Sink(ABC, Generic[T]):
         """Store rows, which may have different targets, in order. See the module's table for the outcomes."""
 
     def split(self, row: Row[T]) -> Sequence[Row[T]]:  # noqa: ARG002 - used by subclasses
-        """Divide a refused row into two or more smaller ones, or return nothing if it is indivisible."""
+        """Divide a rejected row into two or more smaller ones, or return nothing if it is indivisible."""
         return ()
 
     def field_of(self, row: Row[T]) -> bytes:  # noqa: ARG002 - used by subclasses
         """Return the name of an indivisible row's field, or an empty name if it stands for its whole target.
 
-        After a search has found a refused row, later rows of that field get requests of their own.
+        After a search has found a rejected row, later rows of that field get requests of their own.
         """
         return b""
 
@@ -158,7 +159,7 @@ class Sink(ABC, Generic[T]):
 
     @abstractmethod
     def dump(self, row: Row[T]) -> bytes:
-        """Serialise a refused row for the disk. Operators see it, so prefer readable text."""
+        """Serialise a rejected row for the disk. Operators see it, so prefer readable text."""
 
     @abstractmethod
     def load(self, target: bytes, payload: bytes) -> Row[T]:

@@ -259,7 +259,7 @@ class BatchingUplink(Generic[T]):
         started_ns = self._clock.monotonic_ns()
         try:
             async with self._deadline():
-                refusals = await self.sink.send(rows)
+                refusals = await self.sink.send(rows) or ()
         except BatchRefusedError as error:
             if isinstance(error, BatchTooLargeError) and len(rows) > 1:
                 self._size.on_too_large(size_bytes, started_ns)

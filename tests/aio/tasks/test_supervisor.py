@@ -11,6 +11,8 @@ from itertools import pairwise
 
 import pytest
 
+from gateway.aio.clock import SystemClock
+from gateway.aio.tasks.crashes import REPEATS, CrashLog
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.aio.tasks.threads import Worker
 from gateway.core.errors import InvariantError
@@ -226,3 +228,10 @@ def test_a_task_that_outlives_its_worker_has_not_crashed(caplog: pytest.LogCaptu
 
     run(main())
     assert caplog.messages == ["task was interrupted by a stop"]
+
+
+def test_crash_loop_names_the_error_inside_task_groups() -> None:
+    log = CrashLog(SystemClock())
+    for _ in range(REPEATS):
+        log.record("link", ExceptionGroup("", [ExceptionGroup("", [KeyError()])]), parent="", restart_s=60)
+    assert [loop.error for loop in log.loops()] == ["KeyError"]

@@ -66,7 +66,7 @@ def test_usage_survives_a_restart_and_is_reported_from_80_percent(tmp_path):
         assert not site.alarms.get("uplink u")
         assert site.use(20_000) is ThrottlingLevel.NOTHING
         assert site.alarms == {"uplink u": ["budget"]}
-        assert "81% of its budget of 1.0 MB" in site.budgets.warnings()[0]
+        assert "81% of its budget of 1.0 MB" in next(iter(site.budgets.warnings().values()))
         await site.budgets.save()
         site.moved = 0
         await site.start()

@@ -162,7 +162,7 @@ def test_streams_are_separate_and_acknowledgements_span_other_streams() -> None:
     for item in read_all(reader):
         assert item.stream == "a"
         cursor_a.acknowledge(item.after, item.position)
-    cursor_a.acknowledge(*reader.skipped_range())
+    cursor_a.acknowledge(item.position, reader.position)
     assert cursor_a.low == (1, 90)
     assert len(read_all(bench.journal.reader(N, (1, 45)))) == 45
 

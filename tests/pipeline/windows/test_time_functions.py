@@ -97,7 +97,7 @@ def test_the_history_has_the_same_states(name: str, seed: int) -> None:
         )  # fmt: skip
         time_ns += int(length) * SECOND
     argument = {"percentile": 80.0, "until": 7.0}.get(name, 0.0)
-    [state] = track.partial_bucket(end_ns).states
+    [state] = track.summary(0, end_ns).states
     expected = FUNCTIONS[name].result(fold_in_parts(name, values, seconds, parts=3), argument)
     assert FUNCTIONS[name].result(state, argument) == pytest.approx(expected)
 

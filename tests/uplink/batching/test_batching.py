@@ -3,6 +3,7 @@
 import asyncio
 from asyncio import sleep
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 
@@ -397,3 +398,25 @@ async def test_a_reload_does_not_shorten_the_pause_that_the_receiver_requested(r
     assert rig.sink.values == []
     await sleep(20)
     assert rig.sink.values == [11]
+
+
+@pytest.mark.parametrize("uses_messages", [True, False])
+@with_engine()
+async def test_a_record_is_dropped_if_the_sink_needs_a_topic_that_the_rule_lacks(rig, caplog, uses_messages):
+    streams = [(rig.rule, SimpleNamespace(model=SimpleNamespace(topic="")))]
+    lanes = [[], [rig.rule.outbox]]
+    rig.uplink.connect(SimpleNamespace(lanes=lanes, streams=streams, routes=lambda *_: (), successors={}))
+    if not uses_messages:
+        rig.sink.encode = lambda _record: ()
+    rig.rule.offer(1)
+    await sleep(10)
+    assert rig.uplink.report().quarantined == uses_messages
+    assert ("complete_rule" in caplog.text) == uses_messages
+
+
+@with_engine()
+async def test_send_may_return_none(rig):
+    rig.sink.respond = lambda _rows, _values: sleep(0)
+    rig.rule.offer(1)
+    await sleep(10)
+    assert (sent(rig), rig.rule.is_delivered) == ([[1]], True)

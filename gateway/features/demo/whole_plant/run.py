@@ -23,7 +23,7 @@ from gateway.aio.host.process import on_stop_signal
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.clock import TrustedClock
-from gateway.core.errors import GatewayError, LinkError
+from gateway.core.errors import GatewayError, LinkError, first_exception
 from gateway.core.formatting import count, duration
 from gateway.features.demo import broker as brokers
 from gateway.features.demo.child import Child, ChildFailedError
@@ -70,7 +70,7 @@ def run_whole_plant(
         try:
             asyncio.run(plant.run(kind, for_s))
         except* (GatewayError, OSError) as errors:
-            failures.append(str(_first_exception(errors)))
+            failures.append(str(first_exception(errors)))
         finally:
             failures += plant.stop()
         failures += plant.checker.errors
@@ -239,7 +239,3 @@ class _Plant:
 
 def _format_counts(counts: Counts) -> str:
     return f"{count(counts.right)} right, {counts.wrong} wrong, {counts.missing} missing"
-
-
-def _first_exception(error: BaseException) -> BaseException:
-    return _first_exception(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
