@@ -116,7 +116,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "docs/reference/message-keys.md": (
         messages.MessageKeys, messages.QualityField, messages.MessageTag,
     ),
-    ROOT / "docs/operate/alarms.md": (
+    ROOT / "docs/reference/alarm-keys.md": (
         TagAlarm, AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm,
         AlarmsSection, AlarmPublish, AlarmCommands, NotifySection, MailServer, Recipient, MessageTopic,
     ),
@@ -125,7 +125,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "docs/reference/sites-keys.md": (
         SitesSection, OtherSite, SiteLine, SiteRule, SendByLabel, SendByClass, ClassPattern,
     ),
-    ROOT / "docs/start/console.md": (ConsoleSection, ConsoleOpenId, ConsoleProxy),
+    ROOT / "docs/reference/console-keys.md": (ConsoleSection, ConsoleOpenId, ConsoleProxy),
     ROOT / "drivers" / "modbus" / "README.md": (
         ModbusLink, ModbusDevice, Watch, Beat, Coding, ModbusTag, ModbusWrite,
         ModbusServerLink, ModbusExposure, ModbusExposed,

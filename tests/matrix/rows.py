@@ -1,6 +1,6 @@
 """The matrix: for each component of the test plants, the expected outcome of each fault.
 
-The times are those of "How soon a failure is reported" in docs/operate/operation.md.
+The times are those of "How soon a failure is reported" in docs/reference/health.md.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from tests.simulation.gateway.oracle.timeline import RECORD_BYTES_PER_S, RECOVER
 FAILED = {"degraded", "down"}
 STOP_S = 5
 CLOCK_ERROR_S = 300
-# "How soon a failure is reported" in docs/operate/operation.md
+# "How soon a failure is reported" in docs/reference/health.md
 REPORTED = {
     "plc": ("link/plc", 15),
     "station": ("link/station", 75),
