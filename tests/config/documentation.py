@@ -145,7 +145,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "drivers" / "s7" / "README.md": (S7Link, S7Tag),
     ROOT / "drivers" / "rtos" / "README.md": (RtosLink, RtosDevice, FirmwareKeys, RtosTag),
     ROOT / "drivers" / "sparkplug" / "README.md": (SparkplugLink, SparkplugDevice, SparkplugTag),
-    ROOT / "docs/hospitals/patients.md": (PatientsSection,),
+    ROOT / "docs/reference/patient-keys.md": (PatientsSection,),
     ROOT / "drivers" / "fhir" / "README.md": (FhirSource, FhirDestination),
     ROOT / "drivers" / "folder" / "README.md": (FolderSource, FolderDestination),
     ROOT / "drivers" / "dicom" / "README.md": (DicomSource, DicomDestination, FetchKeys, WorklistKeys),
