@@ -99,6 +99,6 @@ def test_query_key_matching(name: str, asked: str, value: str, expected: bool) -
 
 
 def test_manual_lists_the_default_field_paths() -> None:
-    manual = (ROOT / "docs/hospitals/worklist.md").read_text()
+    manual = (ROOT / "docs/reference/hospital-tables.md").read_text()
     for name, attribute in KNOWN.items():
         assert f"| `{name}` | {', '.join(f'`{path}`' for path in attribute.places)} |" in manual
