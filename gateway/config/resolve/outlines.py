@@ -10,7 +10,7 @@ import msgspec
 from gateway.config.model import uid_of
 from gateway.config.resolve.discovered_tags import DISCOVERED_AT
 from gateway.config.site import DeviceSpec, LinkSpec, Site, TagSpec
-from gateway.config.tags.device_tags import per_template
+from gateway.config.tags.device_tags import per_template, summary_of
 from gateway.core.changes.outline import DeviceOutline, Outline, TagOutline
 from gateway.core.identity import Entry
 
@@ -30,7 +30,7 @@ def outline_without_tags(site: Site) -> Outline:
 def encoded_tags(site: Site) -> Iterator[bytes]:
     """Yield the tags of each device as MessagePack, which needs a fifth of the memory of their objects."""
     for spec in site.devices.values():
-        yield msgspec.msgpack.encode(_device_tags(spec)) if spec.found else per_template(spec.tags, _encoded)
+        yield msgspec.msgpack.encode(_device_tags(spec)) if spec.found else summary_of(spec.tags, _encoded)
 
 
 def encoded_outline(site: Site) -> bytes:

@@ -8,7 +8,7 @@ from typing import TypeAlias
 import msgspec
 
 from gateway.config.site import TagSpec
-from gateway.config.tags.device_tags import per_template
+from gateway.config.tags.device_tags import summary_of
 from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.changes.owner_names import OwnerNames
 from gateway.core.formatting import exact
@@ -33,10 +33,10 @@ def limit_facts(compiled: Compiled) -> LimitFacts | None:
     """Describe the limits of a configuration."""
     groups: dict[int, tuple[_Limits, list[str]]] = {}
     for device in compiled.site.devices.values():
-        if limits := per_template(device.tags, _limits):
+        if limits := summary_of(device.tags, _limits):
             groups.setdefault(id(limits), (limits, []))[1].append(device.name)
     devices = compiled.site.devices.values()
-    stored = [f"{device.name}/{tag}" for device in devices for tag in per_template(device.tags, _stored)]
+    stored = [f"{device.name}/{tag}" for device in devices for tag in summary_of(device.tags, _stored)]
     return LimitFacts(list(groups.values()), stored) if groups or stored else None
 
 

@@ -12,7 +12,7 @@ import msgspec
 
 from gateway.config.model import takes_uid
 from gateway.config.site import Site, TagSpec
-from gateway.config.tags.device_tags import per_template
+from gateway.config.tags.device_tags import summary_of
 from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.changes.outline import DeviceOutline, Outline, Succession
 from gateway.core.identity import Entry
@@ -74,7 +74,7 @@ class _Siblings(NamedTuple):
 def without_uid(site: Site) -> WithoutUid:
     """Return the facts for `origins_after`."""
     specs = site.devices.values()
-    tags = {spec.name: sorted(spec.found.union(per_template(spec.tags, _with_own_key))) for spec in specs}
+    tags = {spec.name: sorted(spec.found.union(summary_of(spec.tags, _with_own_key))) for spec in specs}
     return WithoutUid(
         [spec.name for spec in specs if spec.pattern or not takes_uid(spec.model.__class__)],
         {device: names for device, names in tags.items() if names},
