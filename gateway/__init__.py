@@ -7,13 +7,12 @@ contract. This module only keeps the import paths of earlier releases working.
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from importlib import import_module
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec
 from types import CodeType, ModuleType
 from typing import Final
-
-from gateway.moved_modules import MOVED
 
 
 class _Alias:
@@ -38,8 +37,14 @@ class _MovedModules:
     """An import finder that resolves the old module names in `MOVED`."""
 
     @staticmethod
-    def find_spec(name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
-        prefix = name if name.startswith(("gateway.", "drivers.")) else ""
+    def find_spec(name: str, path: Sequence[str] | None = None, _target: object = None) -> ModuleSpec | None:
+        if not name.startswith(("gateway.", "drivers.")):
+            return None
+        prefix, parent, spec = name, name.rpartition(".")[0], PathFinder.find_spec(name, path)
+        if spec and spec.origin and getattr(sys.modules.get(parent), "__name__", "") == parent:
+            return None  # a current name does not need the table, which is large
+        from gateway.moved_modules import MOVED
+
         while prefix and prefix not in MOVED:
             prefix = prefix.rpartition(".")[0]
         if not prefix:

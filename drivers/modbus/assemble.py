@@ -14,7 +14,6 @@ from drivers.modbus.link import AUTO, NETWORK, SERIAL_FRAMING, ModbusLink
 from drivers.modbus.polling.adaptive_timeout import AdaptiveTimeout
 from drivers.modbus.polling.device_scan import Device, Scan
 from drivers.modbus.polling.driver import ModbusDriver
-from drivers.modbus.polling.guarded_scan import GuardedScan
 from drivers.modbus.polling.heartbeat import Heartbeat, WatchdogCounter
 from drivers.modbus.polling.identify import IdentityInquiry
 from drivers.modbus.polling.parallel import build_probe_reads
@@ -152,7 +151,11 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
         for part, first_ns in zip(members, _first_scans(parts.link.name, link, members), strict=True):
             if _is_broadcast(link, part.device):
                 continue  # broadcasts get no response, so there is nothing to read
-            make_scan: Callable[..., Scan] = partial(GuardedScan, part.guards) if part.guards else Scan
+            make_scan: Callable[..., Scan] = Scan
+            if part.guards:
+                from drivers.modbus.polling.guarded_scan import GuardedScan
+
+                make_scan = partial(GuardedScan, part.guards)
             scan = make_scan(
                 device=devices.get(part.device),
                 layout=part.layout,

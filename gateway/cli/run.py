@@ -62,6 +62,7 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     from gateway.aio.clock import SystemClock
     from gateway.aio.host.logs import set_up_logs
     from gateway.aio.host.loop import run as run_loop
+    from gateway.aio.host.memory import share_heap
     from gateway.cli.site_state import announce_state, record_state
     from gateway.config.load import load
     from gateway.core.formats import GATEWAY
@@ -70,6 +71,7 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     from gateway.pipeline.plan.plugins import missing_drivers
     from gateway.runtime.runtime import EXIT_RESTART, Gateway
 
+    share_heap()  # before the first thread starts
     set_up_logs(level=log_level.upper())
     # the watchdog kills the process with SIGABRT: the log then shows each thread's traceback
     faulthandler.enable(2)

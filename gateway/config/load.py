@@ -24,7 +24,6 @@ from gateway.config.parsing.device_texts import DeviceTexts
 from gateway.config.parsing.scalars import format_value
 from gateway.config.parsing.sources import Sources
 from gateway.config.parsing.tree import Mapping, position_of, to_python, without
-from gateway.config.resolve.bridges import Bridges
 from gateway.config.resolve.calculated import Calculated
 from gateway.config.resolve.callers import callers
 from gateway.config.resolve.device_cache import DeviceCache
@@ -40,7 +39,7 @@ from gateway.config.resolve.reading import HostSections
 from gateway.config.resolve.rules import Rules
 from gateway.config.resolve.sections import read_console, read_scans, read_section
 from gateway.config.resolve.supplied import read_supplies
-from gateway.config.site import Site
+from gateway.config.site import BridgeRule, ExposeRule, Site
 from gateway.config.tags.device_tags import filter_tags
 from gateway.config.tags.version import version_of
 from gateway.config.tags.virtual import is_over_time
@@ -217,16 +216,21 @@ def _assemble(
         faults=collector,
     )
     expose = exposures.build(root.items.get("expose"))
-    bridges = Bridges(
-        devices=specs,
-        selection=rules.selection,
-        links=links,
-        exposures=exposures,
-        calculated=calculated,
-        is_written=devices.is_declared,
-        faults=collector,
-    )
-    bridge, server_bridges = bridges.build(root.items.get("bridge"))
+    bridge: tuple[BridgeRule, ...] = ()
+    server_bridges: tuple[ExposeRule, ...] = ()
+    if "bridge" in root.items:
+        from gateway.config.resolve.bridges import Bridges
+
+        bridges = Bridges(
+            devices=specs,
+            selection=rules.selection,
+            links=links,
+            exposures=exposures,
+            calculated=calculated,
+            is_written=devices.is_declared,
+            faults=collector,
+        )
+        bridge, server_bridges = bridges.build(root.items["bridge"])
     rules.history(None if journal is None else journal.history, root.items.get("journal"))
     host = HostSections(
         root=root,

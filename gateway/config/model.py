@@ -3,17 +3,36 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Annotated, Any, Final, TypeVar
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, TypeAdapter
 
 from gateway.config.parsing.scalars import format_value
 from gateway.config.values import NAME, NAME_SIZE_MAX, fault
 from gateway.core.errors import Problem
 
-Name = Annotated[str, Field(pattern=NAME, max_length=NAME_SIZE_MAX)]
+
+class Matches:
+    """Like `Field(pattern="^…$")`, but valid ASCII text does not load pydantic's regex engine (1 MB)."""
+
+    def __init__(self, pattern: str) -> None:
+        self._regex: Final = re.compile(pattern)
+        self._exact: Final = cache(lambda: TypeAdapter[str](Annotated[str, Field(pattern=pattern)]))
+
+    def _check(self, text: str) -> str:
+        return text if text.isascii() and self._regex.fullmatch(text) else self._exact().validate_python(text)
+
+    def __get_pydantic_core_schema__(self, source: Any, handler: Any) -> Any:
+        return AfterValidator(self._check).__get_pydantic_core_schema__(source, handler)
+
+    def __get_pydantic_json_schema__(self, schema: Any, handler: Any) -> Any:
+        return handler(schema) | {"pattern": self._regex.pattern}
+
+
+Name = Annotated[str, Field(max_length=NAME_SIZE_MAX), Matches(NAME)]
 
 UID: Final = "uid"
 UID_DESCRIPTION: Final = "Identity under which its state is stored. A rename sets it. Default: the name."

@@ -35,12 +35,14 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
-from gateway.core.contracts.document_transport import MakeDestination, MakeSource
-from gateway.core.contracts.explain_steps import Explainer
-from gateway.core.documents.document import DocumentKind
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
 from gateway.core.point import Value
-from gateway.core.validation import CustomValidator, Validate
+
+if TYPE_CHECKING:
+    from gateway.core.contracts.document_transport import MakeDestination, MakeSource
+    from gateway.core.contracts.explain_steps import Explainer
+    from gateway.core.documents.document import DocumentKind
+    from gateway.core.validation import CustomValidator, Validate
 
 if TYPE_CHECKING:  # needed only for annotations
     from pathlib import Path

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 import pytest
-from pydantic import TypeAdapter, ValidationError
+from pydantic import Field, TypeAdapter, ValidationError
 
 from gateway.config.model import Name
-from gateway.config.values import NAME_SIZE_MAX, is_name
+from gateway.config.values import NAME, NAME_SIZE_MAX, is_name
 from tests.support.declared_limits import reaches
 
 
@@ -31,3 +33,14 @@ def is_accepted(value: object) -> bool:
 def test_name_rules_are_the_same_for_keys_and_values(value: str, is_one: bool) -> None:
     assert is_name(value) is is_one
     assert is_accepted(value) is is_one
+
+
+def test_a_name_has_the_errors_and_schema_of_a_plain_pattern() -> None:
+    texts = [form.format(chr(code)) for code in (*range(256), 0x301, 0x93E) for form in ("{}a", "a{}")]
+    results = []
+    for name in (Name, Annotated[str, Field(pattern=NAME, max_length=NAME_SIZE_MAX)]):
+        adapter = TypeAdapter(dict[name, name | None])
+        with pytest.raises(ValidationError) as raised:
+            adapter.validate_python({text: text for text in (*texts, "", "/" * 200, 7)})
+        results.append((raised.value.errors(), adapter.json_schema()))
+    assert results[0] == results[1]

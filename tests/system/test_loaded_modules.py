@@ -24,6 +24,9 @@ OPTIONAL_PARTS = (
     "rich",
     "drivers.modbus.wire.line",
     "gateway.config.draft",
+    "gateway.core.documents.document",
+    "gateway.moved_modules",
+    "gateway.pipeline.flow.times.timeline",
     "gateway.pipeline.bridges.lane",
     "gateway.pipeline.flow.calculated.virtual",
     "gateway.pipeline.journal.columnar.file_reader",
@@ -80,3 +83,20 @@ def test_read_and_status_load_only_the_client(gateway):
         done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=ROOT)
         assert expected in done.stdout, done.stderr
         assert_not_loaded([*SLOW_IMPORTS, *unused], modules_in(done.stderr))
+
+
+def test_logins_do_not_keep_the_memory_of_a_password_hash():
+    program = """
+from concurrent.futures import ThreadPoolExecutor
+from gateway.aio.host.memory import share_heap
+from gateway.api.users.passwords import hash_password
+share_heap()
+with ThreadPoolExecutor(1) as worker:
+    for _ in range(3):
+        worker.submit(hash_password, "secret").result()
+        print(open("/proc/self/status").read().split("RssAnon:")[1].split()[0])
+"""
+    first_kb, _, last_kb = map(
+        int, subprocess.check_output([sys.executable, "-c", program], cwd=ROOT).split()
+    )
+    assert last_kb - first_kb < 10_000

@@ -12,7 +12,6 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from drivers.modbus.wire import mbap
-from drivers.modbus.wire.describe import describe_for_frame_log
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, response_head
 from drivers.modbus.wire.pdu_response import response_error
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
@@ -207,7 +206,7 @@ class ClientSession:
         if not 1 <= max_in_flight <= IN_FLIGHT_MAX:
             raise LocalProtocolError(f"max_in_flight: found {max_in_flight}, expected 1..{IN_FLIGHT_MAX}")
         self.counters: Final = Counters()
-        self.frames: Final = FrameLog(describe_for_frame_log)
+        self.frames: Final = FrameLog(_describe)
         self.in_flight_max = max_in_flight  # 1 to IN_FLIGHT_MAX; may change at any time
         self._transaction = first_transaction % _TRANSACTION_COUNT
         self._has_datagrams: Final = has_datagrams
@@ -421,3 +420,9 @@ def _transaction_id(frame: bytes) -> int:
 
 def _hex_excerpt(data: bytes) -> str:
     return data[:_SHOWN_BYTES_MAX].hex(" ") + ("…" if len(data) > _SHOWN_BYTES_MAX else "")
+
+
+def _describe(direction: str, unit: int, pdu: bytes, request: bytes | None, remark: str) -> tuple[str, str]:
+    from drivers.modbus.wire.describe import describe_for_frame_log
+
+    return describe_for_frame_log(direction, unit, pdu, request, remark)

@@ -6,7 +6,10 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import re
+import sys
 from collections.abc import Iterator
+from importlib.metadata import MetadataPathFinder
 from typing import Final
 
 YOUNG_MAX: Final = 10_000
@@ -49,6 +52,10 @@ class LongLived:
         count has grown by a quarter, so that small changes stay cheap. The first call collects only young
         objects: a full collection would take 5 % of the start time to free about a hundred more.
         """
+        if not self._frozen_max:  # imports have filled these caches, mostly with directory listings
+            sys.path_importer_cache.clear()
+            MetadataPathFinder().invalidate_caches()
+            re.purge()
         gc.collect(2 if self._frozen_max else 0)
         # Freezing also catches open connections, whose memory would then stay in use after they close.
         if not self._frozen_max or len(gc.get_objects()) > _UNFROZEN_MAX:

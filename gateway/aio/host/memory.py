@@ -10,6 +10,7 @@ _MEMINFO: Final = Path("/proc/meminfo")
 _FIELD: Final = "MemAvailable:"
 _M_TRIM_THRESHOLD: Final = -1  # malloc.h
 _M_MMAP_THRESHOLD: Final = -3
+_M_ARENA_MAX: Final = -8
 
 
 def available_bytes(path: Path = _MEMINFO) -> int | None:
@@ -27,9 +28,12 @@ def available_bytes(path: Path = _MEMINFO) -> int | None:
 
 def trim_heap() -> None:
     """Return free heap memory to the operating system with glibc's malloc_trim(3), if available."""
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    if trim is not None:
-        trim(ctypes.c_size_t(0))
+    _call_glibc("malloc_trim", ctypes.c_size_t(0))
+
+
+def share_heap() -> None:
+    """Make all threads allocate from one heap, because `trim_heap` cannot shrink a thread's own."""
+    _call_glibc("mallopt", _M_ARENA_MAX, 1)
 
 
 def keep_blocks(bytes_max: int) -> None:
@@ -37,7 +41,10 @@ def keep_blocks(bytes_max: int) -> None:
 
     Otherwise each megabyte that streams through the process costs hundreds of page faults.
     """
-    adjust = getattr(ctypes.CDLL(None), "mallopt", None)
-    if adjust is not None:
-        for parameter in (_M_MMAP_THRESHOLD, _M_TRIM_THRESHOLD):
-            adjust(parameter, bytes_max)
+    for parameter in (_M_MMAP_THRESHOLD, _M_TRIM_THRESHOLD):
+        _call_glibc("mallopt", parameter, bytes_max)
+
+
+def _call_glibc(name: str, *arguments: object) -> None:
+    if (function := getattr(ctypes.CDLL(None), name, None)) is not None:
+        function(*arguments)

@@ -14,7 +14,6 @@ import msgspec
 from gateway.aio.control_socket import open_control_socket, peer_uid, peer_user_name
 from gateway.aio.tasks.threads import Worker
 from gateway.api.hosts import is_loopback
-from gateway.api.management.channel import Channel, ProgramRole, to_request
 from gateway.api.management.wire import (
     AccessEvent,
     AlarmCounts,
@@ -37,6 +36,9 @@ from gateway.disk.state_directory import console_socket
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.scans.schedule import GRID_NS
 from gateway.pipeline.plan.compiled import Compiled
+
+if TYPE_CHECKING:
+    from gateway.api.management.channel import Channel, ProgramRole
 
 if TYPE_CHECKING:  # imported when the first console connects
     from gateway.api.management.parts import ManagementParts
@@ -143,6 +145,8 @@ class ManagementService(Service[Compiled]):
         self._worker.close()
 
     def _accept(self) -> Channel:
+        from gateway.api.management.channel import Channel
+
         channel = Channel(
             self,
             launch=self._launch,
@@ -204,6 +208,8 @@ class ManagementService(Service[Compiled]):
 
     async def respond(self, request: WireRequest) -> Response:
         """Identify the caller, and pass the request to its route."""
+        from gateway.api.management.channel import to_request
+
         resources = self._get_resources()
         access, has_proxy = resources.access, self._compiled.site.console.proxy is not None
         try:
@@ -345,6 +351,8 @@ def _program_role(transport: asyncio.BaseTransport) -> ProgramRole:
     """Return whom a peer may represent: a console users, the storage platform applications, and root or the
     gateway's user both.
     """
+    from gateway.api.management.channel import ProgramRole
+
     if _is_root_or_gateway_user(transport):
         return ProgramRole.BOTH
     return ProgramRole.APPLICATIONS if peer_user_name(transport) == STORAGE_USER else ProgramRole.PEOPLE

@@ -11,10 +11,14 @@ import hmac
 import secrets
 import threading
 import unicodedata
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from cryptography.exceptions import InvalidKey
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
+
+from gateway.aio.environment import current_environment
 
 MEMORY_KIB: Final = 19 * 1024  # OWASP's first choice for small machines: 19 MiB, 2 passes, 1 lane
 PASSES: Final = 2
@@ -24,15 +28,22 @@ _HASH_BYTES: Final = 32
 _HASH_LOCK: Final = threading.Lock()
 
 
+@contextmanager
+def _hashing() -> Iterator[None]:
+    with _HASH_LOCK:
+        yield
+        current_environment().trim_heap()  # from the second hash on, glibc would keep the 19 MiB
+
+
 def hash_password(password: str) -> str:
     """Hash a password and return the result as a PHC string."""
-    with _HASH_LOCK:
+    with _hashing():
         return _argon2id(secrets.token_bytes(_SALT_BYTES)).derive_phc_encoded(_normalise(password))
 
 
 def verify_password(password: str, stored_hash: str) -> bool:
     """Return whether `password` matches the stored hash. An empty hash fails, but takes the same time."""
-    with _HASH_LOCK:
+    with _hashing():
         if stored_hash.startswith("scrypt$"):
             return _verify_scrypt(password, stored_hash)
         if not stored_hash:

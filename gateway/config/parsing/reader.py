@@ -14,7 +14,6 @@ import msgspec
 import yaml
 
 from gateway.config.parsing.scalars import ScalarError, clip, format_value, resolve
-from gateway.config.parsing.syntax import describe_yaml_error
 from gateway.config.parsing.tree import Atom, FilePosition, Key, Mapping, Node, Scalar, Sequence
 
 # Limit (Configuration): Size of one YAML file.
@@ -75,6 +74,8 @@ def read_text(text: str, file: str, *, first_line: int = 1) -> tuple[Node | None
     except _AbortParsingError:
         return None, reader.faults
     except yaml.YAMLError as error:
+        from gateway.config.parsing.syntax import describe_yaml_error
+
         line, column, problem, expected = describe_yaml_error(error, text)
         return None, [
             *reader.faults,

@@ -5,12 +5,10 @@ from __future__ import annotations
 import itertools
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.config.resolve.bridge_types import is_impulse, is_operated, kind_problem, state_conversion
-from gateway.config.resolve.bridges import DeviceBridge
 from gateway.config.resolve.calculated import CalculatedTag
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.resolve.write_meanings import write_meaning
@@ -36,6 +34,9 @@ from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.flow.stream import Stream
 from gateway.pipeline.plan.flow_graph import shortest_path
 from gateway.pipeline.plan.subscriptions import to_report_policy
+
+if TYPE_CHECKING:
+    from gateway.config.resolve.bridges import DeviceBridge
 
 CYCLE_SHOWN_MAX: Final = 12  # maximum number of points listed for a cycle
 
@@ -80,12 +81,16 @@ def bridge_name(rule: BridgeRule) -> str:
 
 
 def _model(rule: BridgeRule) -> DeviceBridge:
+    from gateway.config.resolve.bridges import DeviceBridge
+
     assert isinstance(rule.model, DeviceBridge)
     return rule.model
 
 
 def route_of(site: Site, links: Mapping[str, CompiledLink], rule: BridgeRule, point: BridgedPoint) -> Route:
     """Return the route of one bridged point."""
+    from gateway.config.resolve.bridge_types import kind_problem, state_conversion
+
     model, source, target = _model(rule), _tag(site, point.source.name), _tag(site, point.target.name)
     origin = source.source if isinstance(source, CalculatedTag) else point.source.name
     traits = _tag(site, origin).traits(), target.traits()
@@ -151,6 +156,8 @@ def _tag(site: Site, name: str) -> Tag:
 
 def _target_kind(tag: Tag) -> TargetKind:
     """Return the effect of a write on the device, which the tag's expressions do not change."""
+    from gateway.config.resolve.bridge_types import is_impulse, is_operated
+
     traits = tag.device_traits()
     if is_operated(traits):
         return TargetKind.IMPULSE if is_impulse(traits) else TargetKind.DOUBLE

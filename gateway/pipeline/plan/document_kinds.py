@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from gateway.core.documents.document import DocumentKind
 from gateway.pipeline.plan.plugins import document_types, driver_plugin
+
+if TYPE_CHECKING:
+    from gateway.core.documents.document import DocumentKind
 
 _JSON: Final = "json"  # built in; belongs to no driver
 
 
-class DocumentKinds(Mapping[str, DocumentKind]):
+class DocumentKinds(Mapping[str, "DocumentKind"]):
     """Maps each document type to its reader and writer, imported from the driver on first use."""
 
     def __getitem__(self, name: str) -> DocumentKind:

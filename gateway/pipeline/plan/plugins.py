@@ -19,9 +19,11 @@ from gateway.config.plugins.packages import (
     load_plugin,
     package_name,
 )
-from gateway.core.contracts.document_transport import MakeDestination, MakeSource
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
 from gateway.core.plugin import CONTRACT, DriverPlugin
+
+if TYPE_CHECKING:
+    from gateway.core.contracts.document_transport import MakeDestination, MakeSource
 
 if TYPE_CHECKING:  # models are slow to import, and commands need none
     from gateway.config.site import DeviceSpec, LinkSpec, ScanClass

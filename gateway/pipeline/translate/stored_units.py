@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from gateway.core.changes.past_points import Conversion
-from gateway.pipeline.translate.units import linear_conversion
 
 
 def is_unit_changed(old: str, new: str) -> bool:
@@ -23,6 +22,8 @@ def stored_conversion(old: str, new: str) -> Conversion | None:
 
     Units with different zeros do not: 10 °C is 50 °F as a temperature, but 18 °F as a difference.
     """
+    from gateway.pipeline.translate.units import linear_conversion
+
     conversion = linear_conversion(old, new)
     return None if conversion is None or conversion.of_number(0) else conversion
 

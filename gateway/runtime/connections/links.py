@@ -43,7 +43,6 @@ from gateway.core.ports import CommandTarget, Sink
 from gateway.core.quality import GOOD, STALE, UNCERTAIN, Quality
 from gateway.core.snapshot import Reading
 from gateway.pipeline.flow.image import stale_after_ns
-from gateway.pipeline.flow.scaled_target import ScaledTarget
 from gateway.pipeline.flow.times.source_times import TimePolicy
 from gateway.pipeline.plan.compiled import Compiled, Link, fingerprint, has_same_settings
 from gateway.pipeline.plan.disabled import DEVICE_DISABLED, DisabledLink
@@ -336,6 +335,8 @@ class Links(LinkMonitor):
         expressions = self._compiled.expressions
         if not (expressions.writes or expressions.conversions):
             return target
+        from gateway.pipeline.flow.scaled_target import ScaledTarget
+
         return ScaledTarget(target, expressions.writes, expressions.tags, expressions.conversions)
 
     def offline_reason(self, device: str, *, is_queued: bool = False) -> str:

@@ -16,7 +16,6 @@ from gateway.config.site import Site, UplinkSpec
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.contracts.abilities import implements
-from gateway.core.contracts.document_transport import UplinkIntakes
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.health.components import Component
 from gateway.core.health.metrics import Family
@@ -247,6 +246,8 @@ class Uplinks(FlowService[Compiled]):
         return await running.uplink.publish_document(topic, payload)
 
     async def _accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
+        from gateway.core.contracts.document_transport import UplinkIntakes
+
         intakes = self._ports.service(UplinkIntakes)
         if intakes is None:
             raise StorageError("documents are not being accepted at the moment")

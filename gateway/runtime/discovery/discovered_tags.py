@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from gateway.config.resolve.discovered_tags import discovered_tags_path
 from gateway.config.site import DeviceSpec, Site
@@ -18,7 +18,9 @@ from gateway.core.service import Part, ServiceHealth
 from gateway.core.tasks import Launch
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
-from gateway.runtime.discovery.tag_proposals import Change, TagProposal, Tags, decide, proposed_files
+
+if TYPE_CHECKING:
+    from gateway.runtime.discovery.tag_proposals import Change, TagProposal, Tags
 
 UPDATES_MAX: Final = 5  # of a device's tags within `SPAN_NS`, as some servers change constantly
 SPAN_NS: Final = 3600 * 10**9
@@ -88,10 +90,14 @@ class DiscoveredTagsWriter(Part):
 
     async def _save(self, waiting: Mapping[str, Tags]) -> bool:
         """Save the usable tags, and return whether a file has changed."""
+        from gateway.runtime.discovery.tag_proposals import decide
+
         site = self._site()
         proposals = await self._propose(waiting, site)
 
         def try_out(changes: list[Change]) -> Awaitable[Site]:
+            from gateway.runtime.discovery.tag_proposals import proposed_files
+
             return self._run_in_thread(lambda: self._try_out(proposed_files(proposals, changes)))
 
         await self._defer_if_edited(proposals, site)
@@ -112,6 +118,8 @@ class DiscoveredTagsWriter(Part):
         return has_written
 
     async def _propose(self, waiting: Mapping[str, Tags], site: Site) -> dict[str, TagProposal]:
+        from gateway.runtime.discovery.tag_proposals import TagProposal
+
         proposals = {}
         for device, tags in waiting.items():
             if device not in site.devices:  # a reload has removed it

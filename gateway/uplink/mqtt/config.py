@@ -11,7 +11,7 @@ from pydantic import Field, model_validator
 from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.keys.proxy import HttpProxy
 from gateway.config.keys.slow_lines import Budget, Traffic, traffic_problems
-from gateway.config.model import Model, defaults
+from gateway.config.model import Matches, Model, defaults
 from gateway.config.models import Uplink
 from gateway.config.resolve.loops import peer_name
 from gateway.config.secret_marks import SecretInUrl
@@ -104,7 +104,7 @@ class BrokerUplink(Uplink):
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the private key of the client certificate (PEM), or credential:NAME."
     )
-    alpn: Annotated[str, Field(pattern=r"^[!-~]+$", max_length=255)] | None = Field(
+    alpn: Annotated[str, Field(max_length=255), Matches(r"^[!-~]+$")] | None = Field(
         None,
         description="Protocol name that is offered in the TLS handshake (ALPN). Default: none, or the one "
         "that AWS IoT Core needs on port 443.",
@@ -313,10 +313,10 @@ class BrokerUplink(Uplink):
 class HomeAssistant(Model):
     """Topics of Home Assistant, as configured in its MQTT integration."""
 
-    prefix: Annotated[str, Field(pattern=r"^[^+#/$][^+#]*[^+#/]$", max_length=128)] = Field(
+    prefix: Annotated[str, Field(max_length=128), Matches(r"^[^+#/$][^+#]*[^+#/]$")] = Field(
         "homeassistant", description="Discovery prefix: the first level of Home Assistant's discovery topics."
     )
-    birth: Annotated[str, Field(pattern=r"^[^+#/$][^+#]*[^+#/]$", max_length=128)] = Field(
+    birth: Annotated[str, Field(max_length=128), Matches(r"^[^+#/$][^+#]*[^+#/]$")] = Field(
         "homeassistant/status",
         description="Topic on which Home Assistant publishes `online` after it starts.",
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
@@ -16,7 +16,6 @@ from gateway.disk.record import Position
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.served.addresses import ServedAddresses
 from gateway.pipeline.delivery.served.event_routes import EventRoutes
-from gateway.pipeline.delivery.served.relay import Relay
 from gateway.pipeline.delivery.served.set_aside import Origin, SetAsideEvents
 from gateway.pipeline.delivery.served.stored_tables import Reference
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
@@ -24,6 +23,9 @@ from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.outbox_entry import Entry
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import SERVER_PREFIX, consumer_name
+
+if TYPE_CHECKING:
+    from gateway.pipeline.delivery.served.relay import Relay
 
 _NAMED: Final = 5  # addresses that a notice lists
 
@@ -72,6 +74,8 @@ class EarlierEvents:
 
     def attach(self, consumer: str, feed: DeliveryQueue) -> None:
         """Give the feed of a starting or continuing server its relay."""
+        from gateway.pipeline.delivery.served.relay import Relay
+
         if consumer not in self._relays:
             self._relays[consumer] = feed.relay = Relay(
                 consumer.split(" ", 2)[2],

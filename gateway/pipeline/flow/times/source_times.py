@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -16,7 +16,9 @@ from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.times.device_clock import STEP_NS, DeviceClock
 from gateway.pipeline.flow.times.past_times import PastTimes
-from gateway.pipeline.flow.times.timeline import Current, Timeline, current_of
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.times.timeline import Current, Timeline
 
 READ_AGAIN_MIN_NS: Final = 2 * NS_PER_S  # between two requests for current values; doubles with each
 READ_AGAIN_MAX_NS: Final = 60 * NS_PER_S
@@ -68,6 +70,8 @@ class SourceTimes:
 
         Call it before `configure`.
         """
+        from gateway.pipeline.flow.times.timeline import current_of
+
         last: Current | None = current_of(old, old_column)
         if last is not None and last.quality & BAD:
             last = self._inherited.get(old.layout, {}).get(old_column)
@@ -91,6 +95,8 @@ class SourceTimes:
                 else:
                     batch.source_time_ns, batch.time_quality = None, GOOD
                 return None
+            from gateway.pipeline.flow.times.timeline import Timeline
+
             timeline = self.timelines[layout] = Timeline(
                 self._image.snapshot(layout),
                 self._clock_of(layout.device),

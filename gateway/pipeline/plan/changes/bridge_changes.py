@@ -15,7 +15,6 @@ from gateway.config.site import Site
 from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.pipeline.bridges.route import Bridge, BridgePlan, Route
 from gateway.pipeline.plan.changes.unit_flow import UnitChange, UnitFlow
-from gateway.pipeline.translate.units import linear_conversion
 
 _Kind: TypeAlias = tuple[Impact, str, str]  # with the summary and the remedy
 
@@ -174,5 +173,7 @@ def _is_rescaled(change: Change, flow: UnitFlow, routes: Sequence[_Route], targe
 
 
 def _has_other_numbers(unit: UnitChange) -> bool:
+    from gateway.pipeline.translate.units import linear_conversion
+
     conversion = linear_conversion(unit.old, unit.new)
     return conversion is not None and conversion.of_number(1) != 1

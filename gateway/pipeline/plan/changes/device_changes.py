@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.resolve.bridges import DeviceBridge
 from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.point import INTERNAL_PREFIX
 from gateway.pipeline.plan.compiled import Compiled
@@ -45,6 +44,8 @@ def device_facts(compiled: Compiled) -> DeviceFacts:
     calculated = compiled.virtual.points if site.bridge else ()
     inputs = {point.shown.point.name: [source.tag for source in point.inputs] for point in calculated}
     for rule in site.bridge:
+        from gateway.config.resolve.bridges import DeviceBridge
+
         assert isinstance(rule.model, DeviceBridge)
         substitute = (
             "" if rule.model.substitute is None else msgspec.json.encode(rule.model.substitute).decode()

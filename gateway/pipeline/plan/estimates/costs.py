@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import math
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from gateway.core.driver import ConcurrentLink, PolledLink, ReportingLink
 from gateway.core.formatting import first_few
-from gateway.core.health.line_load import LineLoad, SharedLineLink, estimate_line_loads
 from gateway.pipeline.flow.uplink import CustomMessages
 from gateway.pipeline.plan.compiled import Compiled
+
+if TYPE_CHECKING:
+    from gateway.core.health.line_load import LineLoad
 
 WARN_ABOVE: Final = 0.70  # link utilisation above which late scans are to be expected
 RESPONSE_NS_DEFAULT: Final = 10_000_000  # conservative response time of a device on a LAN
@@ -111,6 +113,8 @@ def link_costs(compiled: Compiled, *, answer_ns: int = RESPONSE_NS_DEFAULT) -> l
 
 def line_loads(compiled: Compiled, *, response_ns: int) -> list[LineLoad]:
     """Return the estimated load on each line of the links that queue their requests."""
+    from gateway.core.health.line_load import SharedLineLink, estimate_line_loads
+
     return [
         load
         for name, parts in compiled.links.items()
