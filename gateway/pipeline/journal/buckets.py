@@ -21,6 +21,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Moment
 from gateway.core.point import Point
 from gateway.core.samples import Sample
+from gateway.pipeline.journal.restarts import NO_DOWNTIMES, Downtimes, Restarts
 from gateway.pipeline.journal.span_grid import Spans
 from gateway.pipeline.journal.span_order import SpanOrder
 from gateway.pipeline.journal.span_redefinitions import SpanRedefinitions
@@ -75,6 +76,7 @@ class Track:
         summary: type[Summary] = Summary,
         continues: bool = True,
         counted_until: Moment | None = None,
+        downtimes: Downtimes = NO_DOWNTIMES,
     ) -> None:
         """Initialise the track.
 
@@ -84,6 +86,7 @@ class Track:
         self.point = point
         self.held: Sample | None = None  # the current sample, valid from its timestamp on
         self.since_ns = LONG_AGO_NS  # pages that end before this time omit the point
+        self.restarts: Final = Restarts(downtimes)
         self._spans: Final = spans
         self._functions: Final = _functions(tuple(functions))
         self._summary: Final = summary
@@ -161,6 +164,7 @@ class Track:
 
     def _start(self, sample: Sample) -> None:
         self.held = sample
+        self.restarts.resume(sample)
         if self._redefinitions is not None:
             self._redefinitions.add(sample)
         if not is_outage(sample.quality):
@@ -179,6 +183,7 @@ class Track:
                 self._record(self._later, sample, is_late=True)
             return
         if current is None or outage.end_ns is None:
+            self.restarts.resume(sample)
             outage.end_ns = None if is_lost else sample.time_ns
         else:
             # With `missing`, the values in between were dropped and are unknown.
@@ -193,7 +198,9 @@ class Track:
             self._order.visit(sample, sample.time_ns)
         if self._redefinitions is not None:
             self._redefinitions.add(sample)
-        self._record(self._later, sample, is_late=False)
+        is_delayed = sample.is_device_time and self.restarts.holds_from_ns(sample) > sample.time_ns
+        is_superseded = is_delayed and outage.last is not None and is_late(outage.last, sample)
+        self._record(self._later, sample, is_late=is_superseded)
         self.held = sample
 
     def add_run(self, run: Run, last: Sample) -> None:
@@ -212,6 +219,8 @@ class Track:
             if self._order is not None:
                 self._order.visit(self.held, end_ns)
             self._interrupt(self.held, end_ns)
+        if self.held is not None:
+            self.restarts.end(self.held, self._outage.start_ns if self._outage.last else self.held.time_ns)
         self.held = self._carried = None
 
     def look_ahead(self, sample: Sample) -> None:
@@ -247,11 +256,11 @@ class Track:
             combined.join(self._earlier[index])
         last = self._outage.last
         if last is not None:
-            _hold_within(combined, last, start_ns, min(end_ns, self._outage.last_until_ns))
+            self._hold_within(combined, last, start_ns, min(end_ns, self._outage.last_until_ns))
         if index in self._later:
             combined.join(self._later[index])
         if until_ns is not None and self.held is not None:
-            _hold_within(combined, self.held, start_ns, min(end_ns, until_ns))
+            self._hold_within(combined, self.held, start_ns, min(end_ns, until_ns))
         return combined
 
     def _bucket(self, start_ns: int, end_ns: int, index: int, summary: Summary) -> Bucket:
@@ -281,7 +290,9 @@ class Track:
         """Return whether a good value, since replaced, held up to the start of a span. Needs `_carries`."""
         start_ns, last = self._spans.bounds(index)[0], self._outage.last
         return index in self._covered or (
-            last is not None and is_usable(last) and last.time_ns < start_ns < self._outage.last_until_ns
+            last is not None
+            and is_usable(last)
+            and self.restarts.holds_from_ns(last) < start_ns < self._outage.last_until_ns
         )
 
     def _states_after(self, before: Sequence[State], index: int, summary: Summary) -> list[State]:
@@ -311,6 +322,7 @@ class Track:
         if self._redefinitions is not None:
             self._redefinitions.fill_outage(sample)
         self._record(self._earlier, sample, is_late=False)
+        self.restarts.fill(sample)
         outage.last, outage.is_filled = sample, True
 
     def _summary_at(self, summaries: dict[int, Summary], time_ns: int) -> Summary:
@@ -337,9 +349,10 @@ class Track:
         spans = self._spans
         if following is not None and following.time_ns != until_ns:
             following = None
-        start_ns, end_ns = max(current.time_ns, spans.from_ns), min(until_ns, spans.to_ns)
+        from_ns = self.restarts.holds_from_ns(current) if current.is_device_time else current.time_ns
+        start_ns, end_ns = max(from_ns, spans.from_ns), min(until_ns, spans.to_ns)
         if self._carries and is_usable(current):
-            self._cover(current.time_ns, min(until_ns - (following is None), spans.to_ns))
+            self._cover(from_ns, min(until_ns - (following is None), spans.to_ns))
         while start_ns < end_ns:
             summary = self._summary_at(summaries, start_ns)
             upto_ns = min(end_ns, self._span[2])
@@ -353,11 +366,10 @@ class Track:
             first = 0 if after_ns < spans.from_ns else spans.index(min(after_ns, spans.to_ns)) + 1
             self._covered.update(range(first, spans.index(until_ns) + 1))
 
-
-def _hold_within(summary: Summary, sample: Sample, start_ns: int, end_ns: int) -> None:
-    start_ns = max(start_ns, sample.time_ns)
-    if start_ns < end_ns:
-        summary.hold(sample, start_ns, end_ns, None)
+    def _hold_within(self, summary: Summary, sample: Sample, start_ns: int, end_ns: int) -> None:
+        start_ns = max(start_ns, self.restarts.holds_from_ns(sample))
+        if start_ns < end_ns:
+            summary.hold(sample, start_ns, end_ns, None)
 
 
 def _end_ns(current: Sample, sample: Sample) -> int:

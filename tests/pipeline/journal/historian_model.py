@@ -16,6 +16,7 @@ from gateway.pipeline.journal.buckets import STEP_NS
 from gateway.pipeline.journal.queries.historian import Historian
 from gateway.pipeline.journal.queries.lane_scan import HistoryLane
 from gateway.pipeline.journal.settings import JournalSettings
+from gateway.pipeline.journal.span_summary import is_outage
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import SECOND_NS, Bench, ManualClock, N
 
@@ -168,7 +169,7 @@ class HistoryModel:
         point_samples = [sample for sample in self.samples if sample.point.name == name]
         inside = [sample for sample in point_samples if start_ns <= sample.time_ns < end_ns]
         good = sum(is_good(sample.quality) for sample in inside)
-        good_ns, area = 0, 0.0
+        good_ns, area, known_until = 0, 0.0, {}
         in_order = [
             sample for n, sample in enumerate(point_samples) if not _is_late(point_samples[:n], sample)
         ]
@@ -186,7 +187,15 @@ class HistoryModel:
                 true = sample.time_ns + after.monotonic_ns - sample.monotonic_ns
                 if not (sample.is_device_time or after.is_device_time) and abs(true - end) > STEP_NS:
                     end = true
-            held_ns = max(0, min(end, end_ns) - max(sample.time_ns, start_ns))
+            begin, epoch = sample.time_ns, sample.key[0]
+            covered = max([until for run, until in known_until.items() if run < epoch], default=begin)
+            if sample.is_device_time and begin < covered <= sample.received_ns:
+                begin = next(started for run, started, _ in self.runs if run == epoch)
+            if not is_outage(sample.quality):
+                known_until[epoch] = end
+            elif all(is_outage(earlier.quality) for earlier in in_order[:n]):
+                known_until[epoch] = sample.time_ns
+            held_ns = max(0, min(end, end_ns) - max(begin, start_ns))
             if is_good(sample.quality):
                 good_ns += held_ns
                 area += float(sample.value) * held_ns  # type: ignore[arg-type]  # numbers only

@@ -36,6 +36,7 @@ from gateway.pipeline.journal.columnar.selection import (
 from gateway.pipeline.journal.columnar.slab import Slab
 from gateway.pipeline.journal.columnar.window import Window
 from gateway.pipeline.journal.parts import Part
+from gateway.pipeline.journal.restarts import Downtimes, predates_restart
 from gateway.pipeline.journal.span_grid import Spans
 
 WINDOW_SAMPLES: Final = 100_000  # about this many samples are sorted into recording order at a time
@@ -73,10 +74,15 @@ class HourlyUse(msgspec.Struct, frozen=True):
 
     spans: Spans
     tracks: Mapping[str, Track]  # by point, fed up to the slab in question
+    downtimes: Downtimes
 
     def starts_late(self, series: Series) -> bool:
-        """Return whether a series starts before the point's current value. Late samples have no duration."""
+        """Return whether a series starts before the point's current value, or an aggregate before its run."""
         track, column = self.tracks.get(series.point.name), series.slab.columns[series.number]
+        if self.downtimes and (timed := [at for at in column.elided if column.details[at][2] is not None]):
+            samples = series.slab.samples(series.number, series.point, timed)
+            if any(predates_restart(sample, self.downtimes) for sample in samples):
+                return True
         if track is None or track.held is None:
             return False
         return series.slab.times_ns(column, series.start, series.start + 1)[0] < track.held.time_ns

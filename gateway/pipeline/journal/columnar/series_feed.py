@@ -40,6 +40,11 @@ def feed_series(series: Series, distinct: DuplicateFilter, track_for: Callable[[
                     continue
                 track.hold_until(sample.time_ns)  # the aggregates cannot be split, so take them as they are
                 track.start(sample)
+            if track.restarts.holds_from_ns(sample) > sample.time_ns:
+                if index in column.elided:  # the aggregates cannot be split, so they get no duration
+                    track.add_late(sample, column.elided[index])
+                    track.hold_until(sample.time_ns)
+                continue
             (last,) = slab.samples(number, point, (stop - 1,))
             distinct.is_new(last)
             if stop - index == len(column.values):

@@ -5,6 +5,7 @@ those recorded later.
 from __future__ import annotations
 
 import itertools
+import math
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from functools import partial
@@ -22,12 +23,15 @@ from gateway.pipeline.journal.buckets import LONG_AGO_NS, STEP_NS, Spans, Track,
 from gateway.pipeline.journal.columnar.scan import HourlyUse, LostSeries, Series, SeriesItem
 from gateway.pipeline.journal.columnar.series_feed import feed_series
 from gateway.pipeline.journal.distinct import DuplicateFilter
-from gateway.pipeline.journal.parts import IndexedSegments, Part, parts_before, parts_spanning
+from gateway.pipeline.journal.parts import IndexedSegments, Part, downtime_gaps, parts_before, parts_spanning
 from gateway.pipeline.journal.queries.carried_values import last_values
 from gateway.pipeline.journal.queries.lane_scan import LaneScan
 from gateway.pipeline.journal.queries.query_cache import LastValues, QueryCache
 from gateway.pipeline.journal.queries.series_tracks import SeriesTracks
+from gateway.pipeline.journal.queries.value_ends import read_ns, removal_ns, value_end_ns
+from gateway.pipeline.journal.restarts import predates_restart
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
+from gateway.pipeline.journal.span_summary import is_outage
 
 LOOK_BACK_BYTES_MAX: Final = 64 << 20  # limit of the search for initial values; beyond it they are unknown
 
@@ -67,6 +71,7 @@ class LaneAggregation:
         self._segments = known
         self._spans = spans
         self._runs = runs
+        self._downtimes = {gap.key[0]: gap for gap in downtime_gaps(runs)}
         self._cache = findings
         self._names = names
         self._functions = functions
@@ -80,6 +85,7 @@ class LaneAggregation:
         # current value of each point, while tracked for the next page
         self._last: dict[str, Sample] | None = None
         self._carried: dict[str, list[Sample]] = {}  # earlier samples that counters continue from, by point
+        self._stopped: dict[str, Sample] = {}  # last samples before the downtime in which the spans start
 
     def feed(self, series: SeriesTracks) -> Generator[None, None, None]:
         """Feed the lane's samples within the spans to the tracks."""
@@ -87,12 +93,14 @@ class LaneAggregation:
         lane_tracks: dict[str, Track] = {}
         epoch = first_epoch(runs, spans.from_ns)
         yield from self._find_carried(tracks)
-        initial = [] if epoch is None else (yield from self._look_back(epoch))
+        initial = [] if epoch is None else (yield from self._initial_values(epoch))
         for sample in initial:
             track = tracks.setdefault(sample.point.name, self._new_track(sample.point))
             if series_of(track.point) != series_of(sample.point):
                 track = self._switch(series, sample)
             lane_tracks[sample.point.name] = track
+            if track.held is not None and track.held.key[0] < sample.key[0]:
+                track.hold_until(value_end_ns(track.held, runs))
             track.start(sample)
             track.since_ns = LONG_AGO_NS
         if epoch is not None:
@@ -125,7 +133,7 @@ class LaneAggregation:
         if self._functions:  # they need every sample
             yield from read_parts(self._scan, self._parts, self._spans.to_ns)
             return
-        hourly = None if self._own_ns else HourlyUse(self._spans, tracks)
+        hourly = None if self._own_ns else HourlyUse(self._spans, tracks, self._downtimes)
         for part in self._parts:
             yield from self._scan.read_series(part, hourly)
         yield self._scan.end(self._spans.to_ns)
@@ -147,7 +155,7 @@ class LaneAggregation:
         if (held := track.held) is not None:
             if held.key[0] != sample.key[0]:
                 track.hold_until(value_end_ns(held, self._runs))
-            elif removals_of(held.point) and (end_ns := _removal_ns(held, _read_ns(sample))) is not None:
+            elif removals_of(held.point) and (end_ns := removal_ns(held, read_ns(sample))) is not None:
                 track.hold_until(end_ns)
         return track
 
@@ -208,8 +216,12 @@ class LaneAggregation:
             from_ns, to_ns = max(spans.from_ns, own_ns[0]), min(spans.to_ns, own_ns[1])
             spans = Spans(from_ns, to_ns, spans.every_ns)
         track = Track(
-            spans, point, self._functions, continues=self._continues, counted_until=self._counted_until
-        )
+            spans, point, self._functions, continues=self._continues, counted_until=self._counted_until,
+            downtimes=self._downtimes,
+        )  # fmt: skip
+        if (last := self._stopped.get(point.name)) is not None:
+            end_ns = last.time_ns if is_outage(last.quality) else value_end_ns(last, self._runs)
+            track.restarts.end(last, end_ns)
         for sample in self._carried.get(point.name, ()):
             if series_of(sample.point) == series_of(point):
                 track.add_prior_sample(sample)
@@ -258,19 +270,40 @@ class LaneAggregation:
     def _last_values_entry(self, epoch: int, samples: Iterable[Sample]) -> LastValues:
         return LastValues(epoch, self._names, self._scan.boots, tuple(samples))
 
-    def _look_back(self, epoch: int) -> Generator[None, None, list[Sample]]:
-        """Return the last sample of each point before the first part, from the runs since `epoch`."""
-        scan, from_ns, names = self._scan, self._spans.from_ns, self._names
+    def _initial_values(self, first: int) -> Generator[None, None, list[Sample]]:
+        """Return each point's last sample, preceded by those of the earlier runs that it predates."""
+        gap = self._downtimes.get(first)
+        is_down = gap is not None and self._spans.from_ns < gap.to_ns
+        epoch = max(run for run in self._runs if run < first) if is_down else first
+        initial = yield from self._look_back(epoch, self._names)
+        later = [sample for sample in initial if sample.key[0] > epoch]
+        while later := [sample for sample in later if predates_restart(sample, self._downtimes)]:
+            before = max(sample.key[0] for sample in later)
+            names = frozenset([sample.point.name for sample in later if sample.key[0] == before])
+            found = yield from self._look_back(epoch, names, before)
+            older = [sample for sample in found if sample.point.name in names]
+            initial = older + initial
+            later = [sample for sample in later + older if epoch < sample.key[0] < before]
+        self._stopped = {sample.point.name: sample for sample in initial if sample.key[0] < first}
+        return [sample for sample in initial if sample.key[0] >= first]
+
+    def _look_back(
+        self, epoch: int, names: frozenset[str], before: float = math.inf
+    ) -> Generator[None, None, list[Sample]]:
+        """Return the last sample of each point before the first part, from the epochs [epoch, before)."""
+        scan, from_ns, is_cached = self._scan, self._spans.from_ns, before == math.inf
         latest: dict[str, Sample] = {}
         resolved: set[str] = set()  # points with a gateway timestamp, for which no earlier record matters
         nearest: Part | None = None
         limit = scan.bytes_read + LOOK_BACK_BYTES_MAX
         for part, high_ns in parts_before(self._segments, self._parts, from_ns):
+            if part.chunk.after[0] >= before:
+                continue
             nearest = nearest or part
             if names <= {name for name in latest if name in resolved or latest[name].time_ns >= high_ns}:
                 break
             cached = self._cache.last_values(self._lane, part, self._last_values_entry(epoch, ()))
-            if cached is not None:
+            if is_cached and cached is not None:
                 _add_older(latest, resolved, cached)
                 break
             last: dict[str, Sample] = {}
@@ -284,7 +317,7 @@ class LaneAggregation:
                     is_whole = False
                 else:
                     gateway_timed |= _update_last_values(
-                        last, (sample for sample in item if sample.key[0] >= epoch)
+                        last, (sample for sample in item if epoch <= sample.key[0] < before)
                     )
             if scan.end(from_ns) is not None:
                 last.clear()
@@ -293,7 +326,7 @@ class LaneAggregation:
             resolved |= gateway_timed
             if not is_whole or part.chunk.after[0] < epoch or scan.bytes_read >= limit:
                 break
-        if nearest is not None:
+        if is_cached and nearest is not None:
             self._cache.cache_last_values(
                 self._lane, nearest, self._last_values_entry(epoch, latest.values())
             )
@@ -316,36 +349,6 @@ def segments_for_range(
     first = next(parts_before(segments, parts, from_ns), None)
     relevant = ([] if first is None else [first[0]]) + parts
     return list({part.segment.index: (part.segment, part.places) for part in relevant}.values())
-
-
-def value_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:
-    """Return until when a tag's last sample holds: to the end of its run, or until the tag was removed."""
-    end_ns = run_end_ns(sample, runs)
-    return _removal_ns(sample, end_ns) or end_ns
-
-
-def _removal_ns(sample: Sample, before_ns: int) -> int | None:
-    """Return when a sample's tag was next removed, if that was before `before_ns`."""
-    return next((at_ns for at_ns in removals_of(sample.point) if _read_ns(sample) <= at_ns < before_ns), None)
-
-
-def _read_ns(sample: Sample) -> int:
-    """Return when a sample arrived, by the gateway's clock."""
-    return sample.received_ns if sample.is_device_time else sample.time_ns
-
-
-def run_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:
-    """Return the end of a sample's run, without the time that the clock has skipped since the sample."""
-    run = runs.get(sample.key[0])
-    if run is None:
-        return sample.time_ns
-    if not (sample.monotonic_ns and run.last_monotonic_ns):
-        return run.last_ns
-    skipped_ns = run.last_ns - sample.received_ns - (run.last_monotonic_ns - sample.monotonic_ns)
-    # A device's timestamp belongs to whichever setting of the gateway's clock is nearer to it.
-    if skipped_ns > max(STEP_NS, 2 * (sample.time_ns - sample.received_ns)):
-        return run.last_ns - skipped_ns
-    return run.last_ns
 
 
 def _part_order(part: Part) -> tuple[int, int]:

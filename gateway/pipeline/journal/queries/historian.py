@@ -37,7 +37,6 @@ from gateway.pipeline.journal.queries.aggregation import (
     LaneAggregation,
     read_parts,
     segments_for_range,
-    value_end_ns,
 )
 from gateway.pipeline.journal.queries.expired_values import (
     expired_until_ns,
@@ -48,6 +47,7 @@ from gateway.pipeline.journal.queries.expired_values import (
 from gateway.pipeline.journal.queries.lane_scan import HistoryLane, LaneScan, SegmentGoneError
 from gateway.pipeline.journal.queries.query_cache import PageKey, QueryCache, QueryCaches
 from gateway.pipeline.journal.queries.series_tracks import AggregatePass, SeriesTracks
+from gateway.pipeline.journal.queries.value_ends import value_end_ns
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
 # read limit for a page of raw values; the page ends early when it is reached

@@ -89,11 +89,15 @@ def test_every_value_in_the_range_is_returned_once_in_recording_order(
     assert keys == sorted(keys)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60, deadline=None, derandomize=True)
 @given(
     moves=st.lists(steps, min_size=1, max_size=60),
     start=st.integers(-100, 300), length=st.integers(1, 600), every=st.integers(1, 300),
     limit=st.integers(1, 40),
+)  # fmt: skip
+@example(
+    moves=[("pump", 20, GOOD), ("wait", 5, None), ("restart", 3, None), ("event", 5, 20)],
+    start=-20, length=30, every=5, limit=40,
 )  # fmt: skip
 def test_aggregates_match_the_reference_model(
     moves: list[tuple[str, int, object]], start: int, length: int, every: int, limit: int
