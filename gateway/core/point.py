@@ -175,7 +175,7 @@ class Layout:
     use besides device and tag: site, link, template, unit …
     """
 
-    __slots__ = ("attributes", "device", "index", "is_of_spans", "points", "scan", "uids")
+    __slots__ = ("attributes", "device", "index", "is_of_spans", "points", "raw_types", "scan", "uids")
 
     def __init__(
         self,
@@ -199,6 +199,7 @@ class Layout:
         self.points: Sequence[Point] = points if isinstance(points, TemplatePoints) else tuple(points)
         self.index: Final = _index(self.points, like)
         self.attributes = dict(attributes or {})
+        self.raw_types: tuple[ValueType, ...] = ()  # before `scale` and `expr`; empty if unknown
         self.uids = uids  # set by the gateway, not by drivers
         if isinstance(points, DevicePoints) and points.layout is None:
             points.layout = self

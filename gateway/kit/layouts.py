@@ -12,7 +12,10 @@ from gateway.core.point import DevicePoints, Layout, SharedPoints
 
 def layouts_by_scan(device: DeviceSpec) -> list[tuple[Layout, list[TagSpec]]]:
     """Return a new layout for each scan class, together with its tags in point order."""
-    return [(layout, [device.tags[tag] for tag in layout.index]) for layout in scan_layouts(device)]
+    layouts = [(layout, [device.tags[tag] for tag in layout.index]) for layout in scan_layouts(device)]
+    for layout, tags in layouts:
+        layout.raw_types = tuple([tag.model.value_type() for tag in tags])
+    return layouts
 
 
 def scan_layouts(device: DeviceSpec, *, key: Callable[[TagSpec], Any] | None = None) -> list[Layout]:

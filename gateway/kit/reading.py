@@ -91,6 +91,8 @@ class Joiner:
             given = list(chain.from_iterable(reading.column_numbers() for reading in readings))
             rows = {column: row for row, column in enumerate(given)}
             columns = sorted(rows)
+            if columns and (columns[0] < 0 or columns[-1] >= self._width):
+                raise ValueError(f"columns: found {columns[0]}..{columns[-1]}, expected 0..{self._width - 1}")
             self._inputs, self._columns = inputs, None if len(columns) == self._width else tuple(columns)
             self._pick = tuple if columns == given else picker([rows[column] for column in columns])
         if len(readings) == 1 and self._pick is tuple:  # already in order

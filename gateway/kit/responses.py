@@ -13,6 +13,7 @@ from gateway.core.point import Layout
 from gateway.core.values.limit import Limit
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.reading import Cell, Joiner, Reading
+from gateway.kit.reading_checks import ReadingChecker
 from gateway.kit.watches import Watches
 
 _TICK_NS: Final = 1_000_000  # the resolution of times in most payloads
@@ -29,6 +30,7 @@ class PolledLayout:
         self.health: Final = health
         self.limits: Final = limits
         self.watches: Final = Watches()
+        self.checker: Final = ReadingChecker(layout)
         self.joiner: Final = Joiner(len(layout))
         self.reads: Final[list[Responses]] = []  # in progress
         self.reason = ""
@@ -72,9 +74,7 @@ class Responses:
         """Store a response, and show it to read-backs and to the layout's other read."""
         polled = self.polled
         columns = range(len(polled.layout)) if reading.columns is None else reading.columns
-        for items in reading.values, reading.quality, reading.source_time_ns:
-            if isinstance(items, (tuple, list)) and len(items) != len(columns):
-                raise ValueError(f"found {len(items)} items, expected {len(columns)}: one for each column")
+        reading = polled.checker.check(reading, columns)
         at_ns = now_ns if reading.monotonic_ns is None else reading.monotonic_ns
         self._store(reading, at_ns)
         self.taken.append(columns)

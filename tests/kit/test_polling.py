@@ -188,3 +188,78 @@ def test_library_that_cancels_or_exits_fails_only_that_read(error: type[BaseExce
         assert rig.sink.points["b/fast"] == (7, "good")
 
     run_script(script)
+
+
+@pytest.mark.parametrize(
+    ("field", "content"),
+    [
+        ("quality", "good"),
+        ("quality", True),
+        ("source_time_ns", 1.7e18),
+        ("columns", (1,)),
+        ("columns", (-1,)),
+    ],
+)
+def test_malformed_reading_is_not_stored(field: str, content: object) -> None:
+    class Malformed(Rig):
+        async def read(self, layout: Layout) -> Reading:
+            return Reading(values=(1,), **{field: content})
+
+    async def main() -> None:
+        rig, batches = Malformed(), []
+        rig.sink.put = batches.append
+        with pytest.raises(ExceptionGroup) as caught:
+            async with asyncio.timeout(5):
+                await rig.polling.run()
+        assert caught.group_contains(ValueError, match=f"{field}: found")
+        assert not batches
+
+    run(main())
+
+
+def batches_of(raw_type: ValueType, *readings: Callable[[], Reading]) -> list:
+    """Poll two float tags whose raw values have `raw_type`, once for each function."""
+    layout = Layout(
+        device="d", scan="", points=[Point(device="d", tag=t, type=ValueType.FLOAT) for t in "ab"]
+    )
+    layout.raw_types = raw_type, raw_type
+    sink, batches, remaining = RecordingSink(), [], iter(readings)
+    sink.put = batches.append
+
+    async def read(layout: Layout) -> Reading:
+        return next(remaining)()
+
+    async def main() -> None:
+        polling = Polling({layout: S}, read, sink=sink, clock=LoopClock(), devices={"d": DeviceHealth("d")})
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(len(readings) - 0.5):
+                await polling.run()
+
+    run(main())
+    return batches
+
+
+@pytest.mark.parametrize(
+    ("raw_type", "right", "wrong"),
+    [
+        (ValueType.INT, 2.0, 1.5),
+        (ValueType.INT, 2, "12"),
+        (ValueType.FLOAT, 2, (1.0,)),
+        (ValueType.BOOL, 1, 2),
+        (ValueType.STRING, "a", b"a"),
+        (ValueType.STRUCTURE, [1], object()),
+    ],
+)
+def test_value_of_another_type_is_bad(raw_type: ValueType, right: object, wrong: object) -> None:
+    first, *others = batches_of(
+        raw_type, lambda: Reading(values=(right, right)), *[lambda: Reading(values=(right, wrong))] * 2
+    )
+    assert (first.values, first.quality) == ((right, right), q.GOOD)
+    assert [(b.values, b.quality) for b in others] == [((right, None), (q.GOOD, q.BAD | q.INVALID))] * 2
+
+
+def test_lists_of_a_reading_are_copied() -> None:
+    values = [1, 2]
+    (batch,) = batches_of(ValueType.INT, lambda: Reading(values=values, quality=[q.GOOD, q.UNCERTAIN]))
+    values[0] = 9
+    assert (batch.values, batch.quality) == ((1, 2), (q.GOOD, q.UNCERTAIN))
