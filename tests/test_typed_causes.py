@@ -23,8 +23,6 @@ LIBRARY = [
     "\"expected ',' or '}'\" in problem",
     "\"expected ':'\" in problem",
     "'Received message larger' in reason",
-    "'alled AE' in reason",
-    "'alling AE' in reason",
     "'baud' in str(error)",
     "'host bits' in str(error)",
     "'host bits' in str(error)",

@@ -18,11 +18,11 @@ from gateway.api.route import ANYBODY, Route
 from gateway.core.role import Role
 from gateway.pipeline.views.history import (
     HistoryAnswer,
-    HistoryQueryError,
     HistorySource,
     build_response,
     parse_query,
 )
+from gateway.pipeline.views.history_spans import HistoryQueryError
 from gateway.pipeline.views.source import Status, StatusSource
 
 if TYPE_CHECKING:

@@ -27,6 +27,7 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
     reasons: tuple[str, ...] = ()  # why it does not work; `/healthz` responds with 503
     warnings: tuple[str, ...] = ()  # what needs attention although it works
     notices: tuple[str, ...] = ()  # worth knowing, but no problem: no state, alarm or exit status changes
+    expiring_certificates: tuple[str, ...] = ()  # those of `warnings` that raise the `certificate` alarm
     names_itself: bool = False  # the texts already name the part, so no prefix is added
 
 

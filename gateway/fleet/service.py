@@ -214,11 +214,15 @@ class FleetService(Service[FleetSpec]):
 
         Problems are only warnings, because values also flow without updates.
         """
-        return ServiceHealth(warnings=(*self._agent_warnings(), *self._server_warnings))
+        now_ms = self._clock.wall_ns() // 1_000_000
+        return ServiceHealth(
+            warnings=(*self._agent_warnings(now_ms), *self._server_warnings),
+            expiring_certificates=self.status().certificate_warnings(now_ms),
+        )
 
-    def _agent_warnings(self) -> Iterable[str]:
+    def _agent_warnings(self, now_ms: int) -> Iterable[str]:
         if self._view is not None:
-            return self._view.warnings(self._clock.wall_ns() // 1_000_000)
+            return self._view.warnings(now_ms)
         if self._agent_error and self._clock.monotonic_ns() - self._last_response_ns > AGENT_START_TIMEOUT_NS:
             return (f"the fleet agent is not running, so no updates are received: {self._agent_error}",)
         return ()

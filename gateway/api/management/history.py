@@ -20,7 +20,8 @@ from gateway.core.formatting import rfc3339
 from gateway.core.history import LIMIT_MAX, Bucket, Page
 from gateway.core.history import HistoryQuery as Question
 from gateway.core.role import Role
-from gateway.pipeline.views.history import HistoryQueryError, HistorySource, build_query
+from gateway.pipeline.views.history import HistorySource, build_query
+from gateway.pipeline.views.history_spans import HistoryQueryError
 
 TAGS_MAX: Final = 8
 CONCURRENCY: Final = 2  # of the historian's four; the others are left for bar charts and programs
@@ -103,7 +104,7 @@ class HistoryResource:
         if len(names) > TAGS_MAX or any("*" in name for name in names):
             raise ApiError(400, f"tag: expected at most {TAGS_MAX}, each as device/tag", field="tag")
         begin_ms, end_ms = (
-            _parse_time(field, text, now_ns) // _MS
+            parse_time_field(field, text, now_ns) // _MS
             for field, text in (("from", query.begin), ("to", query.end))
         )
         end_ms = min(end_ms, now_ns // _MS)
@@ -118,7 +119,7 @@ class HistoryResource:
         try:
             history_query = build_query(names, params, now_ns)
         except HistoryQueryError as error:
-            raise ApiError(400, str(error), field=str(error).partition(":")[0]) from None
+            raise ApiError(400, str(error), field=error.parameter) from None
         page = await self._queries.run(history_query)
         if (widened := page.widened) is not None and widened.every_ns:  # only hourly aggregates are left
             begin_ms, end_ms, step = widened.from_ns // _MS, widened.to_ns // _MS, widened.every_ns // _MS
@@ -180,7 +181,8 @@ def step_ms(span_ms: int, count: int) -> int:
     return next((step for step in _STEPS_MS if span_ms <= step * (count - 1)), _STEPS_MS[-1] * 10)
 
 
-def _parse_time(field: str, text: str, now_ns: int) -> int:
+def parse_time_field(field: str, text: str, now_ns: int) -> int:
+    """Parse the time in a field of a request. Raises `ApiError`."""
     try:
         return parse_time_ns(text, now_ns)
     except ValueError as error:

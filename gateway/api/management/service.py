@@ -180,16 +180,18 @@ class ManagementService(Service[Compiled]):
         """Return warnings about unserved routes, audit failures and console certificates that expire soon."""
         now_ms = self._clock.wall_ns() // 1_000_000
         audit_error = "" if self._resources is None else self._resources.access.log.error
+        expiring = tuple(
+            f"the certificate of {state.url} {describe_expiry(state.certificate_ends_ms - now_ms)}"
+            for state in self._consoles.values()
+            if 0 < state.certificate_ends_ms < now_ms + WARN_BEFORE_MS
+        )
         return ServiceHealth(
             warnings=(
                 *(() if self._resources is None else self._resources.router.table.errors),
                 *([f"cannot write console logins to the audit log: {audit_error}"] if audit_error else []),
-                *[
-                    f"the certificate of {state.url} {describe_expiry(state.certificate_ends_ms - now_ms)}"
-                    for state in self._consoles.values()
-                    if 0 < state.certificate_ends_ms < now_ms + WARN_BEFORE_MS
-                ],
-            )
+                *expiring,
+            ),
+            expiring_certificates=expiring,
         )
 
     def components(self) -> Iterator[Component]:

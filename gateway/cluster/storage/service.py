@@ -301,7 +301,13 @@ class StorageAccess(Service[StorageSetup]):
 
     def health(self) -> ServiceHealth:
         """Return storage problems as warnings only, because the gateway itself still works."""
-        return ServiceHealth(warnings=tuple(self._warnings()))
+        now_ms = self._clock.wall_ns() // 1_000_000
+        expiring = tuple(
+            f"the certificate of {state.address} {describe_expiry(state.certificate_ends_ms - now_ms)}"
+            for state in self._processes.values()
+            if 0 < state.certificate_ends_ms < now_ms + WARN_BEFORE_MS and not self._is_hung()
+        )
+        return ServiceHealth(warnings=(*self._warnings(), *expiring), expiring_certificates=expiring)
 
     def _is_hung(self) -> bool:
         """Return whether the process has stopped reporting.
@@ -319,7 +325,6 @@ class StorageAccess(Service[StorageSetup]):
         if self._is_hung():
             yield HUNG
             return
-        now_ms = self._clock.wall_ns() // 1_000_000
         for state in self._processes.values():
             if state.trouble:
                 yield state.trouble
@@ -333,11 +338,6 @@ class StorageAccess(Service[StorageSetup]):
             yield from state.sites.troubles
             if state.objects.is_full:
                 yield OBJECTS_FULL
-            if 0 < state.certificate_ends_ms < now_ms + WARN_BEFORE_MS:
-                yield (
-                    "the certificate "
-                    f"of {state.address} {describe_expiry(state.certificate_ends_ms - now_ms)}"
-                )
 
 
 def _family(name: str, kind: Literal["counter", "gauge"], help_text: str, value: int) -> Family:

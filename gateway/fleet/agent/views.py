@@ -96,14 +96,20 @@ class AgentView(msgspec.Struct, frozen=True, kw_only=True):
             warnings.append(
                 f"the server has been unreachable for {duration(self.unreached_s)}: {self.contact_trouble}"
             )
-        for subject, expires_ms, advice in (
-            ("the repository", self.repository_expires_ms, "run `gateway fleet renew` on it"),
-            ("the gateway's certificate", self.certificate_expires_ms, "the fleet server has not renewed it"),
-        ):
-            left_s = (expires_ms - now_ms) / 1000
-            if expires_ms and left_s < EXPIRY_WARNING_S:
-                expiry = (
-                    f"expires in {duration(left_s)}" if left_s > 0 else f"expired {duration(-left_s)} ago"
-                )
-                warnings.append(f"{subject} {expiry}: {advice}")
-        return warnings
+        advice = "run `gateway fleet renew` on it"
+        warnings += _expiry_warnings("the repository", self.repository_expires_ms, now_ms, advice)
+        return [*warnings, *self.certificate_warnings(now_ms)]
+
+    def certificate_warnings(self, now_ms: int) -> tuple[str, ...]:
+        """Return those of `warnings` that are about the expiry of the gateway's certificate."""
+        expires_ms = 0 if self.report is None else self.certificate_expires_ms
+        advice = "the fleet server has not renewed it"
+        return _expiry_warnings("the gateway's certificate", expires_ms, now_ms, advice)
+
+
+def _expiry_warnings(subject: str, expires_ms: int, now_ms: int, advice: str) -> tuple[str, ...]:
+    left_s = (expires_ms - now_ms) / 1000
+    if not expires_ms or left_s >= EXPIRY_WARNING_S:
+        return ()
+    expiry = f"expires in {duration(left_s)}" if left_s > 0 else f"expired {duration(-left_s)} ago"
+    return (f"{subject} {expiry}: {advice}",)

@@ -63,7 +63,10 @@ class ClockAndCertificates(Part):
 
     def health(self) -> ServiceHealth:
         """Return the health. All findings are only warnings, because values are still recorded."""
-        return ServiceHealth(warnings=tuple(self._warnings()), names_itself=True)
+        expiring = tuple(expiry.warning(self._now()) for expiry in self._certificates)
+        return ServiceHealth(
+            warnings=(*self._warnings(), *expiring), expiring_certificates=expiring, names_itself=True
+        )
 
     def _warnings(self) -> Iterator[str]:
         left_out = self._site().left_out
@@ -78,8 +81,6 @@ class ClockAndCertificates(Part):
             ago_ns = self._clock.monotonic_ns() - at_ns
             if ago_ns < STEP_WARNING_NS:
                 yield f"{_describe_step(by_ns)} {duration(ago_ns / 1e9)} ago"
-        now = self._now()
-        yield from (expiry.warning(now) for expiry in self._certificates)
 
     def _check_clock(self, now_ns: int) -> None:
         apart_ns = self._clock.wall_ns() - now_ns

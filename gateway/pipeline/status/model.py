@@ -30,6 +30,8 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     reasons: tuple[str, ...]  # findings that make `/healthz` return 503
     warnings: tuple[str, ...]  # all other findings, without duplicates
     notices: tuple[str, ...] = ()
+    expiring_certificates: tuple[str, ...] = ()  # the parts' warnings about them
+    only_expiring: tuple[str, ...] = ()  # ids of the services that report no other problem
 
 
 class HealthModel:
@@ -68,6 +70,8 @@ class HealthModel:
             reasons=tuple(reasons),
             warnings=tuple([text for text in warnings if text not in reasons]),
             notices=tuple([text for sample in samples for text in sample.notices]),
+            expiring_certificates=tuple([text for sample in samples for text in sample.expiring]),
+            only_expiring=tuple([sample.only_expiring for sample in samples if sample.only_expiring]),
         )
 
     def _attribute_crashes(self, components: dict[str, Component]) -> dict[str, list[TaskProblem]]:
@@ -127,6 +131,8 @@ class _PartSample:
         ]
         self.described: set[str] = set()  # components whose state a message already describes
         health = part.health()
+        self.expiring = health.expiring_certificates
+        self.only_expiring = ""  # the id of the service, if it reports no other problem
         self._prefix = "" if health.names_itself else f"{name}: "
         self.reasons = [self._prefix + text for text in health.reasons]
         self.warnings = [self._prefix + text for text in health.warnings]
@@ -161,6 +167,8 @@ class _PartSample:
                 break
         if not service.state.is_problem:
             self.described.add(service.id)
+            if set(texts) <= set(self.expiring):
+                self.only_expiring = service.id
         elif service.reason:
             texts = [service.reason, *texts]
             if service.id not in self.described:

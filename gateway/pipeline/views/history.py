@@ -17,7 +17,7 @@ from gateway.config.parsing.scalars import format_value
 from gateway.core.aggregates.time_functions import FUNCTIONS, FunctionCall, is_doubtful
 from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS, CALENDAR_UNITS
 from gateway.core.changes.past_points import is_superseded
-from gateway.core.errors import GatewayError
+from gateway.core.driver import PastValues
 from gateway.core.formatting import rfc3339
 from gateway.core.history import LIMIT_MAX, Bucket, HistoryQuery, Page
 from gateway.core.point import INTERNAL_PREFIX, ValueType
@@ -25,7 +25,7 @@ from gateway.core.quality import BAD, GOOD, PARTIAL, SPAN_START, UNCERTAIN, desc
 from gateway.core.samples import Gap, Sample
 from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.payload import label_of
-from gateway.pipeline.views.history_spans import spans_of
+from gateway.pipeline.views.history_spans import HistoryQueryError, spans_of
 from gateway.pipeline.views.source import PlainValue, to_json_value
 
 LIMIT_DEFAULT: Final = 1000
@@ -110,7 +110,7 @@ class HistoryAnswer(msgspec.Struct, frozen=True, kw_only=True):
     values_from: str | msgspec.UnsetType = msgspec.UNSET
 
 
-class HistorySource(Protocol):
+class HistorySource(PastValues, Protocol):
     """Runs history queries.
 
     Implemented by the running gateway; called from the event loop and never blocks.
@@ -120,21 +120,6 @@ class HistorySource(Protocol):
         """Return the gateway's wall-clock time, for relative times such as `-2h`."""
         ...
 
-    def query(
-        self, query: HistoryQuery, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
-    ) -> Callable[[], None] | None:
-        """Run a query in the background and return a function that cancels it, or None if too many are
-        running.
-
-        Exactly one callback is called unless the query is cancelled. `failed(code, reason)` receives an HTTP
-        status.
-        """
-        ...
-
-
-class HistoryQueryError(GatewayError):
-    """A history query is invalid."""
-
 
 def parse_query(query: str, now_ns: int, time_zone: str | None = None) -> HistoryQuery:
     """Parse a query string. `time_zone` is the gateway's zone, or None for the system's.
@@ -143,9 +128,11 @@ def parse_query(query: str, now_ns: int, time_zone: str | None = None) -> Histor
     """
     fields = parse_qs(query, keep_blank_values=True)
     if unknown := sorted(set(fields) - set(_KEYS)):
-        raise HistoryQueryError(f"unknown parameter {format_value(unknown[0])}, expected {', '.join(_KEYS)}")
+        raise HistoryQueryError(
+            "", f"unknown parameter {format_value(unknown[0])}, expected {', '.join(_KEYS)}"
+        )
     if twice := [key for key, values in fields.items() if key != "tag" and len(values) > 1]:
-        raise HistoryQueryError(f"{twice[0]}: found {len(fields[twice[0]])} values, expected one")
+        raise HistoryQueryError(twice[0], f"found {len(fields[twice[0]])} values, expected one")
     parameters = {key: values[0] for key, values in fields.items() if key != "tag"}
     return build_query(fields.get("tag", []), parameters, now_ns, zone_for(parameters, time_zone))
 
@@ -157,7 +144,7 @@ def zone_for(parameters: Mapping[str, str], time_zone: str | None) -> tzinfo | N
         return load_zone(name) if parameters.get("every") or parameters.get("zone") else None
     except (KeyError, ValueError, OSError):
         raise HistoryQueryError(
-            f"zone: found {format_value(name)}, expected a time zone such as Europe/Berlin"
+            "zone", f"found {format_value(name)}, expected a time zone such as Europe/Berlin"
         ) from None
 
 
@@ -173,7 +160,7 @@ def build_query(
     functions = _functions(parameters.get("with", ""))
     if not every and (functions or offset):
         raise HistoryQueryError(
-            f"{'with' if functions else 'offset'}: found it without every, expected both parameters"
+            "with" if functions else "offset", "found it without every, expected both parameters"
         )
     start, end = parameters.get("from") or _FROM_DEFAULT, parameters.get("to") or "now"
     of_dates = zone if every in CALENDAR_UNITS or offset or parameters.get("zone") else None
@@ -191,19 +178,20 @@ def build_query(
                 zone=zone,
             )
         except ValueError as error:
-            raise HistoryQueryError(str(error)) from None
+            raise HistoryQueryError("from", str(error)) from None
         every_ns, calendar = spans.every_ns, spans.calendar
         from_ns = spans.from_ns if from_ns <= now_ns else from_ns
     from_ns, to_ns = from_ns - from_ns % _TICK_NS, to_ns - to_ns % _TICK_NS
     if from_ns >= to_ns:
         raise HistoryQueryError(
-            f"from: found {rfc3339(from_ns)}, expected a time before {rfc3339(to_ns)} (the earlier of 'to' "
-            "and now)"
+            "from",
+            f"found {rfc3339(from_ns)}, expected a time before {rfc3339(to_ns)} (the earlier of 'to' "
+            "and now)",
         )
     limit = parameters.get("limit") or str(LIMIT_DEFAULT)
     if not (limit.isascii() and limit.isdigit() and len(limit) < 9 and 0 < int(limit) <= LIMIT_MAX):
         raise HistoryQueryError(
-            f"limit: found {format_value(limit)}, expected an integer from 1 to {LIMIT_MAX}"
+            "limit", f"found {format_value(limit)}, expected an integer from 1 to {LIMIT_MAX}"
         )
     return HistoryQuery(
         wanted=match.covers,
@@ -237,9 +225,9 @@ def _functions(text: str) -> tuple[FunctionCall, ...]:
     try:
         calls = tuple(dict.fromkeys([FunctionCall.parse(part) for part in text.split(",")])) if text else ()
     except ValueError as error:
-        raise HistoryQueryError(f"with: {error}") from None
+        raise HistoryQueryError("with", str(error)) from None
     if len(calls) > FUNCTIONS_MAX:
-        raise HistoryQueryError(f"with: found {len(calls)} functions, expected at most {FUNCTIONS_MAX}")
+        raise HistoryQueryError("with", f"found {len(calls)} functions, expected at most {FUNCTIONS_MAX}")
     return calls
 
 
@@ -269,19 +257,19 @@ def _parse_parameter(key: str, parse: Callable[[str], int], text: str) -> int:
     try:
         return parse(text)
     except ValueError as error:
-        raise HistoryQueryError(f"{key}: {error}") from None
+        raise HistoryQueryError(key, str(error)) from None
 
 
 @functools.lru_cache(maxsize=16)
 def _match(tags: tuple[str, ...]) -> Match:
     """Return a cached matcher for the patterns. The historian recognises a follow-up page by this object."""
     if not tags or not all(tags):
-        raise HistoryQueryError("tag: found none, expected device/tag, such as pump-07/speed or pump-*/*")
+        raise HistoryQueryError("tag", "found none, expected device/tag, such as pump-07/speed or pump-*/*")
     if len(tags) > TAGS_MAX:
-        raise HistoryQueryError(f"tag: found {len(tags)} patterns, expected at most {TAGS_MAX}")
+        raise HistoryQueryError("tag", f"found {len(tags)} patterns, expected at most {TAGS_MAX}")
     if problems := check_match(tags):
         problem = problems[0]
-        raise HistoryQueryError(f"tag: found {problem.found}, expected {problem.expected}")
+        raise HistoryQueryError("tag", f"found {problem.found}, expected {problem.expected}")
     return Match((*tags, f"!{INTERNAL_PREFIX}*/*"))  # exclude the gateway's internal records
 
 

@@ -11,16 +11,25 @@ from gateway.config.parsing.scalars import format_value
 from gateway.config.values import duration_text
 from gateway.core.aggregates.time_spans import CALENDAR_UNITS, DAY_S, HOUR_S, Every
 from gateway.core.clock import NS_PER_S
+from gateway.core.errors import GatewayError
 from gateway.core.history import Calendar
 from gateway.pipeline.journal.span_grid import Spans
 
 _ORIGIN = datetime(1970, 1, 1)  # noqa: DTZ001 - a local time
 
 
+class HistoryQueryError(GatewayError):
+    """A history query is invalid. `parameter` is the one at fault, or "" for an unknown one."""
+
+    def __init__(self, parameter: str, reason: str) -> None:
+        super().__init__(f"{parameter}: {reason}" if parameter else reason)
+        self.parameter = parameter
+
+
 def spans_of(
     every: str, offset: str, from_ns: int, to_ns: int, *, is_relative: bool, zone: tzinfo | None
 ) -> Spans:
-    """Return the spans of a query. Raises `ValueError`, whose text starts with the parameter.
+    """Return the spans of a query. Raises `HistoryQueryError`.
 
     `is_relative`: `from` was given as `-7d`. Without `zone`, a duration always has its fixed length.
     """
@@ -47,9 +56,9 @@ def _every_ns(every: str) -> int:
     try:
         every_ns = parse_length_ns(every)
     except ValueError as error:
-        raise ValueError(f"every: {error}, or {', '.join(CALENDAR_UNITS)}") from None
+        raise HistoryQueryError("every", f"{error}, or {', '.join(CALENDAR_UNITS)}") from None
     if not every_ns:
-        raise ValueError(f"every: found {format_value(every)}, expected a duration above 0")
+        raise HistoryQueryError("every", f"found {format_value(every)}, expected a duration above 0")
     return every_ns
 
 
@@ -65,15 +74,18 @@ def _local(every: str, every_ns: int) -> Every | None:
 
 def _with_offset(local: Every | None, every: str, offset: str) -> Every:
     if local is None:
-        raise ValueError(
-            f"offset: found it with every {format_value(every)}, expected an interval that divides a day, or "
-            "whole days"
+        raise HistoryQueryError(
+            "offset",
+            f"found it with every {format_value(every)}, expected an interval that divides a day, or "
+            "whole days",
         )
     try:
         offset_s, rest_ns = divmod(parse_length_ns(offset), NS_PER_S)
     except ValueError as error:
-        raise ValueError(f"offset: {error}") from None
+        raise HistoryQueryError("offset", str(error)) from None
     if rest_ns or offset_s >= local.offset_limit_s:
         limit = duration_text(local.offset_limit_s * NS_PER_S)
-        raise ValueError(f"offset: found {format_value(offset)}, expected whole seconds, less than {limit}")
+        raise HistoryQueryError(
+            "offset", f"found {format_value(offset)}, expected whole seconds, less than {limit}"
+        )
     return msgspec.structs.replace(local, offset_s=offset_s)

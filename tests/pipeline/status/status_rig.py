@@ -83,9 +83,11 @@ class Surroundings(Part):
         self.journal = Component(kind=Kind.JOURNAL, name=JOURNAL_NAME)
         self.others: list[Component] = []
         self.warnings: list[str] = []
+        self.part_name = "surroundings"
+        self.expiring: tuple[str, ...] = ()
         self.sites = SitesState()
         self.reported: dict[tuple[str, str], set[str]] = {}
-        model = HealthModel(parts=lambda: [("surroundings", self)], crashes=tuple, clock=self)
+        model = HealthModel(parts=lambda: [(self.part_name, self)], crashes=tuple, clock=self)
         self.own = SystemAlarms(
             site=lambda: site,
             report=model.report,
@@ -107,7 +109,7 @@ class Surroundings(Part):
         yield from storage_components(StorageState(sites=self.sites), None, SiteProgress())
 
     def health(self) -> ServiceHealth:
-        return ServiceHealth(warnings=tuple(self.warnings))
+        return ServiceHealth(warnings=(*self.warnings, *self.expiring), expiring_certificates=self.expiring)
 
     def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
         self.reported[device, part] = {fault.code for fault in faults}

@@ -43,10 +43,11 @@ class SystemFault(msgspec.Struct, frozen=True, kw_only=True):
 
 def component_faults(report: HealthReport, site: Site) -> Iterator[SystemFault]:
     """Yield a fault for each failing component, and one for all certificates that expire soon."""
-    expiring = [text for verdict in report.verdicts for text in _certificate_warnings(verdict)]
-    if expiring:
+    if expiring := report.expiring_certificates:
         yield SystemFault(source=site.name, code="certificate", text="; ".join(expiring), after_ns=0)
     for verdict in report.verdicts:
+        if verdict.facts.id in report.only_expiring and not verdict.problems:
+            continue
         if verdict.state not in _HEALTHY and (fault := _fault_of(verdict, site)) is not None:
             yield msgspec.structs.replace(fault, component=verdict.facts.id)
 
@@ -111,15 +112,8 @@ def _has_other_alarm(verdict: Verdict, *, site: str) -> bool:
         return facts.name == site  # see `site_faults`
     if facts.kind is ComponentKind.SERVICE:
         # `surroundings` covers the clock and certificates. The others raise their own alarms.
-        is_covered = facts.name in {"surroundings", "configuration", "losses"}
-        return is_covered or _certificate_warnings(verdict) == verdict.reason.split("; ")
+        return facts.name in {"surroundings", "configuration", "losses"}
     return facts.kind is ComponentKind.RECIPIENT  # covered by the alarm `notify NAME:failing`
-
-
-def _certificate_warnings(verdict: Verdict) -> list[str]:
-    if verdict.facts.kind is not ComponentKind.SERVICE or verdict.state is not ComponentState.DEGRADED:
-        return []
-    return [text for text in verdict.reason.split("; ") if "certificate" in text]
 
 
 def backlog_faults(uplinks: Iterable[UplinkStatus]) -> Iterator[SystemFault]:

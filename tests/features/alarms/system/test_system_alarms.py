@@ -35,7 +35,7 @@ def test_short_uplink_outage_raises_no_alarm_but_full_disk_does_at_once(tmp_path
     plant.uplink = "up"
     assert plant.after(60) == set()
     plant.journal = Component(kind=Kind.JOURNAL, name=JOURNAL_NAME, state=State.DOWN, reason="no space left")
-    plant.warnings = ["link plc: the certificate /a.pem expires in 3 days, on 2026-01-01"]
+    plant.expiring = ("link plc: the certificate /a.pem expires in 3 days, on 2026-01-01",)
     assert plant.after(10) == {"gw1:disk", "gw1:certificate"}
     plant.is_clock_right = False
     assert plant.after(1000) == {"gw1:disk", "gw1:certificate", "gw1:clock"}
@@ -80,3 +80,18 @@ def test_failing_recipient_raises_no_duplicate_alarm(tmp_path: Path) -> None:
     plant = surroundings(tmp_path, "alarms: {flood: 20}\n")
     plant.others = [Component(kind=Kind.RECIPIENT, name="duty", state=State.DOWN, reason="refused")]
     assert plant.after(100) == set()
+
+
+def test_failure_that_mentions_a_certificate_is_not_an_expiry(tmp_path: Path) -> None:
+    plant = surroundings(tmp_path, "alarms: {flood: 20}\n")
+    reason = "the server is unreachable: certificate verify failed"
+    plant.others = [Component(kind=Kind.SERVICE, name="fleet", state=State.DEGRADED, reason=reason)]
+    assert plant.after(60) == {"gw1:fleet"}
+
+
+def test_expiring_certificate_raises_one_alarm_and_hides_no_other(tmp_path: Path) -> None:
+    plant = surroundings(tmp_path, "alarms: {flood: 20}\n")
+    plant.part_name, plant.expiring = "fleet", ("the gateway's certificate expires in 3 days",)
+    assert plant.after(60) == {"gw1:certificate"}
+    plant.warnings = ["the server is unreachable"]
+    assert plant.after(60) == {"gw1:certificate", "gw1:fleet"}
