@@ -107,7 +107,7 @@ class LinkParts(msgspec.Struct, frozen=True):
         count = len(self.remotes)
         descriptions = sorted(
             {
-                _describe_polls(poll_settings_of(link, _device(outstation.device), ()))
+                _describe_polls(poll_settings_of(link, device_model(outstation.device), ()))
                 for outstation in self.remotes
             }
         )
@@ -124,7 +124,7 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
     problems: list[Problem] = []
     addresses: dict[int, DeviceSpec] = {}
     for device in devices:
-        remote = _device(device).remote
+        remote = device_model(device).remote
         first = addresses.setdefault(remote, device)
         if first is not device:
             found = f"address {remote}, which device {first.name} already uses"
@@ -139,7 +139,7 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
             )
     remotes = tuple(_remote(device, problems) for device in devices)
     tls, tls_problems = open_tls(link, _link(link))
-    keys, key_problems = open_keys(link, _link(link), {_device(device).remote for device in devices})
+    keys, key_problems = open_keys(link, _link(link), {device_model(device).remote for device in devices})
     authorities, authority_problems = open_authorities(link, _link(link), keys)
     problems += [*tls_problems, *key_problems, *authority_problems]
     return LinkParts(link, remotes, tuple(problems), tls, keys, authorities)
@@ -153,7 +153,8 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
     channel = Channel(settings)
     command_channels = {
         outstation.device.name: CommandChannel(
-            make_session(link, parts.keys.get(_device(outstation.device).remote)), make_intake(outstation)
+            make_session(link, parts.keys.get(device_model(outstation.device).remote)),
+            make_intake(outstation),
         )
         for outstation in parts.remotes
     }
@@ -161,7 +162,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
         channel.join(
             command_channels[outstation.device.name].session,
             local=link.local,
-            remote=_device(outstation.device).remote,
+            remote=device_model(outstation.device).remote,
             now_ns=clock.monotonic_ns(),
             link=link_settings(link),
         )
@@ -172,16 +173,16 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
         return [
             Device(
                 name=outstation.device.name,
-                address=_device(outstation.device).remote,
+                address=device_model(outstation.device).remote,
                 session=command_channels[outstation.device.name].session,
                 intake=command_channels[outstation.device.name].intake,
                 settings=poll_settings_of(
-                    link, _device(outstation.device), build_settings_requests(outstation)
+                    link, device_model(outstation.device), build_settings_requests(outstation)
                 ),
                 clock=clock,
                 health=DeviceHealth(
                     outstation.device.name,
-                    demote=_device(outstation.device).demote,
+                    demote=device_model(outstation.device).demote,
                     line=line,
                     silence_ns=link.timeout_ns if is_shared else 0,
                 ),
@@ -206,7 +207,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
 
     def renewals(driver: Dnp3Driver) -> Renewals | None:
         sessions = {
-            _device(outstation.device).remote: command_channels[outstation.device.name].session
+            device_model(outstation.device).remote: command_channels[outstation.device.name].session
             for outstation in parts.remotes
         }
         return make_renewals(
@@ -237,7 +238,7 @@ def make_intake(parts: RemoteParts, *, limits: Mapping[int, Limit] | None = None
     layout = parts.layout
     tags = [_tag(parts.device.tags[point.tag]) for point in layout.points]
     types = {column: tag.value_type() for column, tag in enumerate(tags) if tag.type or tag.encoding}
-    is_read = bool(_device(parts.device).read)
+    is_read = bool(device_model(parts.device).read)
     return Intake(
         layout=layout,
         places=parts.places,
@@ -361,7 +362,7 @@ def build_settings_requests(parts: RemoteParts) -> tuple[tuple[str, Request], ..
 
 def write_targets(parts: RemoteParts) -> Iterator[tuple[tuple[str, str], Target]]:
     """Yield ((device, tag), write target) for each writable tag."""
-    device = _device(parts.device)
+    device = device_model(parts.device)
     for point in parts.layout.points:
         tag = _tag(parts.device.tags[point.tag])
         if tag.write is None:
@@ -415,7 +416,8 @@ def _link(spec: LinkSpec) -> Dnp3Link:
     return spec.model
 
 
-def _device(spec: DeviceSpec) -> Dnp3Device:
+def device_model(spec: DeviceSpec) -> Dnp3Device:
+    """Return the model of a DNP3 device."""
     assert isinstance(spec.model, Dnp3Device)
     return spec.model
 

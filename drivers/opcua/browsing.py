@@ -45,7 +45,6 @@ PATH_SIZE_MAX: Final = 32
 TARGETS_MAX: Final = 1_000
 """Maximum number of nodes that one browse path may resolve to."""
 
-HIERARCHICAL: Final = NodeId(0, 33)
 FORWARD: Final = structures.BrowseDirection.FORWARD
 INVERSE: Final = structures.BrowseDirection.INVERSE
 BOTH: Final = structures.BrowseDirection.BOTH

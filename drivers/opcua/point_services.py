@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from importlib.metadata import PackageNotFoundError, version
 from typing import Final, Protocol, runtime_checkable
 
 from drivers.opcua import browsing, reading, writing
@@ -45,18 +44,12 @@ from gateway.core.driver import CompiledServer, PastValues
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.status.software_version import software_version
 
 SUBSCRIPTION_IDS: Final = 1 << 31
 """The modulus for the first subscription ID, which is derived from the clock so that a client does not
 mistake a new subscription for one from before a restart.
 """
-
-
-def _version() -> str:
-    try:
-        return version("edge-gateway")
-    except PackageNotFoundError:  # running from a source tree that is not installed
-        return "source"
 
 
 @runtime_checkable
@@ -95,7 +88,7 @@ class PointServices:
         self.diagnostics: Final = Diagnostics(lambda: self.subscribing.subscriptions, clock)
         server_object = self.server_object = ServerObject(
             uri=application_uri,
-            product=Product(name=PRODUCT_NAME, version=_version()),
+            product=Product(name=PRODUCT_NAME, version=software_version()),
             limits=OperationLimits(
                 read=reading.NODES_MAX,
                 write=writing.NODES_MAX,

@@ -64,14 +64,6 @@ _TYPES: Final = {
     ValueType.STRING: BuiltInType.STRING,
     ValueType.BYTES: BuiltInType.BYTE_STRING,
 }
-_VALUE_TYPES: Final = {
-    BuiltInType.BOOLEAN: ValueType.BOOL,
-    **dict.fromkeys(range(BuiltInType.SBYTE, BuiltInType.FLOAT), ValueType.INT),
-    BuiltInType.FLOAT: ValueType.FLOAT,
-    BuiltInType.DOUBLE: ValueType.FLOAT,
-    BuiltInType.STRING: ValueType.STRING,
-    BuiltInType.BYTE_STRING: ValueType.BYTES,
-}
 _INTEGER_RANGES: Final = {
     BuiltInType.INT16: range(-(1 << 15), 1 << 15),
     BuiltInType.UINT16: range(1 << 16),
@@ -106,11 +98,6 @@ def status_to_quality(status: int) -> Quality:
 def built_in_type(kind: ValueType) -> BuiltInType:
     """Return the OPC UA type for a value type. Raises KeyError for a structure, which cannot be exposed."""
     return _TYPES[kind]
-
-
-def value_type(kind: BuiltInType) -> ValueType:
-    """Return the tag value type for an OPC UA type, or STRUCTURE if there is no simple equivalent."""
-    return _VALUE_TYPES.get(kind, ValueType.STRUCTURE)
 
 
 def _fits(kind: BuiltInType, value: Value) -> bool:

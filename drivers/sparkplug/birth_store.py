@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -15,29 +15,9 @@ from gateway.aio.environment import current_environment
 from gateway.core.errors import StorageError
 from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import AtomicFile
+from gateway.pipeline.flow.receipts import ManualReceipt
 
 _log = logging.getLogger("gateway.sparkplug")
-
-
-class _Saved:
-    """A `Receipt` for one write of the file."""
-
-    def __init__(self) -> None:
-        self._callbacks: list[Callable[[], None]] | None = []
-
-    def is_committed(self) -> bool:
-        return self._callbacks is None
-
-    def on_commit(self, callback: Callable[[], None]) -> None:
-        if self._callbacks is None:
-            callback()
-        else:
-            self._callbacks.append(callback)
-
-    def commit(self) -> None:
-        callbacks, self._callbacks = self._callbacks or [], None
-        for callback in callbacks:
-            callback()
 
 
 class BirthStore:
@@ -52,7 +32,7 @@ class BirthStore:
         self._file: Final = AtomicFile(current_environment().filesystem, path)
         self._births: dict[str, Birth] = {}
         self._earlier: list[Receipt] = []
-        self._next = _Saved()
+        self._next = ManualReceipt()
         self._is_due: Final = asyncio.Event()
 
     async def load(self, names: Sequence[str]) -> dict[str, Birth]:
@@ -78,7 +58,7 @@ class BirthStore:
             await self._is_due.wait()
             self._is_due.clear()
             births, earlier, saved = dict(self._births), self._earlier, self._next
-            self._earlier, self._next = [], _Saved()
+            self._earlier, self._next = [], ManualReceipt()
             for receipt in earlier:
                 committed = asyncio.Event()
                 receipt.on_commit(committed.set)

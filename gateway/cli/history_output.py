@@ -73,7 +73,6 @@ class _TablePrinter:
     def __init__(self, console: Console) -> None:
         self._console = console
         self._day = ""
-        self._name = ""
         self._width = 0
         self._number_widths: dict[str, int] = {}  # by aggregate; fitted to the first page
 

@@ -59,12 +59,10 @@ class ByzantineClient:
 
         `client` is the ID that `keys` belong to.
         """
-        self._cluster: Final = cluster
         self._addresses: Final = places
         self._client: Final = client
         self._keys: Final = keys
         self._clock: Final = clock
-        self._tls: Final = tls
         self._timeout_s: Final = patience_s
         self._timestamp = 0  # the latest timestamp used for a request or a watch poll
         self._request_timestamp = 0  # the timestamp of the latest signed request

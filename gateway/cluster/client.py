@@ -75,9 +75,7 @@ class ClusterClient:
 
         `connect` replaces the network connection to a member with another transport.
         """
-        self._cluster: Final = cluster
         self._addresses: Final = places
-        self._tls: Final = tls
         self._clock: Final = clock
         self._timeout_s: Final = patience_s
         self._order = sorted(places)  # the order in which members are tried

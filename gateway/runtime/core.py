@@ -102,7 +102,6 @@ class Core:
         for problem in opened.problems:
             _log.warning("problem in the audit file", extra={"found": problem})
         launch, filesystem = supervisor.launch, store.filesystem
-        self._clock: Final = clock
         self._fail: Final = fail
         self._store: Final = store
         self.probation: Final = store.probation

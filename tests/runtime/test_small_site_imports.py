@@ -26,7 +26,6 @@ NEEDED_OF_FEATURES = {
         for name in (
             "compiling",
             "system",
-            "system.connection_alarms",
             "enabled",
             "system.loss_alarm",
             "system.restored_alarms",

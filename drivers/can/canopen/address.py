@@ -17,7 +17,6 @@ from gateway.config.parsing.scalars import choice, format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 
-EXPECTED: Final = "an index and subindex with the data type, such as 0x6041/0:uint16"
 EmergencyPart: TypeAlias = Literal["text", "code", "register", "data"]
 
 _OBJECT: Final = re.compile(r"0[xX](?P<index>[0-9A-Fa-f]{1,8})/(?P<sub>[^:]*)(?::(?P<type>.*))?", re.DOTALL)

@@ -39,6 +39,7 @@ from drivers.dicom.wire.parser import (
     SEQUENCE_END,
     format_tag,
 )
+from drivers.dicom.wire.streams import deflate
 
 NESTED_MAX: Final = 64
 _BITS_ALLOCATED, _PIXEL_REPRESENTATION, _PIXEL_DATA = 0x0028_0100, 0x0028_0103, 0x7FE0_0010
@@ -74,7 +75,7 @@ def write_converted(source: Path, target: Path, syntax: str, *, needs_pixels: bo
         scope = _Scope(Encoding.from_syntax(original), syntax == IMPLICIT, needs_pixels)
         chunks = _data_set(reader, scope, None)
         out.write(bytes(PREAMBLE_BYTES) + MAGIC + header.getvalue())
-        out.writelines(_deflate(chunks) if syntax == DEFLATED else chunks)
+        out.writelines(deflate(chunks) if syntax == DEFLATED else chunks)
 
 
 @dataclass
@@ -237,12 +238,3 @@ def _inflate(file: BinaryIO) -> Iterator[bytes]:
             yield data
         elif not chunk and not inflater.eof:
             raise ConversionError(TRUNCATED)
-
-
-def _deflate(chunks: Iterator[bytes]) -> Iterator[bytes]:
-    deflater, size = zlib.compressobj(wbits=-zlib.MAX_WBITS), 0
-    for data in map(deflater.compress, chunks):
-        size += len(data)
-        yield data
-    rest = deflater.flush()
-    yield rest + bytes((size + len(rest)) % 2)  # an even length (PS3.5, A.5)

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.dnp3.config import Dnp3Device
+from drivers.dnp3.assemble import device_model
 from drivers.dnp3.exposed import default_class, default_variation
 from drivers.dnp3.link import Dnp3Link
 from drivers.dnp3.serving.database import StaticData
@@ -96,7 +96,7 @@ def make(
         _master(device, data[device.name], layouts[device.name], server, values, model.local)
         for device in devices
     )
-    return server, values, ", ".join(str(_device(device).remote) for device in devices)
+    return server, values, ", ".join(str(device_model(device).remote) for device in devices)
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
@@ -119,7 +119,7 @@ def _master(
     station = OutstationState(
         name=device.name,
         outstation=device.name,
-        local=_device(device).remote,
+        local=device_model(device).remote,
         data=data,
         outputs={(served.family.command, served.index): served for served in points if served.is_writable},
         events_of=lambda of: {served.column: (served,) for served in points} if of is layout else {},
@@ -177,11 +177,6 @@ def _motion(device: DeviceSpec, point: Point, seed: int, clock: Clock) -> ValueG
     return generator_for(
         point, _VALUE_LIMITS.get(family.key, ValueLimits()), seed=seed, start_ns=clock.wall_ns()
     )
-
-
-def _device(spec: DeviceSpec) -> Dnp3Device:
-    assert isinstance(spec.model, Dnp3Device)
-    return spec.model
 
 
 def _tag(device: DeviceSpec, point: Point) -> Dnp3Tag:

@@ -18,6 +18,7 @@ from drivers.fhir.server.search_parameters import (
     normalize_text,
     time_range,
 )
+from gateway.disk.sql_batches import placeholders
 
 DEFAULT_PAGE_SIZE: Final = 50
 PAGE_SIZE_MAX: Final = 1000
@@ -221,7 +222,7 @@ def _condition(type_: str, name: str, value: str) -> Condition | None:
         ids = _split_escaped(value, ",")
         if len(ids) > PAGE_SIZE_MAX:
             raise InvalidSearchError(f"found {len(ids)} values, expected at most {PAGE_SIZE_MAX}", name)
-        return Condition(f"r.id IN ({_placeholders(ids)})", tuple(ids))
+        return Condition(f"r.id IN ({placeholders(ids)})", tuple(ids))
     if base_name == "_lastUpdated":
         return _any(name, value, lambda text: _date_condition(name, text, "r.updated_ns", "r.updated_ns + 1"))
     chain, dot, further = name.partition(".")
@@ -395,10 +396,6 @@ def _split_escaped(text: str, separator: str) -> list[str]:
 
 def _unescape(text: str) -> str:
     return _split_escaped(text, "\0")[0]
-
-
-def _placeholders(values: Sequence[object]) -> str:
-    return ", ".join("?" * len(values))
 
 
 def search_names(type_: str) -> Mapping[str, str]:

@@ -9,7 +9,7 @@ done between publishing cycles, and clients do not delay device polling.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Final
 
 from drivers.opcua.nodes.served_points import STALE_QUALITY
 from drivers.opcua.quality import data_value, quality_to_status
@@ -22,6 +22,7 @@ from gateway.core.batch import Batch, Kind
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 BUFFERED_MAX: Final = 64  # maximum number of buffered batches per layout
 # maximum of buffered batches times items that need every sample: keeps one pass to a few ms
@@ -67,7 +68,7 @@ class SampledLayout:
         group = self._groups.get(key)
         if group is None:
             group = self._groups[key] = _Group(self._snapshot, self._kinds, *key)
-            group.next_ns = _row_value(self._snapshot.monotonic_ns, item.column) + interval_ns
+            group.next_ns = item_at(self._snapshot.monotonic_ns, item.column) + interval_ns
         cell = _cell(self._snapshot, item.column, is_old=item.column in self._stale)
         is_moved = item.last is not None and bool(cell[1] & q.NOT_YET_READ)
         if is_moved:
@@ -154,7 +155,7 @@ class SampledLayout:
             old = {column for column, at_ns in enumerate(ages) if at_ns < oldest_ns}
         by_received_ns: dict[int, list[int]] = {}
         for column in sorted(old - self._stale):
-            by_received_ns.setdefault(_row_value(snapshot.received_ns, column), []).append(column)
+            by_received_ns.setdefault(item_at(snapshot.received_ns, column), []).append(column)
         self._stale = old
         for received_ns, columns in by_received_ns.items():
             cells = [_cell(snapshot, column, is_old=True) for column in columns]
@@ -245,7 +246,7 @@ class _Group:
                 if item.last is None:
                     item.last = (
                         self._values[item.column],
-                        quality_to_status(_row_value(self._quality, item.column)),
+                        quality_to_status(item_at(self._quality, item.column)),
                         None,
                     )
                 self.members -= 1
@@ -315,8 +316,8 @@ class _Group:
                 column
                 for column in self._unfiltered
                 if values[column] != before[column]
-                or quality_to_status(_row_value(quality, column))
-                != quality_to_status(_row_value(previous_quality, column))
+                or quality_to_status(item_at(quality, column))
+                != quality_to_status(item_at(previous_quality, column))
             ]
         if changed:
             times, unfiltered = batch.source_time_ns, self._unfiltered
@@ -342,7 +343,7 @@ class _Group:
             if not isinstance(self._quality, list):
                 quality = self._quality
                 self._quality = [quality] * len(self._values) if isinstance(quality, int) else list(quality)
-            value, quality = batch.values[row], _row_value(batch.quality, row)
+            value, quality = batch.values[row], item_at(batch.quality, row)
             previous_quality, before = self._quality[column], self._values[column]
             self._values[column], self._quality[column] = value, quality
             if column in self._unfiltered and (
@@ -360,8 +361,8 @@ class _Group:
         """
         now: Sample = (
             batch.values[row],
-            quality_to_status(_row_value(batch.quality, row)),
-            _row_value(batch.source_time_ns, row),
+            quality_to_status(item_at(batch.quality, row)),
+            item_at(batch.source_time_ns, row),
         )
         octets = b""
         for item in self._filtered[column]:
@@ -375,8 +376,8 @@ class _Group:
         value = self._data_value(
             column,
             batch.values[row],
-            _row_value(batch.quality, row),
-            _row_value(batch.source_time_ns, row),
+            item_at(batch.quality, row),
+            item_at(batch.source_time_ns, row),
             batch.time_ns(),
         )
         for item in self._sample_consumers[column]:
@@ -392,7 +393,7 @@ class _Group:
     def _encode_value(self, column: int, batch: Batch, row: int) -> bytes:
         kind = self._kinds[column]
         assert kind is not None  # hidden columns cannot be monitored
-        quality, source_ns = _row_value(batch.quality, row), _row_value(batch.source_time_ns, row)
+        quality, source_ns = item_at(batch.quality, row), item_at(batch.source_time_ns, row)
         return encoded_reading(
             kind, batch.values[row], quality, source_ns, batch.time_ns(), times=self._times
         )
@@ -403,15 +404,10 @@ _Cell = tuple[Value, Quality, int | None, int]
 
 
 def _cell(snapshot: Snapshot, column: int, *, is_old: bool) -> _Cell:
-    quality = _row_value(snapshot.quality, column)
+    quality = item_at(snapshot.quality, column)
     return (
         snapshot.values[column],
         q.worst(quality, STALE_QUALITY) if is_old else quality,
-        _row_value(snapshot.source_ns, column),
-        _row_value(snapshot.received_ns, column),
+        item_at(snapshot.source_ns, column),
+        item_at(snapshot.received_ns, column),
     )
-
-
-def _row_value(column: Any, row: int) -> Any:
-    """Return one row of `column`, which is either a sequence or a single value shared by all rows."""
-    return column[row] if isinstance(column, tuple | list) else column

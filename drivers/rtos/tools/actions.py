@@ -70,7 +70,7 @@ async def pools(board: Board) -> Iterable[str]:
             pool.name,
             str(pool.free),
             str(pool.blocks),
-            _format_number(pool.lowest_free),
+            format_number(pool.lowest_free),
             f"{pool.block_bytes} B",
         )
         for pool in board_pools
@@ -228,14 +228,14 @@ async def reset(board: Board) -> Iterable[str]:
 
 
 def _task(task: Task) -> tuple[str, ...]:
-    rank, priority = str(task.rank or ""), _format_number(task.priority)
+    rank, priority = str(task.rank or ""), format_number(task.priority)
     return (
         task.name,
         rank,
         priority,
         task.state,
-        _format_number(task.stack_free_bytes),
-        _format_number(task.stack_bytes),
+        format_number(task.stack_free_bytes),
+        format_number(task.stack_bytes),
     )
 
 
@@ -253,5 +253,6 @@ def _state(slot: Slot) -> str:
     return ", ".join(label for label, is_set in flags if is_set) or "inactive"
 
 
-def _format_number(number: int | None) -> str:
+def format_number(number: int | None) -> str:
+    """Return a number as text, or a dash if it is unknown."""
     return "-" if number is None else str(number)

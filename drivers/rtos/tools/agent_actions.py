@@ -8,6 +8,7 @@ from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
+from drivers.rtos.tools.actions import format_number
 from firmware_bridge.agent_client import AgentClient, BoardEvent, Control
 from firmware_bridge.timing import worst_cases
 from gateway.config.parsing.bounded_read import read_bounded
@@ -60,9 +61,9 @@ async def _agent(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
 
 async def _memory(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     heaps = [
-        (heap.name, _format_number(heap.free_bytes), _format_number(heap.size_bytes),
-        _format_number(heap.lowest_free_bytes),
-         _format_number(heap.largest_free_bytes))
+        (heap.name, format_number(heap.free_bytes), format_number(heap.size_bytes),
+        format_number(heap.lowest_free_bytes),
+         format_number(heap.largest_free_bytes))
         for heap in _emitted("heap", await agent.heaps())
     ]  # fmt: skip
     pools = [
@@ -70,7 +71,7 @@ async def _memory(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
             pool.name,
             f"{pool.free} of {pool.blocks}",
             f"{pool.block_bytes} B each",
-            _format_number(pool.lowest_free),
+            format_number(pool.lowest_free),
             "",
         )
         for pool in _emitted("pool", await agent.pools())
@@ -83,7 +84,7 @@ async def _interrupts(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]
         (
             str(interrupt.number),
             interrupt.name,
-            _format_number(interrupt.count),
+            format_number(interrupt.count),
             _ms(interrupt.longest_us),
             "yes" if interrupt.is_masked else "",
         )
@@ -96,7 +97,7 @@ async def _timers(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     rows = [
         (
             timer.name,
-            _format_number(timer.period_ms or None),
+            format_number(timer.period_ms or None),
             "stopped" if timer.left_ms is None else str(timer.left_ms),
         )
         for timer in _emitted("timer", await agent.timers())
@@ -272,10 +273,6 @@ def _lookup_number(name: str, numbers: Mapping[str, int]) -> int:
     if name not in numbers:
         raise GatewayError(f"found {name!r}, expected {', '.join(numbers) or 'nothing: the board has none'}")
     return numbers[name]
-
-
-def _format_number(number: int | None) -> str:
-    return "-" if number is None else str(number)
 
 
 def _ms(us: int | None) -> str:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
-from gateway.core.point import Point, with_device
+from gateway.core.point import with_device
 
 if TYPE_CHECKING:
     from gateway.config.tag import Tag
@@ -80,12 +80,6 @@ class OwnTags(dict[str, "TagSpec"]):
     def __init__(self, specs: Mapping[str, TagSpec]) -> None:
         super().__init__(specs)
         self.summaries: Final[dict[Hashable, Any]] = {}
-
-
-def declared_points(tags: Mapping[str, TagSpec]) -> Iterator[Point]:
-    """Return the points of a device. Points that come from a template have no device name."""
-    specs = tags.template_tags.specs if isinstance(tags, DeviceTags) else tags
-    return (spec.point for spec in specs.values())
 
 
 def per_template(tags: Mapping[str, TagSpec], build: Callable[..., Result], *arguments: Hashable) -> Result:

@@ -131,7 +131,7 @@ class Replica:
         new |= {path: Change(site, number, is_removed=True) for path in removed}
         for path, change in new.items():
             others = [other for other in self.changes(path) if other.site != site] if path in adds else []
-            self._paths[path] = _sort_changes([*others, change])
+            self._paths[path] = sort_changes([*others, change])
         return number
 
     def replace(self, path: str, changes: Iterable[Change]) -> None:
@@ -139,7 +139,7 @@ class Replica:
 
         This bypasses the version vector, so it is only for a replica that exchanges no updates with others.
         """
-        if ordered := _sort_changes(changes):
+        if ordered := sort_changes(changes):
             self._paths[path] = ordered
         else:
             self._paths.pop(path, None)
@@ -195,7 +195,7 @@ class Replica:
             if new and not before:
                 new = [change for change in remote_changes if change in new or change.is_removed]
             if new or len(retained) < len(before):
-                self._paths[path] = _sort_changes([*retained, *new])
+                self._paths[path] = sort_changes([*retained, *new])
                 changed.add(path)
         if update.is_everything:
             changed |= self._drop_missing(update)
@@ -216,7 +216,7 @@ class Replica:
             return msgspec.structs.replace(change, site=site) if is_new else change
 
         state = self.state()
-        paths = {path: _sort_changes(map(renamed, changes)) for path, changes in state.paths.items()}
+        paths = {path: sort_changes(map(renamed, changes)) for path, changes in state.paths.items()}
         seen = {**state.seen, self.site: since, site: state.seen.get(self.site, 0)}
         replica = Replica(msgspec.structs.replace(state, site=site, seen=seen, paths=paths))
         replica.first_local_number = since + 1
@@ -250,7 +250,7 @@ class Replica:
                     )
 
 
-def _sort_changes(changes: Iterable[Change]) -> Changes:
+def sort_changes(changes: Iterable[Change]) -> Changes:
     """Sort changes in an order that is identical on every replica."""
     return tuple(sorted(changes, key=lambda change: (change.number, change.site)))
 

@@ -41,6 +41,7 @@ from gateway.disk.state_directory import (
 )
 from gateway.features.backup.archive import BackupError
 from gateway.features.backup.hashing import CHUNK_BYTES
+from gateway.features.backup.layout import is_within
 from gateway.features.backup.machine import owner_name
 from gateway.features.backup.without_secrets import (
     KEY_SUFFIXES,
@@ -161,7 +162,7 @@ def _open_config(
             continue
         if name.startswith("outside/"):
             into.outside[name] = str(path)
-        is_map = _identity(path) in maps or _is_in(name, _MAPS)
+        is_map = _identity(path) in maps or is_within(name, _MAPS)
         if not with_secrets and (_identity(path) in config_files or (is_yaml_name(name) and not is_map)):
             file = into.files[-1]
             data, keys = leave_out_inline(b"".join(file.chunks()), inventory.kinds)
@@ -224,14 +225,14 @@ def _leave_out_secrets(into: Collected, start: int, kinds: Kinds) -> None:
     declared = declared_secrets(kinds.secret_files())
     files, retained = into.files[start:], []
     # A cluster's log and snapshots are valid only together, and a key can be anywhere in them.
-    store = [file for file in files if _is_in(file.name, _STORE)]
+    store = [file for file in files if is_within(file.name, _STORE)]
     keeps_fleet = any(file.name == _FLEET_IN_STORE for file in files) and bool(store)
     is_store_secret = keeps_fleet or any(has_private_key(file.descriptor, file.size) for file in store)
     if is_store_secret:
         into.secrets[f"{_STORE[0]}/"] = "the cluster's store holds a private key"
     for file in files:
         entry = secret_file(file.name.removeprefix("state/"), declared)
-        if _is_in(file.name, _STORE):
+        if is_within(file.name, _STORE):
             is_secret = is_store_secret
         elif entry is not None:
             is_secret = True
@@ -245,7 +246,7 @@ def _leave_out_secrets(into: Collected, start: int, kinds: Kinds) -> None:
             retained.append(file)
     into.files[start:] = retained
     for name in list(into.directories) if is_store_secret else ():
-        if _is_in(name, _STORE):
+        if is_within(name, _STORE):
             del into.directories[name]
     _redact(into, kinds)
 
@@ -290,11 +291,11 @@ def leave_out_personal(into: Collected, drivers: Iterable[str]) -> None:
     `drivers` names the document drivers. Each keeps its state in a folder with its name.
     """
     folders = [f"{JOURNAL}/{DOCUMENTS}", f"state/{PATIENTS}", *(f"state/{name}" for name in drivers)]
-    if any(_is_in(file.name, [f"state/{PATIENTS}"]) for file in into.files):
+    if any(is_within(file.name, [f"state/{PATIENTS}"]) for file in into.files):
         folders.append("state/refused")  # the payloads of rejected messages can name patients
     omitted: dict[str, None] = {}
     for file in list(into.files):
-        matched = next((folder for folder in folders if _is_in(file.name, [folder])), None)
+        matched = next((folder for folder in folders if is_within(file.name, [folder])), None)
         if matched is not None and not file.name.endswith(KEY_SUFFIXES):
             omitted[matched] = None
             os.close(file.descriptor)
@@ -302,13 +303,9 @@ def leave_out_personal(into: Collected, drivers: Iterable[str]) -> None:
     into.personal = tuple(omitted)
     left = {str(parent) for file in into.files for parent in Path(file.name).parents}
     for name in [
-        directory for directory in into.directories if directory not in left and _is_in(directory, omitted)
+        directory for directory in into.directories if directory not in left and is_within(directory, omitted)
     ]:
         del into.directories[name]
-
-
-def _is_in(name: str, folders: Iterable[str]) -> bool:
-    return any(name == folder or name.startswith(f"{folder}/") for folder in folders)
 
 
 def _collect_tree(into: Collected, directory: Path, name: str) -> None:

@@ -8,12 +8,12 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
 import msgspec
 
+from gateway.api.management.history import parse_time_field
 from gateway.api.management.wire import NEXT_CHUNK_HEADER
 from gateway.api.ports import Ports
 from gateway.api.query import WHY_CHARACTERS_MAX
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.keys.time_parsing import parse_time_ns
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.role import Role
@@ -346,8 +346,8 @@ def query_of(
 ) -> DocumentQuery:
     """Convert the filter of a request. Raises `ApiError`."""
     return DocumentQuery(
-        since_ns=_moment("from", filters.begin, now_ns) if filters.begin else 0,
-        until_ns=_moment("to", filters.end, now_ns) if filters.end else 1 << 63,
+        since_ns=parse_time_field("from", filters.begin, now_ns) if filters.begin else 0,
+        until_ns=parse_time_field("to", filters.end, now_ns) if filters.end else 1 << 63,
         types=tuple(filters.type),
         sources=tuple(filters.source),
         where=field_filters,
@@ -373,13 +373,6 @@ def _id(field: str, text: str) -> Position:
         return parse_id(text)
     except ValueError as error:
         raise ApiError(400, str(error), field=field) from None
-
-
-def _moment(field: str, text: str, now_ns: int) -> int:
-    try:
-        return parse_time_ns(text, now_ns)
-    except ValueError as error:
-        raise ApiError(400, f"{field}: {error}", field=field) from None
 
 
 def uncached_response(body: msgspec.Struct) -> Response:

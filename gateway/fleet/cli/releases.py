@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from gateway.terminal.json_output import emit, json_option
+from gateway.terminal.parameters import parse_duration_ns
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
@@ -77,7 +78,10 @@ def allow(duration: str, by: str) -> None:
     from gateway.fleet.releases.allowance import allow_unsigned
 
     allow_unsigned(
-        _locations(), by=by or getpass.getuser(), now_s=time.time(), for_s=_seconds(duration, "--for")
+        _locations(),
+        by=by or getpass.getuser(),
+        now_s=time.time(),
+        for_s=parse_duration_ns(duration, "--for") / 1e9,
     )
     echo(f"unsigned code may start for {duration}; this is shown in the log and by `gateway service status`")
 
@@ -128,7 +132,8 @@ def confirm(watch: str, patience: str) -> None:
     from gateway.fleet.releases.rauc import SealedImage
 
     failure = SealedImage(_locations()).confirm(
-        healthy_s=_seconds(watch, "--watch"), patience_s=_seconds(patience, "--patience")
+        healthy_s=parse_duration_ns(watch, "--watch") / 1e9,
+        patience_s=parse_duration_ns(patience, "--patience") / 1e9,
     )
     echo(f"slot marked bad: {failure}" if failure else "slot marked good")
     raise SystemExit(3 if failure else 0)
@@ -138,17 +143,6 @@ def _locations() -> Locations:
     from gateway.fleet.locations import Locations
 
     return Locations()
-
-
-def _seconds(text: str, option: str) -> float:
-    from pydantic_core import PydanticCustomError
-
-    from gateway.config.values import duration_ns
-
-    try:
-        return duration_ns(text) / 1e9
-    except PydanticCustomError as error:
-        raise click.BadParameter(error.message(), param_hint=[option]) from None
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (release, rauc)

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import logging
 import struct
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -24,6 +24,7 @@ from gateway.core.clock import Clock
 from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import replace_file
 from gateway.kit.mqtt.subscriber import Delivery
+from gateway.pipeline.flow.receipts import ManualReceipt
 
 # Limit (MQTT): Messages of a link that wait for their discovered devices or Sparkplug tags to be added.
 # Beyond: Further messages of these devices are dropped and counted.
@@ -43,30 +44,15 @@ _HEADER: Final = struct.Struct(">II")  # size and CRC-32 of a record
 _log = logging.getLogger("gateway.mqtt")
 
 
-class HeldMessage:
+class HeldMessage(ManualReceipt):
     """A waiting message. As a `Receipt`, it is committed once it is in the file or in the journal."""
 
     def __init__(self, delivery: Delivery, record: bytes, *, is_saved: bool) -> None:
         self.delivery: Final = delivery
         self.record: Final = record
-        self._callbacks: list[Callable[[], None]] | None = None if is_saved else []
-
-    def is_committed(self) -> bool:
-        """Return whether the message is on disk."""
-        return self._callbacks is None
-
-    def on_commit(self, callback: Callable[[], None]) -> None:
-        """Call `callback` once the message is on disk, or now if it already is."""
-        if self._callbacks is None:
-            callback()
-        else:
-            self._callbacks.append(callback)
-
-    def commit(self) -> None:
-        """Mark the message as being on disk."""
-        callbacks, self._callbacks = self._callbacks, None
-        for callback in callbacks or ():
-            callback()
+        super().__init__()
+        if is_saved:
+            self.commit()
 
 
 class HeldMessages:

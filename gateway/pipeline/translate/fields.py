@@ -57,19 +57,19 @@ class Template:
     ) -> None:
         """`fields` must contain `value` exactly once."""
         fields = tuple(fields)
-        segments: list[tuple[list[bytes], list[int]]] = [([_escape_percent(encoding.open(len(fields)))], [])]
+        segments: list[tuple[list[bytes], list[int]]] = [([escape_percent(encoding.open(len(fields)))], [])]
         for number, (name, source) in enumerate(fields):
             texts, slots = segments[-1]
             text = (encoding.between if number else b"") + encoding.encode(name) + encoding.colon
             if source is Source.VALUE:
-                texts.append(_escape_percent(text))
+                texts.append(escape_percent(text))
                 segments.append(([], []))
             elif source in constants:
-                texts.append(_escape_percent(text + encoding.encode(constants[source])))
+                texts.append(escape_percent(text + encoding.encode(constants[source])))
             else:
-                texts.append(_escape_percent(text) + b"%b")
+                texts.append(escape_percent(text) + b"%b")
                 slots.append(_SLOTS[source])
-        segments[-1][0].append(_escape_percent(encoding.close))
+        segments[-1][0].append(escape_percent(encoding.close))
         before, after = ((b"".join(texts), picker(tuple(slots))) for texts, slots in segments)
         # Usually the value comes first, so the prefix is constant.
         self._before: Final = before if segments[0][1] else (before[0] % (), None)
@@ -118,7 +118,8 @@ def _origin_text(write: Callable[[str], bytes], is_gateway_time: bool, time_qual
     )
 
 
-def _escape_percent(text: bytes) -> bytes:
+def escape_percent(text: bytes) -> bytes:
+    """Escape text for use in a `%` format."""
     return text.replace(b"%", b"%%")
 
 

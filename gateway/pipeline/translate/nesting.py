@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from gateway.core.errors import Problem
 from gateway.pipeline.translate.encoding import Encoding
+from gateway.pipeline.translate.fields import escape_percent
 
 SEPARATOR: Final = "."  # separates the levels in a tag name
 DEPTH_MAX: Final = 16
@@ -63,9 +64,5 @@ def _text(tree: Mapping[str, Any], encoding: Encoding, order: list[int]) -> byte
         else:
             order.append(inner)
             text = b"%b"
-        pairs.append(_escape_percent(encoding.encode(name)) + encoding.colon + text)
-    return _escape_percent(encoding.open(len(tree))) + encoding.between.join(pairs) + encoding.close
-
-
-def _escape_percent(text: bytes) -> bytes:
-    return text.replace(b"%", b"%%")
+        pairs.append(escape_percent(encoding.encode(name)) + encoding.colon + text)
+    return escape_percent(encoding.open(len(tree))) + encoding.between.join(pairs) + encoding.close

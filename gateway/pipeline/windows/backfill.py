@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, Protocol, TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
 from gateway.aio.environment import current_environment
 from gateway.core.aggregates.time_functions import FunctionCall
+from gateway.core.driver import PastValues
 from gateway.core.history import LIMIT_MAX, Bucket, HistoryQuery, Page
 from gateway.core.service import Service
 from gateway.pipeline.windows.engine import TimeWindows
@@ -21,16 +22,6 @@ ROWS_PER_QUERY: Final = 300  # rows per query; each needs a few kB while the que
 TIMEOUT_STATUS: Final = 503  # the code that `failed` receives if a query is aborted
 _log = logging.getLogger("gateway.windows")
 _BucketsByPoint: TypeAlias = dict[str, list[Bucket]]
-
-
-class History(Protocol):
-    """The interface for history queries."""
-
-    def query(
-        self, query: HistoryQuery, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
-    ) -> Callable[[], None] | None:
-        """Start a query and call `done` or `failed` later. Return None if too many queries are running."""
-        ...
 
 
 class _MergedQuery:
@@ -109,7 +100,7 @@ def _merge_queries(missing: Iterable[BackfillRequest]) -> Sequence[_MergedQuery]
 class WindowBackfill(Service[WindowPlan]):
     """A service that backfills spans in the background, with one history query at a time."""
 
-    def __init__(self, windows: Callable[[], TimeWindows | None], history: History) -> None:
+    def __init__(self, windows: Callable[[], TimeWindows | None], history: PastValues) -> None:
         self._windows: Final = windows
         self._history: Final = history
         self._waiting: Final[deque[_MergedQuery]] = deque()

@@ -2,11 +2,10 @@
 
 import pytest
 
-from drivers.opcua.quality import built_in_type, data_value, quality_to_status, status_to_quality, value_type
+from drivers.opcua.quality import data_value, quality_to_status, status_to_quality
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.core import quality as q
-from gateway.core.point import ValueType
 
 
 @pytest.mark.parametrize(
@@ -82,10 +81,3 @@ def test_number_outside_int64_is_out_of_range(number):
     )
     inside = number - 1 if number > 0 else number + 1
     assert data_value(BuiltInType.INT64, inside, q.GOOD, None, 7).value == Variant(BuiltInType.INT64, inside)
-
-
-def test_types_round_trip():
-    for kind in (ValueType.BOOL, ValueType.INT, ValueType.FLOAT, ValueType.STRING, ValueType.BYTES):
-        assert value_type(built_in_type(kind)) is kind
-    assert value_type(BuiltInType.UINT16) is ValueType.INT
-    assert value_type(BuiltInType.EXTENSION_OBJECT) is ValueType.STRUCTURE

@@ -15,12 +15,13 @@ from drivers.modbus.address import Address
 from drivers.modbus.config import ModbusDevice
 from drivers.modbus.encode import raw_span
 from drivers.modbus.field import DataType, Family, Field
+from drivers.modbus.polling.scan_parts import tag_model
 from drivers.modbus.scale import ScalePower
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.tools.simulator.registers import Item, Registers
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ExceptionCode, Table
-from gateway.config.site import DeviceSpec, TagSpec
+from gateway.config.site import DeviceSpec
 from gateway.core.encoding.text_codec import is_wide
 from gateway.core.errors import ConfigError
 from gateway.core.point import Point, Value, ValueType
@@ -110,7 +111,7 @@ def make_units(
     for device in devices:
         model = device.model
         assert isinstance(model, ModbusDevice)
-        if model.unit == BROADCAST and all(_tag(tag).is_written for tag in device.tags.values()):
+        if model.unit == BROADCAST and all(tag_model(tag).is_written for tag in device.tags.values()):
             continue  # the broadcast address is not a device
         if model.unit in units:
             actual = f"unit {model.unit} for both {names[model.unit]} and {device.name}"
@@ -130,7 +131,7 @@ def _items(device: DeviceSpec, model: ModbusDevice, *, seed: int, start_ns: int)
     powers: dict[tuple[Table, int], int] = {}
     entries: list[tuple[Table, Point, Field]] = []
     for spec in device.tags.values():
-        tag = _tag(spec)
+        tag = tag_model(spec)
         point, field = _with_default_range(spec.point, tag), tag.field()
         if isinstance(field.scale, ScalePower):
             key = (tag.at.table, field.scale.register)
@@ -175,15 +176,10 @@ def _read_together(device: DeviceSpec) -> Iterable[tuple[Table, int, int]]:
     They are read in one request, so all addresses in between must exist.
     """
     for spec in device.tags.values():
-        tag = _tag(spec)
+        tag = tag_model(spec)
         field = tag.field()
         if isinstance(field.scale, ScalePower):
             yield tag.at.table, field.first, field.first + field.extent
-
-
-def _tag(spec: TagSpec) -> ModbusTag:
-    assert isinstance(spec.model, ModbusTag)
-    return spec.model
 
 
 def _with_default_range(point: Point, tag: ModbusTag) -> Point:

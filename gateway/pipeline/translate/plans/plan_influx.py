@@ -17,6 +17,7 @@ from gateway.pipeline.translate.fields import (
     Row,
     Rows,
     columns_of,
+    escape_percent,
     is_uniform,
     origin,
     rows_of,
@@ -181,14 +182,14 @@ class InfluxPlan:
         parts: list[bytes] = []
         for name, source in self._fields:
             if source is Source.TIME_ORIGIN:
-                parts.append(_escape_percent(influx.key(name)) + b'="%b"')
+                parts.append(escape_percent(influx.key(name)) + b'="%b"')
             elif source is Source.VALUE:
                 kinds = [self._layout.points[column].type for column in published]
                 parts += [
-                    _escape_percent(self._keys[column, name]) + (b"=%bi" if kind is ValueType.INT else b"=%b")
+                    escape_percent(self._keys[column, name]) + (b"=%bi" if kind is ValueType.INT else b"=%b")
                     for column, kind in zip(published, kinds, strict=True)
                 ]
-        text = _escape_percent(self._heads[self._columns[0]]) + b" " + b",".join(parts) + b" %d"
+        text = escape_percent(self._heads[self._columns[0]]) + b" " + b",".join(parts) + b" %d"
         return text, rows, NumberEncoder(self._layout, published)
 
     def _line(self, batch: Batch, rows: list[Row], *, historical: bool) -> bytes:
@@ -308,7 +309,3 @@ def _groups(batch: Batch, rows: list[Row]) -> list[list[Row]]:
         group[0].append((row, column))
         group[1].add(column)
     return groups
-
-
-def _escape_percent(text: bytes) -> bytes:
-    return text.replace(b"%", b"%%")

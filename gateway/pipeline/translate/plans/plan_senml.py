@@ -13,7 +13,7 @@ from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.pipeline.translate import senml
 from gateway.pipeline.translate.errors import RuleError
-from gateway.pipeline.translate.fields import Row, Rows, is_uniform, origin, rows_of
+from gateway.pipeline.translate.fields import Row, Rows, escape_percent, is_uniform, origin, rows_of
 from gateway.pipeline.translate.numbers import NumberEncoder
 from gateway.pipeline.translate.payload import Format, Source, TimeUnit, encode, quality_text
 from gateway.pipeline.translate.plans.plan_influx import SHAPES_MAX
@@ -139,10 +139,10 @@ class SenmlPlan:
             point, unit = self._layout.points[column], self._units[column]
             is_number = point.type is not ValueType.BOOL
             head = encode({"n": point.tag, **({"u": unit} if unit and is_number else {})})[1:-1]
-            records.append(_escape_percent(head) + (b',"v":%b' if is_number else b',"vb":%b'))
+            records.append(escape_percent(head) + (b',"v":%b' if is_number else b',"vb":%b'))
         if self._origin:
-            records.append(_escape_percent(encode({"n": self._origin})[1:-1]) + b',"vs":"%b"')
-        base = _escape_percent(encode({"bn": self._base})[1:-1]) + b"," if self._base else b""
+            records.append(escape_percent(encode({"n": self._origin})[1:-1]) + b',"vs":"%b"')
+        base = escape_percent(encode({"bn": self._base})[1:-1]) + b"," if self._base else b""
         return (
             b"[{" + base + b'"bt":%b,' + b"},{".join(records) + b"}]",
             rows,
@@ -200,7 +200,3 @@ def _cbor_value(label: str, content: Any) -> Any:
     if isinstance(content, msgspec.Raw):
         return float(bytes(content))
     return senml.read_octets(content) if label == "vd" else content
-
-
-def _escape_percent(text: bytes) -> bytes:
-    return text.replace(b"%", b"%%")

@@ -7,7 +7,7 @@ that were retired in that generation or earlier.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Final, TypeAlias
 
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from gateway.cluster.storage.sites.changes.records import REVISION, Version, site_of
 from gateway.cluster.storage.sites.changes.versioning.versions import WHOLE
 from gateway.core.crdt.conflict_resolution import add_shares
-from gateway.core.crdt.replica import Change, Changes
+from gateway.core.crdt.replica import Change, sort_changes
 
 GENERATION: Final = "~retired"
 
@@ -53,7 +53,7 @@ def fold(version: Version, site: str, generation: int, retired: Retired, *, is_s
         present = [share for share in shares if not share.is_removed]
         if len(shares) > 1 and (total := add_shares([share.value for share in present])) is not None:
             others = [change for change in changes if change not in shares]
-            paths[path] = _sort([*others, replace(present[-1], value=total)])
+            paths[path] = sort_changes([*others, replace(present[-1], value=total)])
     return trim(replace(version, paths=paths), retired)
 
 
@@ -95,7 +95,7 @@ def _renumber(version: Version, other: Version) -> Version:
                 change.site in origins
                 and (number := _aligned_number(change, path, version, other)) > change.number
             ):
-                paths[path] = _sort(
+                paths[path] = sort_changes(
                     replace(old, number=number) if old is change else old for old in paths[path]
                 )
                 seen[change.site] = max(number, seen[change.site])
@@ -137,9 +137,5 @@ def _unfold(version: Version, other: Version, retired: Retired) -> Version:
             if len(totals) == 1 and (totals[0].site, totals[0].number) in [
                 (old.site, old.number) for old in shares
             ]:
-                paths[path] = _sort([*totals, *[change for change in changes if change not in shares]])
+                paths[path] = sort_changes([*totals, *[change for change in changes if change not in shares]])
     return replace(version, seen=seen, paths=paths)
-
-
-def _sort(changes: Iterable[Change]) -> Changes:
-    return tuple(sorted(changes, key=lambda change: (change.number, change.site)))
