@@ -1,6 +1,6 @@
 """Step-by-step traces of how registers become a tag's value and a value becomes requests.
 
-See `core/contracts/explain_steps.py`. Each step uses the production decoder on a field with only the rules up to that
+See `explain_steps.py`. Each step uses the production decoder on a field with only the rules up to that
 step.
 """
 
