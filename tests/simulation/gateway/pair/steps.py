@@ -38,6 +38,7 @@ class Upsets:
         self._absent: set[int] = set()
         self._cuts: Counter[tuple[int, int]] = Counter()
         self._is_editing = False
+        self._force_requests = 0  # in flight
 
     @contextmanager
     def _noted(self, kind: str, member: int) -> Iterator[None]:
@@ -48,7 +49,7 @@ class Upsets:
 
     def _is_forced(self) -> bool:
         """Return whether a gateway is forced. That is safe only if it would notice its partner's return."""
-        return any(map(self._plant.is_forced, (1, 2)))
+        return self._force_requests > 0 or any(map(self._plant.is_forced, (1, 2)))
 
     async def _take_down(self, kind: str, name: str, seconds: str) -> None:
         member = find_member(self._plant, name)
@@ -143,8 +144,10 @@ class Upsets:
         """Force the role on a gateway whose partner is off."""
         for member in (1, 2):
             if not (self._cuts or member in self._absent or self._plant[3 - member].is_running):
+                self._force_requests += 1
                 with self._noted("force", member), suppress(OSError):
                     await self._plant[member].request("POST", "/v1/redundancy/force?partner_is_off=true")
+                self._force_requests -= 1
 
     async def do_edit(self, name: str, subject: str) -> None:
         """Add or remove a tag, or a setting of a link or an uplink, and reload."""
