@@ -27,7 +27,7 @@ def documents(waiting: int, refused: int, held: str | None = None) -> dict[str, 
         refused=refused,
         lost=0,
         held=held,
-        trouble="",
+        last_error="",
     )
     return {"documents": {"destinations": [queue_view(queue, driver="hl7", now_ns=10**12, counters={})]}}
 
