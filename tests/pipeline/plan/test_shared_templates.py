@@ -11,7 +11,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import DevicePoints, Layout, Point, SharedPoints, ValueType
 from gateway.pipeline.flow.reporting.report import Reporter, ReportPolicy
 from gateway.pipeline.journal.layout_codec import layout_content
-from gateway.pipeline.plan.calculated import expressions
+from gateway.pipeline.plan.calculated import device_expressions
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.presentation import with_current_labels
@@ -47,8 +47,10 @@ def test_expressions_are_compiled_once_and_keep_their_state_per_device(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     built: list[str] = []
-    block = expressions._block
-    monkeypatch.setattr(expressions, "_block", lambda *given: built.append(given[0].device) or block(*given))
+    block = device_expressions._block
+    monkeypatch.setattr(
+        device_expressions, "_block", lambda *given: built.append(given[0].device) or block(*given)
+    )
     compiled = compiled_site(tmp_path)
     assert built == ["d1", "d3"]
     results = []
