@@ -13,7 +13,7 @@ from gateway.cluster.storage.applications.access_notes import AccessNotes
 from gateway.cluster.storage.applications.directory import ApplicationState, Directory
 from gateway.cluster.storage.applications.quotas import COMMIT, Quotas
 from gateway.cluster.storage.applications.rate_limited_log import RateLimitedLog
-from gateway.cluster.storage.applications.rights import READ, READ_TAGS, WRITE
+from gateway.cluster.storage.applications.rights import READ, READ_TAGS
 from gateway.cluster.storage.applications.rules import CHANGING, RULES
 from gateway.cluster.storage.applications.tokens import InvalidTokenError, check
 from gateway.cluster.storage.errors import Failure
@@ -53,10 +53,6 @@ class Caller:
     def may_read(self, key: str) -> bool:
         """Return whether lists, queries and watches may include `key`."""
         return self.known.rights.may(READ, key)
-
-    def may_write(self, key: str) -> bool:
-        """Return whether the application may write or delete `key`."""
-        return self.known.rights.may(WRITE, key)
 
     def may_read_tag(self, tag: str) -> bool:
         """Return whether lists and subscriptions may include `tag`, given as DEVICE/TAG."""

@@ -161,10 +161,6 @@ class Changes:
             for sender in self._senders.values()
         )
 
-    def is_elsewhere(self, key: bytes) -> bool:
-        """Return whether another site has the key's current local content."""
-        return self.stream.is_elsewhere(key)
-
     def backlogs(self) -> Sequence[Backlog]:
         """Return the changes that each other site lacks, by rule."""
         return self.stream.backlogs()

@@ -63,9 +63,6 @@ class Conflicts:
         self._lines: Final = lines
         self._send_now: Final = bring
 
-    def __len__(self) -> int:
-        return len(self._keeper.table.conflicts)
-
     def list_all(self) -> list[Conflict]:
         """Return all conflicts, sorted by key."""
         table = self._keeper.table

@@ -95,11 +95,6 @@ class Ledger:
             return self.lacking()
         return dict(chain(self._entries(self.unsent), self.lacking())).items()
 
-    @property
-    def origin(self) -> str:
-        """The name of the site's store at its last handshake."""
-        return self._origin
-
     def position(self, stream: int) -> int:
         """Return the position up to which the site has all changes of a stream."""
         state = self._streams[stream]

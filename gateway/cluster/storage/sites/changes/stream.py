@@ -92,10 +92,6 @@ class ChangeStream:
         """Return a key's record with the content that it describes, or None."""
         return self._table.get(key)
 
-    def entries(self, match: str) -> list[tuple[bytes, Entry]]:
-        """Return all recorded keys of a rule, including deleted ones."""
-        return [(key, entry) for key, entry in self._table.items() if self._belongs_to_rule(key, match)]
-
     def _belongs_to_rule(self, key: bytes, match: str) -> bool:
         rule = self._rules.for_key(key)
         return rule is not None and rule.match == match
