@@ -200,10 +200,6 @@ class MqttUplink:
             )
         self.wake()
 
-    def outboxes(self) -> list[Outbox]:
-        """Return the outboxes of all lanes."""
-        return self._feed.outboxes()
-
     async def run(self) -> None:
         """Maintain the connection until cancelled. Acknowledgements received by then are recorded."""
         self._scheduler.start()
@@ -250,11 +246,6 @@ class MqttUplink:
     def in_flight_max(self) -> int:
         """The maximum number of messages in flight that the broker allows."""
         return self.session.server.receive_maximum
-
-    @property
-    def strays(self) -> int:
-        """The number of acknowledgements that matched no sent message."""
-        return self.session.strays
 
     @property
     def bandwidth(self) -> Bandwidth:

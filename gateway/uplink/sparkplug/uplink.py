@@ -192,10 +192,6 @@ class SparkplugUplink:
         self.node.define(metrics, names)
         self.wake()
 
-    def outboxes(self) -> list[Outbox]:
-        """Return the outboxes of all lanes."""
-        return self._feed.outboxes()
-
     async def run(self) -> None:
         """Maintain the connection until cancelled. Confirmations received by then are recorded."""
         if self._store is not None:
@@ -241,11 +237,6 @@ class SparkplugUplink:
     def in_flight(self) -> int:
         """The number of records sent but not confirmed."""
         return len(self._sender.unconfirmed)
-
-    @property
-    def strays(self) -> int:
-        """The number of acknowledgements that matched no sent message."""
-        return self.session.strays
 
     @property
     def is_idle(self) -> bool:
