@@ -12,7 +12,7 @@ import msgspec
 from pydantic import Field, PlainValidator
 
 from gateway.config.faults import Collector, validate
-from gateway.config.mapfiles.cases import CaseMessage, parse_messages
+from gateway.config.mapfiles.cases import parse_messages
 from gateway.config.mapfiles.maps import Source, read_sections
 from gateway.config.mapfiles.shapes import Shared, SharedFiles
 from gateway.config.model import Model, Name
@@ -215,11 +215,6 @@ class DocumentMap(msgspec.Struct, frozen=True):
     def without_text(self) -> DocumentMap:
         """Return a copy without the test cases and the YAML tree, for a running gateway to keep."""
         return msgspec.structs.replace(self, cases=(), root=None, shared=self.shared.without_text())
-
-    @property
-    def messages(self) -> list[CaseMessage]:
-        """All messages that the test cases expect."""
-        return [message for case, _ in self.cases for message in case.expect or ()]
 
 
 def is_document_map(path: Path) -> bool:

@@ -99,11 +99,6 @@ class Times:
         return Times([self.seconds[index] for index in indexes], begins)
 
     @cached_property
-    def later(self) -> Times:
-        """The times of all values except the first."""
-        return self.part(range(1, len(self.seconds)))
-
-    @cached_property
     def trend(self) -> tuple[Sequence[float], float, float]:
         """Regression terms: the duration-weighted offsets of the midpoints from their mean, that mean, and
         the sum of squares.

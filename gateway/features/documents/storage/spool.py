@@ -52,15 +52,6 @@ class Spool:
         """Raise the space estimate for the next object to at least twice this size."""
         self.room_bytes = max(self.room_bytes, 2 * size_bytes)
 
-    def keep(self, document: Document) -> Document:
-        """Move an in-memory document that is too large for the journal into the spool.
-
-        Raises `StorageError`.
-        """
-        with self.start_object(document.type, received_ns=document.received_ns) as incoming:
-            incoming.write(document.data or b"")
-            return incoming.finish()
-
     def finish(self, part: Path, digest: str) -> None:
         """Durably rename a complete, synced file to its digest. Raises `OSError`."""
         with self._rename_lock:

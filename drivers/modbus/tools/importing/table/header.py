@@ -57,10 +57,6 @@ class Header(msgspec.Struct):
         """Return the columns that have this meaning, in order."""
         return [column for column in self.columns if column.meaning == meaning]
 
-    def title(self, meaning: str) -> str:
-        """Return the title of the first column that has this meaning."""
-        return next((column.title for column in self.columns if column.meaning == meaning), meaning)
-
 
 @lru_cache(maxsize=4096)
 def classify_title(title: str) -> str | None:
