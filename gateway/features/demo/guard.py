@@ -15,7 +15,7 @@ import sys
 import time
 from typing import Final
 
-GRACE_S: Final = 6.0  # between SIGTERM and SIGKILL; a gateway may take 5 s to drain
+GRACE_S: Final = 15.0  # between SIGTERM and SIGKILL; a gateway may drain for 5 s, and the machine may be slow
 _POLL_S: Final = 0.1
 
 
