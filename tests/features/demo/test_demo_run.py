@@ -145,8 +145,8 @@ def test_child_that_ignores_sigterm_is_killed_after_the_grace_period(
 ) -> None:
     guard = tmp_path / "guard.py"
     source = Path(running.__file__).with_name("guard.py").read_text()
-    assert "GRACE_S: Final = 6.0" in source
-    guard.write_text(source.replace("GRACE_S: Final = 6.0", "GRACE_S: Final = 0.2"))
+    assert "GRACE_S: Final = 15.0" in source
+    guard.write_text(source.replace("GRACE_S: Final = 15.0", "GRACE_S: Final = 0.2"))
     monkeypatch.setattr("gateway.features.demo.child.guard.__file__", str(guard))
     log = tmp_path / "stubborn.log"
     child = Child("stubborn", [sys.executable, "-c", IGNORES_SIGTERM], log=log)
