@@ -65,6 +65,7 @@ def test_etcd_engine_reports_an_interrupted_watch_until_it_resumes(tmp_path: Pat
     async def run(etcd: EtcdMembers) -> None:
         async with etcd_rig.open_engine(etcd) as engine, running_copy(engine) as copy:
             await copy.wait_for_revision(await write(engine, b"key", 1))
+            await copy.wait_for_revision(await write(engine, b"key", 1))  # only the watch can deliver this
             etcd.kill(0)
             await until(engine.is_reconnecting)
             etcd.start(0)
