@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar
 
 Address: TypeAlias = tuple[str, int]
 EventT = TypeVar("EventT")
@@ -26,6 +26,12 @@ class Session(Protocol[EventT]):
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return the bytes to send now. Each item is returned once, and is one datagram over UDP."""
         ...
+
+    if not TYPE_CHECKING:  # subclasses inherit it, but other sessions need not have it
+
+        def sent(self, now_ns: int) -> list[EventT]:  # noqa: ARG002 - for subclasses
+            """Called when everything that `to_send` returned has left the machine."""
+            return []
 
     def lost(self, now_ns: int) -> list[EventT]:
         """Called when the connection is lost."""

@@ -237,6 +237,13 @@ class DocumentSource(Protocol):
         """The reason why no documents can arrive, without patient data; empty if the source works."""
         ...
 
+    if not TYPE_CHECKING:  # subclasses inherit it, but other sources need not have it
+
+        @property
+        def trouble(self) -> str:
+            """The earlier name of `last_error`."""
+            return self.last_error
+
     async def run(self, intake: DocumentIntake) -> None:
         """Run until cancelled. An exception is logged and restarts only this source."""
         ...
