@@ -57,12 +57,17 @@ def read_files(
     return files.root
 
 
+def real_path(path: Path) -> Path:
+    """Resolve symbolic links. Unlike `Path.resolve`, this does not raise for a loop."""
+    return Path(os.path.realpath(path))
+
+
 def link_resolver() -> Callable[[Path], Path]:
-    """Return a function like `os.path.realpath` that resolves each directory only once."""
-    real_path = cache(lambda path: Path(os.path.realpath(path)))
+    """Return a function like `real_path` that resolves each directory only once."""
+    real_directory = cache(real_path)
 
     def resolve(path: Path) -> Path:
-        path = real_path(path.parent) / path.name
+        path = real_directory(path.parent) / path.name
         is_link = os.path.islink(path)  # noqa: PTH114 - unlike `is_symlink`, it never raises
         return real_path(path) if is_link or path.name == ".." else path
 

@@ -6,8 +6,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.api.management.access_settings import AccessSettings, Key, read_access_settings, real_path
+from gateway.api.management.access_settings import AccessSettings, Key, read_access_settings
 from gateway.api.request import ApiError, Caller
+from gateway.config.files import real_path
 from gateway.core.role import Role
 from gateway.pipeline.plan.kinds import kinds
 

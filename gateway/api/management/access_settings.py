@@ -16,7 +16,7 @@ import msgspec
 
 from gateway.config.credentials import FOLDER, credential_name, credential_path
 from gateway.config.faults import Collector
-from gateway.config.files import link_resolver, read_files
+from gateway.config.files import link_resolver, read_files, real_path
 from gateway.config.kinds import Kinds
 from gateway.config.parsing.sources import Sources
 from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
@@ -71,11 +71,6 @@ class _Includes(Sources):
             fixed = fixed.parent
         self.directories.add(real_path(fixed))
         return super().matches(directory, pattern)
-
-
-def real_path(path: Path) -> Path:
-    """Resolve symbolic links. Unlike `Path.resolve`, this does not raise for a loop."""
-    return Path(os.path.realpath(path))
 
 
 def read_access_settings(
