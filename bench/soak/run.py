@@ -131,8 +131,11 @@ class Soak:
         self._state.mkdir()
         UserStore(self._state).add(visitor.NAME, Role.ENGINEER, PASSWORD)
         install_dashboard(Path(demo.__file__).with_name("dashboard.json"), self._state)
-        for name, arguments in (("gateway", ["run", str(self._config)]), ("console", ["console"])):
-            command = [sys.executable, "-m", "gateway.cli.main", *arguments, "--state", str(self._state)]
+        for name, arguments in (
+            ("gateway", ["bench.soak.small_gateway", "run", str(self._config)]),
+            ("console", ["gateway.cli.main", "console"]),
+        ):
+            command = [sys.executable, "-m", *arguments, "--state", str(self._state)]
             process = stack.enter_context(running(name, command, folder=self._directory))
             self._processes[name] = process
             wait_for("the gateway", (self._state / "console").exists, process, within_s=TIMEOUT_S)
