@@ -169,7 +169,7 @@ def test_a_modality_continues_but_gets_no_commitment_until_the_archive_has_caugh
     from pydicom.data import get_testdata_file
     from pynetdicom.sop_class import StorageCommitmentPushModel as Commitment
 
-    from tests.drivers.dicom.scenarios.commitment import parse_report, request_for
+    from tests.drivers.dicom.scenarios.commitment import parse_report, release, request_for
 
     image, uids = (
         dcmread(get_testdata_file("CT_small.dcm", download=False)),
@@ -206,7 +206,7 @@ def test_a_modality_continues_but_gets_no_commitment_until_the_archive_has_caugh
         association = modality.associate("127.0.0.1", port, evt_handlers=handlers)
         association.send_n_action(request_for(files, "1.2.9"), 1, Commitment, instance)
         until(lambda: reports, "a report")
-        association.release()
+        release(association)
         return reports[0][1]
 
     def commit_next() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import Any
 
@@ -48,6 +49,19 @@ def parse_report(event: Any) -> tuple[int, list[str], list[str]]:
     return event.event_type, committed, failed
 
 
+def release(association: Any) -> None:
+    """Release an association on which a report may have arrived.
+
+    pynetdicom waits for a flag that its paused reactor sets once. The thread that handles a report resets
+    this flag when it ends, and `release` would then wait forever.
+    """
+    with ThreadPoolExecutor(1) as pool:
+        released = pool.submit(association.release)
+        while wait([released], timeout=1).not_done:
+            association._is_paused = True
+        released.result()
+
+
 def without_an_archive_nothing_is_committed(file: Path) -> None:
     """Without an archive that commits, commitment fails, so the modality must not delete the object."""
     from pynetdicom import AE, evt
@@ -67,7 +81,7 @@ def without_an_archive_nothing_is_committed(file: Path) -> None:
     assert association.send_n_action(request, 1, Commitment, "1.2.840.10008.1.20.1.1")[0].Status == 0
     until(lambda: reports, "a report")
     assert reports == [(2, [], [instance_uid(file)])]
-    association.release()
+    release(association)
 
 
 def commitment_to_a_modality(folder: Path) -> None:
@@ -124,7 +138,7 @@ def commitment_to_a_modality(folder: Path) -> None:
         if stays:
             servers[1].shutdown()  # forces the report onto this association
             until(lambda: len(reports) == 3, "a report on the same association", within_s=30)
-        association.release()
+        release(association)
 
     request_commitment(file)
     until(lambda: reports == [(1, [instance_uid(file)], [])], "a commitment", within_s=30)
@@ -162,7 +176,7 @@ def commitment_to_a_corrected_object(folder: Path) -> None:
         until(lambda: queue_status(gateway)["waiting"] == 0, "the end of the delivery", within_s=30)
         association.send_n_action(request_for([file], "1.2.9"), 1, Commitment, "1.2.840.10008.1.20.1.1")
         until(lambda: reports, "a report", within_s=30)
-        association.release()
+        release(association)
         return reports == [1]
 
     archive, modality = AE(ae_title="ARCHIVE"), AE(ae_title="CT1")
@@ -278,7 +292,7 @@ def late_commitment(folder: Path) -> None:
         )
         status, _ = association.send_n_event_report(request, 1, Commitment, "1.2.840.10008.1.20.1.1")
         assert status.Status == 0
-        association.release()
+        release(association)
 
     archive = AE(ae_title="ARCHIVE")
     for file in files:
