@@ -54,7 +54,7 @@ from gateway.runtime.changes import Changes
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.connections.uplinks import Uplinks
 from gateway.runtime.core import Core
-from gateway.runtime.discovery.discovered_devices import DiscoveredDevicesWriter
+from gateway.runtime.discovery.discovered_devices import DiscoveredDevicesWriter, DiscoveryPorts
 from gateway.runtime.discovery.discovered_tags import DiscoveredTagsWriter
 from gateway.runtime.probation_monitor import ProbationMonitor
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
@@ -378,33 +378,20 @@ class Gateway:
             core.addresses.check(candidate)
             return candidate
 
-        discovery_lock = asyncio.Lock()
-        self._tags_writer = DiscoveredTagsWriter(
-            self._state,
+        discovery = DiscoveryPorts(
+            state=self._state,
             filesystem=store.filesystem,
-            clock=self._clock,
             launch=self._supervisor.launch,
             run_in_thread=self._loading.run,
             is_as_loaded=lambda: is_unchanged_on_disk(self.compiled),
             try_out=try_out,
             reload=lambda: self._reloader.reload(is_discovery=True),
-            lock=discovery_lock,
+            lock=asyncio.Lock(),
             site=lambda: self.site,
-            skip_tags=core.links.skip_tags,
         )
+        self._tags_writer = DiscoveredTagsWriter(discovery, clock=self._clock, skip_tags=core.links.skip_tags)
         core.links.report_tags_to(self._tags_writer.submit)
-        devices_writer = DiscoveredDevicesWriter(
-            self._state,
-            filesystem=store.filesystem,
-            launch=self._supervisor.launch,
-            run_in_thread=self._loading.run,
-            site=lambda: self.site,
-            is_as_loaded=lambda: is_unchanged_on_disk(self.compiled),
-            try_out=try_out,
-            reload=lambda: self._reloader.reload(is_discovery=True),
-            lock=discovery_lock,
-        )
-        core.links.report_devices_to(devices_writer.add)
+        core.links.report_devices_to(DiscoveredDevicesWriter(discovery).add)
         configuration = Configuration(
             directory=site.directory,
             main_file=main_file(self._config),

@@ -9,6 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from gateway.config.load import ConfigErrors
 from gateway.config.resolve.device_patterns import (
     DiscoveringDevice,
@@ -31,43 +33,39 @@ _NAMES_LOGGED: Final = 10
 _log = logging.getLogger("gateway.found_devices")
 
 
+class DiscoveryPorts(msgspec.Struct, frozen=True, kw_only=True):
+    """What the writers of discovered devices and tags need from the runtime.
+
+    `site()` returns the running configuration, and `is_as_loaded()` whether it is the one on disk.
+    `try_out(files)` returns the configuration with these files, or raises `ConfigError`. These three are
+    called in the worker thread. `reload()` returns the errors of a rejected configuration.
+    All discovery holds `lock` from a write to its reload, so that its files are not mistaken for edits.
+    """
+
+    state: Path
+    filesystem: FileSystem
+    launch: Launch
+    lock: asyncio.Lock
+    run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]]
+    site: Callable[[], Site]
+    is_as_loaded: Callable[[], bool]
+    try_out: Callable[[Mapping[str, bytes]], Site]
+    reload: Callable[[], Awaitable[Sequence[str]]]
+
+
 class DiscoveredDevicesWriter:
     """Adds the devices that drivers pass to `add` to the running configuration."""
 
-    def __init__(
-        self,
-        state: Path,
-        *,
-        filesystem: FileSystem,
-        launch: Launch,
-        lock: asyncio.Lock,
-        run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]],
-        site: Callable[[], Site],
-        is_as_loaded: Callable[[], bool],
-        try_out: Callable[[Mapping[str, bytes]], Site],
-        reload: Callable[[], Awaitable[Sequence[str]]],
-    ) -> None:
-        """`site()` returns the running configuration, and `is_as_loaded()` whether it is the one on disk.
-
-        `try_out(files)` returns the configuration with these files, or raises `ConfigError`. These three are
-        called in the worker thread. `reload()` returns the errors of a rejected configuration.
-        All discovery holds `lock` from a write to its reload, so that its files are not mistaken for edits.
-        """
-        self._state: Final = state
-        self._filesystem: Final = filesystem
-        self._launch: Final = launch
-        self._run_in_thread: Final = run_in_thread
-        self._site: Final = site
-        self._is_as_loaded: Final = is_as_loaded
-        self._try_out: Final = try_out
-        self._reload: Final = reload
-        self._lock: Final = lock
+    def __init__(self, ports: DiscoveryPorts) -> None:
+        self._ports: Final = ports
 
     async def add(self, pattern: str, devices: Sequence[DiscoveredDevice]) -> Sequence[str]:
         """Add devices to a pattern. Implements `AddDevices`."""
         result: asyncio.Future[Sequence[str]] = asyncio.get_running_loop().create_future()
         # in a task of its own, because a saved file must be loaded even if the driver stops meanwhile
-        self._launch(f"discovered devices of {pattern}", self._save_and_reload(pattern, devices, result))
+        self._ports.launch(
+            f"discovered devices of {pattern}", self._save_and_reload(pattern, devices, result)
+        )
         return await result
 
     async def _save_and_reload(
@@ -75,29 +73,29 @@ class DiscoveredDevicesWriter:
     ) -> None:
         deferral = "an internal error occurred: see the log"
         try:
-            async with self._lock:
-                reasons = await self._run_in_thread(partial(self._save, pattern, devices))
-                if not all(reasons) and (errors := await self._reload()):
+            async with self._ports.lock:
+                reasons = await self._ports.run_in_thread(partial(self._save, pattern, devices))
+                if not all(reasons) and (errors := await self._ports.reload()):
                     raise DiscoveryDeferredError(f"the configuration on disk is invalid: {errors[0]}")
             if not result.done():
                 result.set_result(reasons)
         except DiscoveryDeferredError as error:
             deferral = str(error)
         except OSError as error:
-            deferral = f"cannot write {error.filename or self._state}: {error.strerror or error}"
+            deferral = f"cannot write {error.filename or self._ports.state}: {error.strerror or error}"
         finally:
             if not result.done():
                 result.set_exception(DiscoveryDeferredError(deferral))
 
     def _save(self, pattern: str, devices: Sequence[DiscoveredDevice]) -> list[str]:
         """Save the devices that leave the configuration valid. Return the reason for each, "" if saved."""
-        site = self._site()
+        site = self._ports.site()
         # an edit may be incomplete, so only the operator may trigger that reload
-        if pattern not in site.device_patterns or not self._is_as_loaded():
+        if pattern not in site.device_patterns or not self._ports.is_as_loaded():
             raise DiscoveryDeferredError("the configuration on disk has changed: reload the gateway")
         model = site.device_patterns[pattern].model
         assert isinstance(model, DiscoveringDevice)
-        path = stored_path(self._state, site.device_patterns[pattern].uids.device or pattern)
+        path = stored_path(self._ports.state, site.device_patterns[pattern].uids.device or pattern)
         stored = parse_stored(path.read_bytes() if path.exists() else b"")
         identities = {repr(device.keys) for device in devices}
         # a stored device is discovered again if a configured device has taken its name
@@ -111,9 +109,9 @@ class DiscoveredDevicesWriter:
             new[name] = device.keys
         rejected = self._extend(pattern, stored, new)
         if added := [name for name in new if name not in rejected]:
-            self._filesystem.make_directory(path.parent.parent)
-            self._filesystem.make_directory(path.parent)
-            replace_file(self._filesystem, path, format_stored(pattern, stored))
+            self._ports.filesystem.make_directory(path.parent.parent)
+            self._ports.filesystem.make_directory(path.parent)
+            replace_file(self._ports.filesystem, path, format_stored(pattern, stored))
             _log.info(
                 "devices discovered", extra={"pattern": pattern, "devices": first_few(added, _NAMES_LOGGED)}
             )
@@ -122,7 +120,7 @@ class DiscoveredDevicesWriter:
     def _extend(self, pattern: str, stored: StoredDevices, new: StoredDevices) -> dict[str, str]:
         """Add the valid devices of `new` to `stored`, found by bisection. Return the others' errors."""
         try:
-            site = self._try_out({stored_key(pattern): format_stored(pattern, stored | new)})
+            site = self._ports.try_out({stored_key(pattern): format_stored(pattern, stored | new)})
         except ConfigError as error:
             if len(new) == 1:
                 return dict.fromkeys(new, error.errors[0] if isinstance(error, ConfigErrors) else str(error))

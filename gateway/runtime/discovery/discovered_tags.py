@@ -5,19 +5,17 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.config.resolve.discovered_tags import discovered_tags_path
 from gateway.config.site import DeviceSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.formatting import first_few
 from gateway.core.service import Part, ServiceHealth
-from gateway.core.tasks import Launch
 from gateway.disk.atomic_file import replace_file
-from gateway.disk.filesystem import FileSystem
+from gateway.runtime.discovery.discovered_devices import DiscoveryPorts
 
 if TYPE_CHECKING:
     from gateway.runtime.discovery.tag_proposals import Change, TagProposal, Tags
@@ -34,31 +32,11 @@ class DiscoveredTagsWriter(Part):
     """Saves the discovered tags that drivers pass to `submit`, except for unusable ones."""
 
     def __init__(
-        self,
-        state: Path,
-        *,
-        filesystem: FileSystem,
-        clock: Clock,
-        launch: Launch,
-        lock: asyncio.Lock,
-        run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]],
-        site: Callable[[], Site],
-        is_as_loaded: Callable[[], bool],
-        try_out: Callable[[Mapping[str, bytes]], Site],
-        reload: Callable[[], Awaitable[Sequence[str]]],
-        skip_tags: Callable[[str, frozenset[str]], None],
+        self, ports: DiscoveryPorts, *, clock: Clock, skip_tags: Callable[[str, frozenset[str]], None]
     ) -> None:
-        """`skip_tags` is as in `ValueHoldingDriver`, and the others are as for `DiscoveredDevicesWriter`."""
-        self._state: Final = state
-        self._filesystem: Final = filesystem
+        """`skip_tags` is as in `ValueHoldingDriver`."""
+        self._ports: Final = ports
         self._clock: Final = clock
-        self._launch: Final = launch
-        self._lock: Final = lock
-        self._run_in_thread: Final = run_in_thread
-        self._site: Final = site
-        self._is_as_loaded: Final = is_as_loaded
-        self._try_out: Final = try_out
-        self._reload: Final = reload
         self._skip_tags: Final = skip_tags
         self._waiting: dict[str, Tags] = {}  # tags not yet saved, by device
         self._postponed: Final[dict[str, Tags]] = {}  # of devices that have reached `UPDATES_MAX`
@@ -72,7 +50,7 @@ class DiscoveredTagsWriter(Part):
     def submit(self, device: str, tags: Tags) -> None:
         """Schedule saving a device's tags, and return immediately. Implements `DiscoveredTagsCallback`."""
         if not self._waiting:
-            self._launch("discovered tags", self._gather_and_apply())
+            self._ports.launch("discovered tags", self._gather_and_apply())
         self._waiting[device] = tags
         if device in self._postponed:
             self._postponed[device] = tags
@@ -83,22 +61,22 @@ class DiscoveredTagsWriter(Part):
             await asyncio.sleep(_GATHER_S)
             if len(self._waiting) == count:
                 break
-        async with self._lock:
+        async with self._ports.lock:
             waiting, self._waiting = self._waiting, {}
             if await self._save(waiting):
-                await self._reload()  # the status reports a rejected configuration
+                await self._ports.reload()  # the status reports a rejected configuration
 
     async def _save(self, waiting: Mapping[str, Tags]) -> bool:
         """Save the usable tags, and return whether a file has changed."""
         from gateway.runtime.discovery.tag_proposals import decide
 
-        site = self._site()
+        site = self._ports.site()
         proposals = await self._propose(waiting, site)
 
         def try_out(changes: list[Change]) -> Awaitable[Site]:
             from gateway.runtime.discovery.tag_proposals import proposed_files
 
-            return self._run_in_thread(lambda: self._try_out(proposed_files(proposals, changes)))
+            return self._ports.run_in_thread(lambda: self._ports.try_out(proposed_files(proposals, changes)))
 
         await self._defer_if_edited(proposals, site)
         candidate = await decide(proposals, try_out) or site
@@ -107,7 +85,7 @@ class DiscoveredTagsWriter(Part):
         for device, proposal in proposals.items():
             if proposal.accepted:
                 try:
-                    await self._run_in_thread(partial(self._write, device, proposal))
+                    await self._ports.run_in_thread(partial(self._write, device, proposal))
                 except OSError as error:
                     self._fail(device, f"cannot write {proposal.path}: {error.strerror or error}")
                     continue
@@ -124,9 +102,9 @@ class DiscoveredTagsWriter(Part):
         for device, tags in waiting.items():
             if device not in site.devices:  # a reload has removed it
                 continue
-            path = discovered_tags_path(self._state, site.written_identities.of(device))
+            path = discovered_tags_path(self._ports.state, site.written_identities.of(device))
             try:
-                proposal = await self._run_in_thread(partial(TagProposal, device, path, tags))
+                proposal = await self._ports.run_in_thread(partial(TagProposal, device, path, tags))
             except OSError as error:
                 self._fail(device, f"cannot read {path}: {error.strerror or error}")
                 continue
@@ -137,7 +115,7 @@ class DiscoveredTagsWriter(Part):
                     device, f"they changed {UPDATES_MAX} times within an hour, so the next change waits"
                 )
                 if device not in self._postponed:
-                    self._launch(f"postponed tags of {device}", self._submit_later(device, delay_ns))
+                    self._ports.launch(f"postponed tags of {device}", self._submit_later(device, delay_ns))
                 self._postponed[device] = self._waiting.get(device, tags)
             else:
                 proposals[device] = proposal
@@ -153,16 +131,18 @@ class DiscoveredTagsWriter(Part):
         An edit may be incomplete, so only the operator may trigger its reload, which repeats the discovery.
         """
         changed = [device for device, proposal in proposals.items() if proposal.changes]
-        if changed and not (await self._run_in_thread(self._is_as_loaded) and self._site() is site):
+        if changed and not (
+            await self._ports.run_in_thread(self._ports.is_as_loaded) and self._ports.site() is site
+        ):
             for device in changed:
                 del proposals[device]
-                if self._site() is site:
+                if self._ports.site() is site:
                     self._fail(device, "the configuration on disk has changed: reload the gateway")
 
     def _write(self, device: str, proposal: TagProposal) -> None:
         path, previous, discovered = proposal.path, proposal.previous, proposal.discovered
-        self._filesystem.make_directory(path.parent)
-        replace_file(self._filesystem, path, proposal.text(), by_way_of=path.with_suffix(".new"))
+        self._ports.filesystem.make_directory(path.parent)
+        replace_file(self._ports.filesystem, path, proposal.text(), by_way_of=path.with_suffix(".new"))
         moved = [
             name
             for name, keys in discovered.tags.items()

@@ -10,6 +10,7 @@ from gateway.config.resolve.discovered_tags import DISCOVERED_AT, DiscoveredPath
 from gateway.core.errors import ConfigError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.plan.kinds import kinds
+from gateway.runtime.discovery.discovered_devices import DiscoveryPorts
 from gateway.runtime.discovery.discovered_tags import SPAN_NS, UPDATES_MAX, DiscoveredTagsWriter
 from gateway.runtime.discovery.tag_proposals import TRIALS_MAX, TagProposal, decide
 from tests.aio.memory import LoopClock
@@ -31,10 +32,9 @@ class Gateway:
         (state / "gateway.yaml").write_text(SITE)
         self.state, self.reloads_ns, self.tasks, self.skipped = state, [], [], {}
         self.site = self.load()
-        self.writer = DiscoveredTagsWriter(
-            state,
+        ports = DiscoveryPorts(
+            state=state,
             filesystem=RealFileSystem(),
-            clock=LoopClock(),
             launch=lambda _name, work: self.tasks.append(asyncio.create_task(work)),
             lock=asyncio.Lock(),
             run_in_thread=self.run_at_once,
@@ -42,8 +42,8 @@ class Gateway:
             is_as_loaded=lambda: self.site.sources.is_unchanged(),  # noqa: PLW0108 - the site changes
             try_out=self.load,
             reload=self.reload,
-            skip_tags=self.skipped.__setitem__,
         )
+        self.writer = DiscoveredTagsWriter(ports, clock=LoopClock(), skip_tags=self.skipped.__setitem__)
 
     async def run_at_once(self, work):
         return work()
