@@ -238,3 +238,14 @@ class DocumentKind(Protocol):
     def time_to(self, text: str) -> str:
         """Convert an ISO 8601 time to this document type's format."""
         ...
+
+
+def join_chunks(chunks: Iterable[bytes], bytes_min: int) -> bytes:
+    """Join chunks until there are at least `bytes_min` bytes, or all of them if it is 0."""
+    parts, size = [], 0
+    for chunk in chunks:
+        parts.append(chunk)
+        size += len(chunk)
+        if bytes_min and size >= bytes_min:
+            break
+    return b"".join(parts)  # unlike other copies, a large join releases the GIL

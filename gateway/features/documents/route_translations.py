@@ -21,7 +21,7 @@ from gateway.core.contracts.document_transport import (
     ConfirmationFollows,
     OutgoingDocument,
 )
-from gateway.core.documents.document import Document, DocumentKind, DocumentTooLargeError
+from gateway.core.documents.document import Document, DocumentKind, DocumentTooLargeError, join_chunks
 from gateway.core.documents.document_editing import Content
 from gateway.core.documents.patients import AssignedPatients
 from gateway.features.documents.fields import FieldReader
@@ -32,7 +32,6 @@ from gateway.features.documents.translation import (
     Translation,
     edited_map,
     inapplicable_maps,
-    join_chunks,
     read_head,
     translate_document,
 )

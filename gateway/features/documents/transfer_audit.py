@@ -31,6 +31,7 @@ from gateway.disk.state_directory import AUDIT_RESERVE
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.records import LANE, StoredDocument, id_text, parse_id
 from gateway.features.documents.storage.disk_reserve import DiskReserve
+from gateway.features.documents.trail import DocumentTrail
 
 _log = logging.getLogger("gateway.documents")
 
@@ -43,7 +44,7 @@ FLUSH_INTERVAL_S: Final = 1.0
 WAITING_MAX: Final = 100_000  # records buffered while the disk accepts no writes
 
 
-class AuditTrail:
+class AuditTrail(DocumentTrail):
     """Implements `DocumentTrail` for use from any thread. The other methods are for the event loop."""
 
     def __init__(self, filesystem: FileSystem, state: Path, *, clock: Clock) -> None:

@@ -10,7 +10,13 @@ from typing import Final, NamedTuple
 import msgspec
 
 from gateway.config.document_models import ANY_FILE
-from gateway.core.documents.document import DOCUMENT_BYTES_MAX, AttachingKind, Document, HeadedKind
+from gateway.core.documents.document import (
+    DOCUMENT_BYTES_MAX,
+    AttachingKind,
+    Document,
+    HeadedKind,
+    join_chunks,
+)
 from gateway.core.documents.document_editing import Content
 from gateway.core.documents.document_head import load_head
 from gateway.core.errors import StorageError
@@ -201,17 +207,6 @@ def described(content: Content, original: Document, *, is_file: bool = False) ->
 def read_head(content: Content, bytes_min: int) -> bytes:
     """Return at least the first `bytes_min` bytes of a document, or all of them if it is 0."""
     return join_chunks(content.chunks(), bytes_min) if content.data is None else content.data
-
-
-def join_chunks(chunks: Iterable[bytes], bytes_min: int) -> bytes:
-    """Join chunks until there are at least `bytes_min` bytes, or all of them if it is 0."""
-    parts, size = [], 0
-    for chunk in chunks:
-        parts.append(chunk)
-        size += len(chunk)
-        if bytes_min and size >= bytes_min:
-            break
-    return b"".join(parts)  # unlike other copies, a large join releases the GIL
 
 
 def inapplicable_maps(

@@ -33,7 +33,7 @@ from gateway.features.documents.storage.catalogue import DocumentCatalogue
 from gateway.features.documents.storage.levels import levels
 from gateway.features.documents.storage.responses import ResponseStore
 from gateway.features.documents.storage.store import Destination, DocumentSettings, DocumentStore
-from gateway.features.documents.trail import DocumentTrail, NoTrail
+from gateway.features.documents.trail import DocumentTrail
 from gateway.features.documents.translation import Translation
 
 T = TypeVar("T")
@@ -79,7 +79,7 @@ class DocumentService:
         trail: DocumentTrail | None = None,
     ) -> None:
         """`journal` is the directory of the gateway's journal."""
-        self.trail: Final = trail or NoTrail()
+        self.trail: Final = trail or DocumentTrail()
         self.responses: Final = ResponseStore(journal / DOCUMENTS)
         self._journal: Final = journal
         self._clock: Final = clock

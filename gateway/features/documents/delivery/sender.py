@@ -31,7 +31,7 @@ from gateway.features.documents.records import StoredDocument, id_text
 from gateway.features.documents.storage.queue import Delivery, DocumentQueue
 from gateway.features.documents.storage.responses import ResponseStore
 from gateway.features.documents.storage.store import DocumentStore
-from gateway.features.documents.trail import DocumentTrail, NoTrail
+from gateway.features.documents.trail import DocumentTrail
 
 _log = logging.getLogger("gateway.documents")
 
@@ -96,7 +96,7 @@ class DocumentSender:
         holds the queue instead of dead-lettering the document.
         """
         self._responses: Final = responses
-        self._trail: Final = trail or NoTrail()
+        self._trail: Final = trail or DocumentTrail()
         self._is_held_when_refused: Final = is_held_when_refused
         self._remaining_parts: Final = left
         self.last_error = ""  # why the last attempt failed; empty while delivery works

@@ -15,7 +15,7 @@ from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
 from typing import Final, Self
 
-from gateway.core.documents.document import Document
+from gateway.core.documents.document import Document, join_chunks
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 
@@ -68,13 +68,7 @@ class Spool:
             return document.data
         if 0 < most < document.size_bytes and len(head := self.part(document, 0, most)) == most:
             return head  # joining chunks would need twice the memory
-        parts, size = [], 0
-        for chunk in self.chunks(document):
-            parts.append(chunk)
-            size += len(chunk)
-            if most and size >= most:
-                break
-        return b"".join(parts)  # unlike other copies, a large join releases the GIL
+        return join_chunks(self.chunks(document), most)
 
     def part(self, document: Document, offset: int, count: int) -> bytes:
         """Return up to `count` bytes of a document from `offset`, without verifying the digest.
