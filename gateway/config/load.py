@@ -202,7 +202,7 @@ def _assemble(
         {} if http is None else callers(http.commands, root.items.get("http"), rules.selection, collector)
     )
     commands = rules.commands(root.items.get("commands"))
-    calculated = Calculated(specs)
+    calculated = Calculated()
     has_windows = any(filter_tags(spec.tags, is_over_time) for spec in specs.values())
     if has_windows:
         from gateway.config.resolve.windows import (

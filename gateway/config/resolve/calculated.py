@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final
 
 from pydantic import Field
@@ -43,8 +42,7 @@ class Calculated:
     They are evaluated like virtual tags. No `publish`, `commands` or `history` rule matches them.
     """
 
-    def __init__(self, devices: Mapping[str, DeviceSpec]) -> None:
-        self._devices: Final = devices
+    def __init__(self) -> None:
         self.devices: Final[dict[str, DeviceSpec]] = {}  # internal devices by name, each with its tags
         self._tags: Final[dict[str, dict[str, TagSpec]]] = {}  # tags of the internal devices, by device name
 

@@ -7,7 +7,7 @@ from functools import cache
 from importlib import import_module
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from gateway.config.models import Uplink as UplinkModel
 from gateway.config.plugins.packages import (
@@ -20,8 +20,6 @@ from gateway.config.plugins.packages import (
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
 from gateway.pipeline.flow.uplink import CONTRACT, CompiledUplink, Uplink, UplinkPlugin, UplinkPorts
-
-T = TypeVar("T")
 
 GROUP: Final = "edge_gateway.uplinks"
 """The entry point group in which a package registers its uplink: `kafka = "kafka_uplink.plugin:PLUGIN"`."""
