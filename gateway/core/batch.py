@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Final, TypeAlias
 
@@ -128,3 +128,8 @@ class Batch(msgspec.Struct, kw_only=True, gc=False):
 def all_columns(count: int) -> tuple[int, ...]:
     """Return the cached tuple `(0, ..., count - 1)`, used as `Batch.columns` for events of all points."""
     return tuple(range(count))
+
+
+def columns_of(batch: Batch) -> Sequence[int]:
+    """Return the layout column of each row."""
+    return range(len(batch.values)) if batch.columns is None else batch.columns

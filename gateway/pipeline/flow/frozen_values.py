@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from gateway.core import quality as q
-from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.batch import Batch, Cause, Kind, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.image import STALE_GRACE_NS
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 CATCH_UP_NS: Final = 10_000_000_000  # time for drivers to pass on their backlog, or to report a lost device
 SILENT_NS: Final = 30_000_000_000  # the same for a device that has delivered nothing since the pause

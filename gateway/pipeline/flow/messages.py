@@ -11,11 +11,11 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.batch import Batch, Cause, Kind, columns_of
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Receipt
 from gateway.core.quality import GOOD, Quality
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at, pack_column
+from gateway.pipeline.flow.reporting.batch_rows import item_at, pack_column
 from gateway.pipeline.flow.reporting.report import Reporter, ReportPolicy
 
 

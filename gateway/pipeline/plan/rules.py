@@ -10,10 +10,9 @@ from typing import TypeAlias
 from gateway.config.keys.publish import Publish
 from gateway.config.site import PublishRule, Site
 from gateway.config.site_section import EventRule
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
 from gateway.pipeline.flow.uplink import Route
 from gateway.pipeline.plan.presentation import with_current_labels
 from gateway.pipeline.plan.subscriptions import rule_subscription, stream_name

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout, Point, Value
 from gateway.core.quality import SPAN_START, Quality
 from gateway.pipeline.translate.encoding import JSON, Encoding
@@ -142,11 +142,6 @@ def picker(indices: tuple[int, ...] | None) -> Callable[[tuple[Any, ...]], tuple
     if len(indices) == 1:
         return itemgetter(slice(indices[0], indices[0] + 1))
     return itemgetter(*indices)
-
-
-def columns_of(batch: Batch) -> Iterable[int]:
-    """Return the layout column of each row."""
-    return range(len(batch.values)) if batch.columns is None else batch.columns
 
 
 def rows_of(batch: Batch, selected: frozenset[int] | None) -> list[Row]:

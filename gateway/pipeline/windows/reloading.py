@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
-from gateway.core.batch import Batch, Kind
+from gateway.core.batch import Batch, Kind, columns_of
 from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.virtual_plan import StateKey
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, slice_batch
+from gateway.pipeline.flow.reporting.batch_rows import slice_batch
 from gateway.pipeline.translate.stored_units import is_any_unit_changed, is_unit_changed
 from gateway.pipeline.windows.plan import WindowPlan
 from gateway.pipeline.windows.scans import Origins, Source

@@ -9,9 +9,8 @@ import msgspec
 
 from gateway.config.keys.publish import Publish
 from gateway.config.site import PublishRule
-from gateway.core.batch import Batch, Kind
+from gateway.core.batch import Batch, Kind, columns_of
 from gateway.core.point import Layout
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
 from gateway.pipeline.plan.subscriptions import rule_subscription, stream_name
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.uplink.batching.sink import Record, Row

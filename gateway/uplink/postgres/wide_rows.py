@@ -11,9 +11,8 @@ import msgspec
 
 from gateway.config.keys.publish import Publish
 from gateway.core import quality
-from gateway.core.batch import Batch, Cause
+from gateway.core.batch import Batch, Cause, columns_of
 from gateway.core.formatting import first_few
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
 from gateway.pipeline.translate.payload import DEVICE_TIME, gateway_origin
 from gateway.uplink.batching.sink import NotReadyError
 from gateway.uplink.postgres.database import Database

@@ -7,7 +7,7 @@ from typing import Final, cast
 
 import msgspec
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout, Point
 from gateway.kit.sparkplug.wire.node import EdgeNode
 from gateway.kit.sparkplug.wire.topics import MessageType
@@ -15,7 +15,6 @@ from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.outbox_entry import EntrySource
 from gateway.pipeline.flow.rejected import Rejection
 from gateway.pipeline.flow.renamed_layout import as_recorded
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
 
 _NAMED_TAGS: Final = 3  # tags that a reason lists by name
 

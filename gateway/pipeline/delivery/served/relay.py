@@ -8,12 +8,12 @@ from functools import partial
 from itertools import count
 from typing import Final, Protocol
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.pipeline.delivery.served.event_routes import EventRoutes, SourceId
 from gateway.pipeline.delivery.served.set_aside import Origin, Record, SetAsideEvents
 from gateway.pipeline.flow.outbox_entry import Entry
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, slice_batch
+from gateway.pipeline.flow.reporting.batch_rows import slice_batch
 
 
 class Origins(Protocol):

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.batch import Batch, Cause, Kind, all_columns
+from gateway.core.batch import Batch, Cause, Kind, all_columns, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, NOT_YET_READ, SPAN_START
 from gateway.pipeline.flow.calculated.counters import Count
@@ -16,7 +16,7 @@ from gateway.pipeline.flow.calculated.span_series import Arrival, SpanSeries, ev
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.expressions import ValueAndQuality
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 _NEVER_READ: Final[ValueAndQuality] = (None, BAD | NOT_YET_READ)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
-from gateway.core.batch import Batch, Cause, Kind, Part
+from gateway.core.batch import Batch, Cause, Kind, Part, columns_of
 from gateway.core.quality import BAD, STALE, UNCERTAIN, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.counters import Count
@@ -22,7 +22,6 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.calculated.virtual_progress import ScanProgress
 from gateway.pipeline.flow.calculated.virtual_state import RestorableEvaluator
 from gateway.pipeline.flow.image import stale_after_ns
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
 
 STALE_CHECK_NS: Final = 1_000_000_000  # interval of the check for stale inputs
 _STALE: Final = UNCERTAIN | STALE

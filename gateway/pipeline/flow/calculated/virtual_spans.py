@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.batch import Batch, Cause, Kind, columns_of
 from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.shared_totals import Total
@@ -22,7 +22,6 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.calculated.virtual_state import RestorableEvaluator
 from gateway.pipeline.flow.expressions import ValueAndQuality
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
 
 
 class VirtualTagsWithSpans(VirtualTags):

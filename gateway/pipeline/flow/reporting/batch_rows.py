@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import Any, Final
 
 from gateway.core import quality as q
-from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.batch import Batch, Cause, Kind, columns_of
 from gateway.pipeline.flow.scan_parts import UNREAD_NS
 
 UNCERTAIN_TIME: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
@@ -137,11 +137,6 @@ def select_rows(batch: Batch, rows: list[int]) -> Batch:
     """Return a copy of some rows."""
     columns = columns_of(batch)
     return slice_batch(batch, columns=tuple([columns[row] for row in rows]), rows=rows)
-
-
-def columns_of(batch: Batch) -> Sequence[int]:
-    """Return the layout column of each row."""
-    return range(len(batch.values)) if batch.columns is None else batch.columns
 
 
 def item_at(column: Any, row: int) -> Any:

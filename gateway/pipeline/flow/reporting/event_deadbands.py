@@ -7,10 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, select_rows
+from gateway.pipeline.flow.reporting.batch_rows import select_rows
 from gateway.pipeline.flow.reporting.deadbands import deadband_of
 
 _NUMBERS: Final = (float, int)

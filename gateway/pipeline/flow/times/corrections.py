@@ -9,11 +9,11 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from gateway.core import quality as q
-from gateway.core.batch import Batch, Kind
+from gateway.core.batch import Batch, Kind, columns_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 WAIT_NS: Final = 2 * NS_PER_S  # time to wait for a newer value, which makes the repetition unnecessary
 _RESOLUTION_NS: Final = 1_000_000  # resolution of timestamps in payloads

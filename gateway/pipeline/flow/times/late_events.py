@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.batch import Batch, Cause, Kind, columns_of
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at, select_rows
+from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
 
 if TYPE_CHECKING:
     from gateway.pipeline.flow.calculated.virtual import VirtualTags

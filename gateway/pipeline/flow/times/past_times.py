@@ -6,12 +6,11 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.core import quality as q
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.reporting.batch_rows import (
     UNCERTAIN_TIME,
-    columns_of,
     expand_column,
     item_at,
     mark_device_times_uncertain,

@@ -6,10 +6,10 @@ import logging
 from typing import Final
 
 from gateway.core import quality as q
-from gateway.core.batch import Batch, Cause
+from gateway.core.batch import Batch, Cause, columns_of
 from gateway.core.point import Value
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.flow.times.device_clock import LOG_EVERY_NS, OFFSET_MAX_NS, DeviceClock
 
 _log = logging.getLogger("gateway.links")

@@ -10,14 +10,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from gateway.core import quality as q
-from gateway.core.batch import Batch, Cause, Kind, Times
+from gateway.core.batch import Batch, Cause, Kind, Times, columns_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.reporting.batch_rows import (
     UNCERTAIN_TIME,
-    columns_of,
     expand_column,
     has_repeats_out_of_order,
     item_at,

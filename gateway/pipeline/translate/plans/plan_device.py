@@ -21,7 +21,42 @@ Message: TypeAlias = tuple[bytes, bytes]
 _SHAPES_MAX: Final = 4096  # cached sets of tag names; identical devices share one entry
 
 
-class DevicePlan:
+class ObjectPlan:
+    """Base of the plans whose payload is an object in JSON, MessagePack or CBOR."""
+
+    __slots__ = (
+        "_constants",
+        "_encoding",
+        "_fields",
+        "_has_time_quality",
+        "_historical",
+        "_layout",
+        "_missing",
+        "_part",
+        "_write_time",
+    )
+
+    def __init__(
+        self,
+        rule: RuleSpec,
+        layout: Layout,
+        fields: tuple[tuple[str, Source], ...],
+        *,
+        gateway: str,
+        site: str,
+    ) -> None:
+        self._layout = layout
+        self._encoding = encoding_of(rule.format)
+        self._constants = {Source.SITE: site, Source.GATEWAY: gateway}
+        self._write_time = time_writer(rule.time)
+        self._fields = tuple((name, source) for name, source in fields if source not in OPTIONAL)
+        self._historical = next((name for name, source in fields if source is Source.HISTORICAL), None)
+        self._missing = next((name for name, source in fields if source is Source.MISSING), None)
+        self._has_time_quality = any(source is Source.TIME_QUALITY for _, source in fields)
+        self._part = next((name for name, source in fields if source is Source.PART), None)
+
+
+class DevicePlan(ObjectPlan):
     """A plan that encodes a batch as one object (JSON, MessagePack, CBOR), or several if a point repeats.
 
     If all values are good and share one timestamp, the object is `head + values + tail`. A complete layout is
@@ -29,26 +64,17 @@ class DevicePlan:
     """
 
     __slots__ = (
-        "_constants",
-        "_encoding",
-        "_fields",
         "_full_scan_factory",
         "_good",
-        "_has_time_quality",
-        "_historical",
-        "_layout",
-        "_missing",
         "_mixed",
         "_nest",
         "_nested",
-        "_part",
         "_pick",
         "_published",
         "_selected",
         "_tags",
         "_topic",
         "_units",
-        "_write_time",
     )  # fmt: skip
 
     def __init__(
@@ -62,16 +88,8 @@ class DevicePlan:
         gateway: str,
         site: str,
     ) -> None:
-        self._layout = layout
+        super().__init__(rule, layout, fields, gateway=gateway, site=site)
         self._topic = topic
-        self._encoding = encoding_of(rule.format)
-        self._constants = {Source.SITE: site, Source.GATEWAY: gateway}
-        self._write_time = time_writer(rule.time)
-        self._fields = tuple((name, source) for name, source in fields if source not in OPTIONAL)
-        self._historical = next((name for name, source in fields if source is Source.HISTORICAL), None)
-        self._missing = next((name for name, source in fields if source is Source.MISSING), None)
-        self._has_time_quality = any(source is Source.TIME_QUALITY for _, source in fields)
-        self._part = next((name for name, source in fields if source is Source.PART), None)
         self._selected = None if columns is None else frozenset(columns)
         self._tags = tuple(layout.index)
         self._pick = picker(columns)

@@ -7,21 +7,13 @@ from collections.abc import Iterator
 from itertools import repeat
 from typing import Any, Final, TypeAlias
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.core.quality import Quality
 from gateway.pipeline.translate import influx
 from gateway.pipeline.translate.errors import RuleError
-from gateway.pipeline.translate.fields import (
-    Row,
-    Rows,
-    columns_of,
-    escape_percent,
-    is_uniform,
-    origin,
-    rows_of,
-)
+from gateway.pipeline.translate.fields import Row, Rows, escape_percent, is_uniform, origin, rows_of
 from gateway.pipeline.translate.numbers import NumberEncoder
 from gateway.pipeline.translate.payload import Source, quality_text, sanitise, time_writer
 from gateway.pipeline.translate.plans.plan_tag import Message, Topics, topic_owners

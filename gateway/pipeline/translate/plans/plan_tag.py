@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from itertools import repeat
 from typing import TypeAlias
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, GOOD, Quality
 from gateway.pipeline.translate.binary import NUMBERS, writer
-from gateway.pipeline.translate.encoding import encoding_of
 from gateway.pipeline.translate.errors import RuleError
-from gateway.pipeline.translate.fields import Rows, Template, columns_of, is_uniform, rows_of
-from gateway.pipeline.translate.payload import OPTIONAL, Source, quality_text, raw_text, sanitise, time_writer
+from gateway.pipeline.translate.fields import Rows, Template, is_uniform, rows_of
+from gateway.pipeline.translate.payload import Source, quality_text, raw_text, sanitise
+from gateway.pipeline.translate.plans.plan_device import ObjectPlan
 from gateway.pipeline.translate.rule import RuleSpec
 
 Message: TypeAlias = tuple[bytes, bytes]
@@ -62,27 +62,14 @@ class RawPlan:
         return topic_owners(self._layout, self._topics)
 
 
-class TagPlan:
+class TagPlan(ObjectPlan):
     """A plan that encodes each value as an object in JSON, MessagePack or CBOR.
 
     An object is `head + value + tail`. Head and tail are encoded once per batch for each quality and unit.
     Only payloads with labels, or with the value in several fields, are built row by row.
     """
 
-    __slots__ = (
-        "_constants",
-        "_encoding",
-        "_fields",
-        "_has_time_quality",
-        "_historical",
-        "_layout",
-        "_missing",
-        "_part",
-        "_template_of",
-        "_templates",
-        "_topics",
-        "_write_time",
-    )  # fmt: skip
+    __slots__ = ("_template_of", "_templates", "_topics")
 
     def __init__(
         self,
@@ -94,16 +81,8 @@ class TagPlan:
         gateway: str,
         site: str,
     ) -> None:
-        self._layout = layout
+        super().__init__(rule, layout, fields, gateway=gateway, site=site)
         self._topics = topics
-        self._encoding = encoding_of(rule.format)
-        self._constants = {Source.SITE: site, Source.GATEWAY: gateway}
-        self._write_time = time_writer(rule.time)
-        self._fields = tuple((name, source) for name, source in fields if source not in OPTIONAL)
-        self._historical = next((name for name, source in fields if source is Source.HISTORICAL), None)
-        self._missing = next((name for name, source in fields if source is Source.MISSING), None)
-        self._has_time_quality = any(source is Source.TIME_QUALITY for _, source in fields)
-        self._part = next((name for name, source in fields if source is Source.PART), None)
         sources = [source for _, source in self._fields]
         self._templates: list[Template] = []
         self._template_of: list[int] = []  # template index by column
