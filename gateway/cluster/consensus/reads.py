@@ -7,12 +7,13 @@ a later heartbeat (Ongaro's dissertation, section 6.4). Followers forward their 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import msgspec
 
-from gateway.cluster.consensus.strategy import NodeId
+from gateway.cluster.consensus.agenda import Agenda, MarkT
+from gateway.cluster.consensus.strategy import NodeId, Read
 
 
 class QueuedRead(msgspec.Struct):
@@ -81,13 +82,20 @@ class PendingReads:
         self._until_ns[id_] = now_ns + self._timeout_ns
         return True
 
-    def end(self, id_: int) -> bool:
-        """Complete a read. Return False if it is no longer pending."""
-        return self._until_ns.pop(id_, None) is not None
+    def complete(
+        self, id_: int, index: int, agenda: Agenda[MarkT], reject: Callable[[int, str], None]
+    ) -> None:
+        """Complete a read, if it is still pending, with the leader's response. Index 0 rejects it."""
+        if self._until_ns.pop(id_, None) is None:
+            return
+        if index:
+            agenda.reads.append(Read(id_, index))
+        else:
+            reject(id_, "the leader cannot serve the read now")
 
-    def expired(self, now_ns: int) -> Iterator[int]:
-        """Remove and yield the IDs of reads that timed out, because the request or its response was lost."""
+    def expire(self, now_ns: int, reject: Callable[[int, str], None]) -> None:
+        """Remove and reject the reads that timed out, because the request or its response was lost."""
         while self._until_ns and now_ns >= next(iter(self._until_ns.values())):
             id_ = next(iter(self._until_ns))
             del self._until_ns[id_]
-            yield id_
+            reject(id_, "the leader did not respond")

@@ -141,6 +141,15 @@ class ReplicatedLog:
             self.append(entries[position:])
             return
 
+    def merge_snapshot(self, snapshot: Snapshot) -> None:
+        """Merge the leader's snapshot. The log is replaced only if it lacks the snapshot's last entry."""
+        if snapshot.index > self.committed:
+            if self.view.term_of(snapshot.index) == snapshot.term:
+                # the log already has these entries, now known to be committed
+                self.committed = snapshot.index
+            else:
+                self.replace(snapshot)
+
     def replace(self, snapshot: Snapshot) -> None:
         """Replace the log with an empty one that starts after a snapshot."""
         self._mark_not_durable_from(1)

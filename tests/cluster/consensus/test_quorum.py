@@ -5,13 +5,15 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from itertools import combinations
+from unittest.mock import Mock
 
 import pytest
 
 from gateway.cluster.consensus import quorum
+from gateway.cluster.consensus.agenda import Agenda
 from gateway.cluster.consensus.reads import PendingReads, Reads
 from gateway.cluster.consensus.splitmix import SplitMix64
-from gateway.cluster.consensus.strategy import Members
+from gateway.cluster.consensus.strategy import Members, Read
 
 ALL = (1, 2, 3, 4, 5)
 SETS = (
@@ -90,9 +92,14 @@ def test_read_is_not_delayed_by_later_reads() -> None:
 def test_forwarded_read_times_out_exactly_once() -> None:
     pending = PendingReads(2, 100)
     assert [pending.add(1, 0), pending.add(2, 50), pending.add(3, 50)] == [True, True, False]
-    assert list(pending.expired(99)) == []
-    assert list(pending.expired(100)) == [1]
-    assert [pending.end(1), pending.end(2), pending.end(2)] == [False, True, False]
+    agenda, reject = Agenda[None](), Mock()
+    pending.expire(99, reject)
+    reject.assert_not_called()
+    pending.expire(100, reject)
+    for id_ in (1, 2, 2):
+        pending.complete(id_, 10, agenda, reject)
+    reject.assert_called_once_with(1, "the leader did not respond")
+    assert agenda.reads == [Read(2, 10)]
 
 
 def test_random_numbers_vary_and_are_reproducible_by_seed() -> None:

@@ -38,7 +38,6 @@ from gateway.cluster.consensus.strategy import (
     Load,
     Members,
     NodeId,
-    Read,
     Ready,
     Record,
     RequestRejected,
@@ -165,12 +164,7 @@ class MultiPaxos:
             self._agenda.send(sender, ReadIndexResponse(self._promised, message.id, 0))
 
     def _on_read_index_response(self, sender: NodeId, message: ReadIndexResponse, now_ns: int) -> None:  # noqa: ARG002
-        if not self._forwarded_reads.end(message.id):
-            return
-        if message.index:
-            self._agenda.reads.append(Read(message.id, message.index))
-        else:
-            self._reject(message.id, "the leader cannot serve the read now")
+        self._forwarded_reads.complete(message.id, message.index, self._agenda, self._reject)
 
     # Leadership
 
@@ -238,7 +232,7 @@ class MultiPaxos:
                 self._set_leader_id(NOBODY)
                 self._wait_for_leader(now_ns)
         elif now_ns >= self._election_ns:
-            self._expire_reads(now_ns)
+            self._forwarded_reads.expire(now_ns, self._reject)
             if self._may_lead():
                 self._campaign(now_ns, above=self._promised)
             else:
@@ -260,7 +254,7 @@ class MultiPaxos:
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.read_index`."""
         too_many = f"{self._settings.reads_max} reads are already pending"
-        self._expire_reads(now_ns)
+        self._forwarded_reads.expire(now_ns, self._reject)
         if self._leader is not None:
             if not self._leader.read(id, self._id):
                 self._reject(id, too_many)
@@ -270,10 +264,6 @@ class MultiPaxos:
             self._reject(id, too_many)
         else:
             self._agenda.send(self._leader_id, ReadIndexRequest(self._promised, id))
-
-    def _expire_reads(self, now_ns: int) -> None:
-        for id_ in self._forwarded_reads.expired(now_ns):
-            self._reject(id_, "the leader did not respond")
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.reconfigure`."""

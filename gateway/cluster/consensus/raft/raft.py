@@ -36,7 +36,6 @@ from gateway.cluster.consensus.strategy import (
     Load,
     Members,
     NodeId,
-    Read,
     Ready,
     Record,
     Snapshot,
@@ -196,12 +195,7 @@ class Raft:
             self._core.agenda.send(sender, ReadIndexResponse(self._core.term, message.id, 0))
 
     def _on_read_index_response(self, sender: NodeId, response: ReadIndexResponse, now_ns: int) -> None:  # noqa: ARG002 - handler
-        if not self._forwarded_reads.end(response.id):
-            return
-        if response.index:
-            self._core.agenda.reads.append(Read(response.id, response.index))
-        else:
-            self._core.reject(response.id, "the leader cannot serve the read now")
+        self._forwarded_reads.complete(response.id, response.index, self._core.agenda, self._core.reject)
 
     # Elections
 
@@ -318,7 +312,7 @@ class Raft:
             if not self._leadership.tick(now_ns):
                 self._become_follower(self._core.term, NOBODY, now_ns)
         elif now_ns >= self._election_ns:
-            self._expire_reads(now_ns)
+            self._forwarded_reads.expire(now_ns, self._core.reject)
             if self._may_lead():
                 self._campaign(now_ns, is_trial=True)
             else:
@@ -340,7 +334,7 @@ class Raft:
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.read_index`. A follower forwards the request to its leader."""
         core, leadership = self._core, self._leadership
-        self._expire_reads(now_ns)
+        self._forwarded_reads.expire(now_ns, self._core.reject)
         if leadership is not None:
             if not leadership.read(id, core.id, now_ns):
                 core.reject(id, f"{self._settings.reads_max} reads are already pending")
@@ -350,10 +344,6 @@ class Raft:
             core.reject(id, f"{self._settings.reads_max} reads are already pending")
         else:
             core.agenda.send(core.leader, ReadIndexRequest(core.term, id))
-
-    def _expire_reads(self, now_ns: int) -> None:
-        for id_ in self._forwarded_reads.expired(now_ns):
-            self._core.reject(id_, "the leader did not respond")
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.reconfigure`."""
@@ -392,13 +382,7 @@ class Raft:
             self._become_follower(term, sender, now_ns)
         self._leader_contact_ns = now_ns
         self._wait_for_leader(now_ns)
-        if snapshot.index > core.log.committed:
-            if (
-                core.log.view.term_of(snapshot.index) == snapshot.term
-            ):  # the log already has these entries, now known to be committed
-                core.log.committed = snapshot.index
-            else:
-                core.log.replace(snapshot)
+        core.log.merge_snapshot(snapshot)
         self._pending_response = (sender, Appended(core.term, core.log.committed, 0, losses=core.losses))
 
     def entries_loaded(self, load: Load, entries: Sequence[Record], now_ns: int) -> None:  # noqa: ARG002

@@ -25,7 +25,6 @@ from gateway.cluster.consensus.strategy import (
     Load,
     Members,
     NodeId,
-    Read,
     Ready,
     Record,
     RequestRejected,
@@ -238,12 +237,7 @@ class Zab:
             self._agenda.send(sender, ReadIndexResponse(self._accepted, message.id, 0))
 
     def _on_read_index_response(self, sender: NodeId, message: ReadIndexResponse, now_ns: int) -> None:  # noqa: ARG002
-        if not self._forwarded_reads.end(message.id):
-            return
-        if message.index:
-            self._agenda.reads.append(Read(message.id, message.index))
-        else:
-            self._reject(message.id, "the leader cannot serve the read now")
+        self._forwarded_reads.complete(message.id, message.index, self._agenda, self._reject)
 
     # Time
 
@@ -258,7 +252,7 @@ class Zab:
 
     def tick(self, now_ns: int) -> None:
         """As `Strategy.tick`."""
-        self._expire_reads(now_ns)
+        self._forwarded_reads.expire(now_ns, self._reject)
         if self._election is not None:
             self._election.tick(now_ns)
             self._check_elected(now_ns)
@@ -292,7 +286,7 @@ class Zab:
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.read_index`."""
         too_many = f"{self._settings.reads_max} reads are already pending"
-        self._expire_reads(now_ns)
+        self._forwarded_reads.expire(now_ns, self._reject)
         if self._leader is not None:
             if not self._leader.read(id, self._id):
                 self._reject(id, too_many)
@@ -302,10 +296,6 @@ class Zab:
             self._reject(id, too_many)
         else:
             self._agenda.send(self._leader_id, ReadIndexRequest(self._accepted, id))
-
-    def _expire_reads(self, now_ns: int) -> None:
-        for id_ in self._forwarded_reads.expired(now_ns):
-            self._reject(id_, "the leader did not respond")
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.reconfigure`."""
@@ -346,11 +336,7 @@ class Zab:
             return
         replicated_log = self._log_state
         self._leader_contact_ns = now_ns
-        if snapshot.index > replicated_log.committed:
-            if replicated_log.view.term_of(snapshot.index) == snapshot.term:
-                replicated_log.committed = snapshot.index
-            else:
-                replicated_log.replace(snapshot)
+        replicated_log.merge_snapshot(snapshot)
         self._agenda.send_when_durable(sender, Ack(term, replicated_log.committed, 0))
 
     def entries_loaded(self, load: Load, entries: Sequence[Record], now_ns: int) -> None:  # noqa: ARG002
