@@ -9,8 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import Details
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
+from gateway.cluster.storage.entries import Details, digests_of
 from gateway.cluster.storage.sites.changes.records import Content, digest_of
 from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
@@ -53,8 +52,4 @@ def conflicting_chunks(copy: StoreCopy) -> set[bytes]:
     """Return the digests of the chunks that conflicting objects use."""
     stored = [item.value for _, item in copy.range(_DETAILS, end_of(_DETAILS)) if item.value]
     manifests = [msgspec.msgpack.decode(details, type=Details).manifest for details in stored]
-    return {
-        manifest.chunks[first : first + DIGEST_BYTES]
-        for manifest in filter(None, manifests)
-        for first in range(0, len(manifest.chunks), DIGEST_BYTES)
-    }
+    return {digest for manifest in filter(None, manifests) for digest in digests_of(manifest.chunks)}

@@ -9,7 +9,7 @@ import asyncio
 import logging
 from bisect import bisect_left, bisect_right
 from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from operator import attrgetter
 from typing import Final
@@ -197,6 +197,12 @@ class StoreCopy:
             if changes:
                 is_heartbeat_due = False
                 yield Update(after, changes)
+
+    async def wait_for_update(self, first: bytes, end: bytes, *, from_revision: int | None = None) -> None:
+        """Wait until a key in the range may have changed, or a heartbeat is due. See `subscribe`."""
+        async with aclosing(self.subscribe(first, end, from_revision=from_revision)) as updates:
+            with suppress(Compacted):
+                await anext(updates)
 
     def _next(self, after: int) -> Update | None:
         """Return the first update after revision `after`, or None.

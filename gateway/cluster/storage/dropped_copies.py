@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from typing import Final
 
 from gateway.cluster.keyvalue.evicted_copies import COPIES, PREFIXES, PREFIXES_END, WANTED, evicted_prefixes
@@ -91,10 +91,7 @@ class DroppedCopies:
                         if copy.get(WANTED + prefix) is None:
                             with suppress(NoAnswer):  # retried in the next iteration
                                 await self._engine.change(Put(WANTED + prefix, b""))
-                    updates = copy.subscribe(PREFIXES, PREFIXES_END, from_revision=seen + 1)
-                    async with aclosing(updates):
-                        with suppress(Compacted):
-                            await anext(updates)
+                    await copy.wait_for_update(PREFIXES, PREFIXES_END, from_revision=seen + 1)
         except TimeoutError:
             text = (
                 f"{reason}, and it was not fetched within {FETCH_TIMEOUT_S:g} s: try again, or send the "

@@ -6,7 +6,7 @@ internal key in the same transaction, and is valid only while both keys have the
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
 
 import msgspec
@@ -24,6 +24,7 @@ MEMBERS: Final = INTERNAL_PREFIX + b"members/"  # the address of each member's s
 # Beyond: The request is rejected as `Invalid`. Store it as an object.
 VALUE_BYTES_MAX: Final = 256 << 10  # larger data must be stored as an object
 CHUNK_BYTES: Final = 1 << 20
+DIGEST_BYTES: Final = 32
 
 
 class Time(msgspec.Struct, frozen=True, array_like=True, tag="t"):
@@ -69,6 +70,11 @@ class Version(msgspec.Struct, frozen=True, array_like=True):
 
     created: int  # revision at which the key was created
     details: Details
+
+
+def digests_of(chunks: bytes) -> Iterator[bytes]:
+    """Iterate in order over concatenated digests, such as a manifest's `chunks`."""
+    return (chunks[at : at + DIGEST_BYTES] for at in range(0, len(chunks), DIGEST_BYTES))
 
 
 def version_key(key: bytes, revision: int) -> bytes:

@@ -16,7 +16,6 @@ from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 from gateway.disk.free_space import check_free_space
 
-DIGEST_BYTES: Final = 32
 FOLDERS: Final = 256  # one per value of the digest's first byte
 _TEMPORARY_SUFFIX: Final = (
     ".new"  # suffix of a randomly named temporary file, used until the chunk is durable

@@ -10,12 +10,11 @@ import msgspec
 
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine, NoAnswer, SessionEndedError, WriteIdentity
-from gateway.cluster.storage.entries import CHUNK_BYTES, DETAILS, Details, Manifest, object_line
+from gateway.cluster.storage.entries import CHUNK_BYTES, DETAILS, DIGEST_BYTES, Details, Manifest, object_line
 from gateway.cluster.storage.entry_messages import content_type_of, encode_key, parse_labels
 from gateway.cluster.storage.errors import Failure, invalid
 from gateway.cluster.storage.generated.error_pb2 import REASON_CHANGED, REASON_NOT_FOUND
 from gateway.cluster.storage.generated.object_service_pb2 import ChunkReceipt, CommitRequest
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
 from gateway.cluster.storage.objects.receipts import ReceiptSigner
 from gateway.cluster.storage.objects.replicas import Replicas
 from gateway.cluster.storage.objects.retention import Retention, fits

@@ -10,7 +10,8 @@ from typing import Any, Final
 
 import grpc
 
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES, digest_of
+from gateway.cluster.storage.entries import DIGEST_BYTES, digests_of
+from gateway.cluster.storage.objects.chunk_files import digest_of
 from gateway.cluster.storage.objects.disk import ChunkDisk
 from gateway.cluster.storage.objects.members import PROOF, SERVICE, proof
 from gateway.cluster.storage.shared_keys import SharedKey
@@ -100,6 +101,6 @@ async def _presence_response(
     request: bytes, lookup: Callable[[Sequence[bytes]], Awaitable[set[bytes]]]
 ) -> bytes:
     """Return one byte per digest in the request: 1 if the chunk is present, otherwise 0."""
-    digests = [request[at : at + DIGEST_BYTES] for at in range(0, len(request), DIGEST_BYTES)]
+    digests = list(digests_of(request))
     present = await lookup(digests)
     return bytes(digest in present for digest in digests)

@@ -12,13 +12,12 @@ from gateway.cluster.keyvalue.rejections import WriteDeniedError
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
-from gateway.cluster.storage.entries import CHUNK_BYTES, Details, Manifest
+from gateway.cluster.storage.entries import CHUNK_BYTES, DIGEST_BYTES, Details, Manifest
 from gateway.cluster.storage.entry_messages import build_entry, encode_key
 from gateway.cluster.storage.errors import Failure, invalid
 from gateway.cluster.storage.generated import object_service_pb2 as messages
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL, REASON_NOT_FOUND, REASON_UNAVAILABLE
 from gateway.cluster.storage.new_rules import wait_for_guards
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
 from gateway.cluster.storage.objects.commits import Commits
 from gateway.cluster.storage.objects.pending_chunks import PendingChunks
 from gateway.cluster.storage.objects.receipts import ReceiptSigner

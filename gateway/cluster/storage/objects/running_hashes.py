@@ -5,7 +5,8 @@ from __future__ import annotations
 import hashlib
 from typing import Final
 
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES, digest_of
+from gateway.cluster.storage.entries import DIGEST_BYTES
+from gateway.cluster.storage.objects.chunk_files import digest_of
 
 UPLOADS_MAX: Final = 100  # number of uploads tracked; for older ones the commit reads the chunks again
 

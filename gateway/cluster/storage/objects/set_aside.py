@@ -12,8 +12,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import INTERNAL_PREFIX, Details
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
+from gateway.cluster.storage.entries import INTERNAL_PREFIX, Details, digests_of
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.wire.files import FileReference
@@ -62,8 +61,4 @@ def iter_set_aside(copy: StoreCopy) -> Iterator[tuple[bytes, SetAside]]:
 def set_aside_chunks(copy: StoreCopy) -> set[bytes]:
     """Return the digests of the chunks that set-aside objects use."""
     manifests = [write.decoded_details().manifest for _, write in iter_set_aside(copy)]
-    return {
-        manifest.chunks[first : first + DIGEST_BYTES]
-        for manifest in filter(None, manifests)
-        for first in range(0, len(manifest.chunks), DIGEST_BYTES)
-    }
+    return {digest for manifest in filter(None, manifests) for digest in digests_of(manifest.chunks)}

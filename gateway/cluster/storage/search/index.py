@@ -18,12 +18,14 @@ import msgspec
 
 from gateway.cluster.storage.entries import (
     DETAILS,
+    DIGEST_BYTES,
     INTERNAL_PREFIX,
     VERSIONS,
     Details,
     LabelValue,
     Time,
     Version,
+    digests_of,
     quota_bytes,
     split_version_key,
     version_key,
@@ -35,7 +37,6 @@ from gateway.core.poison import failure_reason
 from gateway.disk.database import open_database, storage_errors, transaction
 from gateway.disk.sql_batches import BATCH_ROWS, batches, insert_rows, pad_values, placeholders
 
-DIGEST_BYTES: Final = 32
 TEXT, NUMBER, TRUTH, TIME, NO_NUMBER = range(1, 6)
 """Types of label values, in sort order. Only values of the same type are compared."""
 _INTEGER_MAX: Final = (1 << 63) - 1
@@ -427,8 +428,3 @@ def _time_column(ns: int) -> bytes | int | float:
 def _bounds(folders: range) -> tuple[bytes, bytes]:
     end = bytes((folders.stop,)) if folders.stop < 256 else b"\xff" * (DIGEST_BYTES + 1)
     return bytes((folders.start,)), end
-
-
-def digests_of(chunks: bytes) -> Iterator[bytes]:
-    """Iterate over the digests in a manifest's `chunks`, in order."""
-    return (chunks[at : at + DIGEST_BYTES] for at in range(0, len(chunks), DIGEST_BYTES))

@@ -10,13 +10,12 @@ import contextlib
 import logging
 import secrets
 from collections.abc import Awaitable, Callable
-from contextlib import aclosing
 from typing import Final
 
 import msgspec
 
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.engine import Compacted, Engine
+from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.ports import SITES, AgentResponse
 from gateway.cluster.wire.commands import Delete, Put
@@ -52,10 +51,7 @@ async def send_to_agent(engine: Engine, copy: StoreCopy, request: OperatorReques
         async with asyncio.timeout(REQUEST_TIMEOUT_S):
             await copy.wait_for_revision(put.revision)
             while (item := copy.get(key)) is None:
-                updates = copy.subscribe(key, key + b"\x00")
-                async with aclosing(updates):
-                    with contextlib.suppress(Compacted):
-                        await anext(updates)
+                await copy.wait_for_update(key, key + b"\x00")
     except TimeoutError:
         raise GatewayError(f"no response from the site agent within {REQUEST_TIMEOUT_S:g} s") from None
     finally:
@@ -97,7 +93,4 @@ async def serve_operator_requests(store: AgentStore, reply: Reply) -> None:
                     seen.add(key)
                     request = msgspec.msgpack.decode(item.value, type=OperatorRequest)
                     tasks.create_task(respond(key, request))
-            updates = copy.subscribe(REQUESTS, REQUESTS[:-1] + b"0")
-            async with aclosing(updates):
-                with contextlib.suppress(Compacted):
-                    await anext(updates)
+            await copy.wait_for_update(REQUESTS, REQUESTS[:-1] + b"0")

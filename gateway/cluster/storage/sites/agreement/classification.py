@@ -17,8 +17,7 @@ from gateway.cluster.replication.classifier import SEARCHED_BYTES_MAX, PatternCl
 from gateway.cluster.settings.send_config import SendByClass
 from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.engine import NoAnswer
-from gateway.cluster.storage.entries import DETAILS, Details, ValueClass
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
+from gateway.cluster.storage.entries import DETAILS, DIGEST_BYTES, Details, ValueClass
 from gateway.cluster.storage.sites.agreement.records import changed_keys, format_key
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.agreement.write_plan import WritePlan

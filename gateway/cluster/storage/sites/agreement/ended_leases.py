@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Container, Iterator, Sequence
-from contextlib import aclosing, suppress
 from typing import Final, TypeAlias
 
 import msgspec
@@ -22,7 +21,7 @@ from gateway.cluster.keyvalue.rejections import KEPT
 from gateway.cluster.keyvalue.write_requests import is_for_agent
 from gateway.cluster.rule_guards import LEADS
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer
+from gateway.cluster.storage.engine import Engine, NoAnswer
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.agreement.leads import Leads
@@ -75,9 +74,7 @@ class EndedLeases:
                         "cannot delete the keys of an ended lease, will retry", extra={"reason": str(error)}
                     )
             # An empty update arrives every two seconds, which retries whatever is left.
-            async with aclosing(copy.subscribe(ENDING, end_of(ENDING), from_revision=seen + 1)) as updates:
-                with suppress(Compacted):
-                    await anext(updates)
+            await copy.wait_for_update(ENDING, end_of(ENDING), from_revision=seen + 1)
 
     async def _detach(self) -> None:
         copy = self._store.copy

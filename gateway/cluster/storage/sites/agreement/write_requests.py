@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
 
@@ -20,7 +19,6 @@ from gateway.cluster.keyvalue.write_requests import (
     returned_response,
 )
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.wire.changes import end_of
@@ -58,10 +56,7 @@ class WriteRequestProcessor:
                     if key not in self._in_progress and len(self._in_progress) < CONCURRENT_WRITES_MAX:
                         self._in_progress.add(key)
                         tasks.create_task(self._process(key))
-                updates = copy.subscribe(WRITE_REQUESTS, end_of(WRITE_REQUESTS), from_revision=seen + 1)
-                async with aclosing(updates):
-                    with suppress(Compacted):
-                        await anext(updates)
+                await copy.wait_for_update(WRITE_REQUESTS, end_of(WRITE_REQUESTS), from_revision=seen + 1)
 
     async def _process(self, key: bytes) -> None:
         copy, name = self._store.copy, key[len(WRITE_REQUESTS) :]
@@ -114,9 +109,7 @@ async def wait_for_response(
     key = WRITE_RESPONSES + name
     while True:
         while (item := copy.get(key)) is None:
-            async with aclosing(copy.subscribe(key, key + b"\x00")) as updates:
-                with suppress(Compacted):
-                    await anext(updates)
+            await copy.wait_for_update(key, key + b"\x00")
         response = decode_response(item.value)
         if not response.is_returned:
             return response, item.changed

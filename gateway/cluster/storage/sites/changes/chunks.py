@@ -8,8 +8,8 @@ from typing import ClassVar, Final, Protocol
 
 import msgspec
 
-from gateway.cluster.storage.entries import Details
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES, digest_of
+from gateway.cluster.storage.entries import Details, digests_of
+from gateway.cluster.storage.objects.chunk_files import digest_of
 from gateway.cluster.storage.sites.changes.files import FileStore, FileTransfer, file_of
 from gateway.cluster.storage.sites.changes.records import Content, has_content
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteRequest, Urgency
@@ -106,7 +106,7 @@ class ChunkExchange:
             response = await self._lines.request(
                 site, Lacks(batch), urgency=urgency, within_s=CHUNK_TIMEOUT_S
             )
-            missing += _split(response.digests)
+            missing += digests_of(response.digests)
         return missing
 
     async def without_content(
@@ -142,7 +142,7 @@ class ChunkExchange:
 
     async def handle_lacks(self, _site: str, request: Lacks) -> MissingChunks:
         """Handle a `Lacks` request."""
-        digests = list(_split(request.digests))
+        digests = list(digests_of(request.digests))
         missing = await self._chunks.claim(digests)
         return MissingChunks(b"".join(digest for digest in digests if digest in missing))
 
@@ -160,7 +160,7 @@ def chunks_of(content: Content) -> Iterator[bytes]:
     """Yield the digests of an object's chunks. Yields nothing for a plain value."""
     details = _object_details(content)
     if details is not None and details.manifest is not None:
-        yield from _split(details.manifest.chunks)
+        yield from digests_of(details.manifest.chunks)
 
 
 def locked_until_ms(content: Content) -> int:
@@ -172,8 +172,3 @@ def locked_until_ms(content: Content) -> int:
 def _object_details(content: Content) -> Details | None:
     is_object = content.value is not None and content.value.startswith(b"object of ") and content.details
     return _details(content.details) if is_object else None
-
-
-def _split(digests: bytes) -> Iterator[bytes]:
-    for at in range(0, len(digests), DIGEST_BYTES):
-        yield digests[at : at + DIGEST_BYTES]

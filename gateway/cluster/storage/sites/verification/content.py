@@ -6,8 +6,7 @@ import hashlib
 from typing import Final, Protocol
 
 from gateway.cluster.storage.engine import NoAnswer
-from gateway.cluster.storage.entries import Details, Manifest
-from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
+from gateway.cluster.storage.entries import Details, Manifest, digests_of
 from gateway.cluster.storage.objects.object_service import FileReader
 from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference
 
@@ -36,9 +35,9 @@ class ContentCheck:
 
     async def _has_object(self, manifest: Manifest) -> bool:
         size, is_complete = 0, True
-        for start in range(0, len(manifest.chunks), DIGEST_BYTES):
+        for digest in digests_of(manifest.chunks):
             # Continue after a bad chunk: reading marks each damaged one, so that a repair replaces it.
-            data = await self._chunks.read(manifest.chunks[start : start + DIGEST_BYTES])
+            data = await self._chunks.read(digest)
             is_complete = is_complete and data is not None
             size += len(data or b"")
         return is_complete and size == manifest.size
