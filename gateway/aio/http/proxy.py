@@ -87,13 +87,8 @@ class ProxyOpener:
         """Do nothing: this opener holds no resources."""
 
     async def _connect(self) -> socket.socket:
-        *others, last = await self._lookup.addresses()
-        for address in others:
-            try:
-                return await _connect_socket(address, self._proxy.address.port)
-            except OSError:  # if all fail, the last address's error is raised
-                continue
-        return await _connect_socket(last, self._proxy.address.port)
+        port = self._proxy.address.port
+        return await self._lookup.try_addresses(lambda address: _connect_socket(address, port))
 
 
 def open_tunnel(

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import Final
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
 
 from gateway.aio.environment import current_environment
 from gateway.aio.tasks.blocking_call import BlockingCall
+
+T = TypeVar("T")
 
 
 class Lookup:
@@ -30,6 +33,16 @@ class Lookup:
         Cancelling the wait leaves the lookup running, and the next call gets its result.
         """
         return [self._host] if self._is_address else await self._call.result()
+
+    async def try_addresses(self, connect: Callable[[str], Awaitable[T]]) -> T:
+        """Call `connect` with each address in order, and return the first result. Raises `OSError`."""
+        *others, last = await self.addresses()
+        for address in others:
+            try:
+                return await connect(address)
+            except OSError:  # if all fail, the last address's error is raised
+                continue
+        return await connect(last)
 
     def _look_up(self) -> list[str]:
         try:

@@ -39,13 +39,7 @@ class TcpOpener:
 
     async def open(self, new_pump: Callable[[], ReceiverT]) -> ReceiverT:
         """Try the host's addresses in order until one connects. Raises `OSError`, including TLS errors."""
-        *others, last = await self._lookup.addresses()
-        for address in others:
-            try:
-                return await self._connect(new_pump(), address)
-            except OSError:  # if all fail, the last address's error is raised
-                continue
-        return await self._connect(new_pump(), last)
+        return await self._lookup.try_addresses(lambda address: self._connect(new_pump(), address))
 
     def release(self) -> None:
         """Do nothing: this opener holds no resources."""

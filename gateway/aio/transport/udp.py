@@ -52,18 +52,12 @@ class UdpOpener:
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
         """Connect a socket to the first address that has a route. Raises `OSError`."""
-        *others, last = await self._lookup.addresses()
-        for address in others:
-            try:
-                return self._connect(new_pump(), address)
-            except OSError:  # if all fail, the last address's error is raised
-                continue
-        return self._connect(new_pump(), last)
+        return await self._lookup.try_addresses(lambda address: self._connect(new_pump(), address))
 
     def release(self) -> None:
         """Do nothing: this opener holds no resources."""
 
-    def _connect(self, pump: Pump, address: str) -> Pump:
+    async def _connect(self, pump: Pump, address: str) -> Pump:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
