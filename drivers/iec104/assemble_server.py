@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, TypeAlias
 
 import msgspec
 
 from drivers.iec104.server_link import Iec104Exposed, Iec104Exposure, Iec104ServerLink
-from drivers.iec104.serving.centre import Client
 from drivers.iec104.serving.requests import Policy, ServerState
 from drivers.iec104.serving.served import (
     Send,
@@ -22,7 +21,7 @@ from drivers.iec104.serving.served import (
 from drivers.iec104.serving.server import Iec104Server
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
-from gateway.aio.server.listener import Connection, EvictionPolicy, Limits, Listener, Medium
+from gateway.aio.server.listener import EvictionPolicy, Limits, Listener, Medium
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
@@ -145,27 +144,16 @@ def make_server(
         select_ns=model.select_timeout_ns,
         cyclic_ns=model.cyclic_ns,
         background_ns=model.background_ns,
-        listener=lambda accept: _listener(name, model, parts.tls, clock, limits, accept),
-    )
-
-
-def _listener(
-    name: str,
-    model: Iec104ServerLink,
-    tls: ssl.SSLContext | None,
-    clock: Clock,
-    limits: Limits,
-    accept: Callable[[Connection], Client | str],
-) -> Listener:
-    return Listener(
-        name,
-        model.listen.host,
-        model.listen.port,
-        accept=accept,
-        clock=clock,
-        over=Medium.TCP if tls is None else Medium.TLS,
-        tls=tls,
-        limits=limits,
+        listener=lambda accept: Listener(
+            name,
+            model.listen.host,
+            model.listen.port,
+            accept=accept,
+            clock=clock,
+            over=Medium.TCP if parts.tls is None else Medium.TLS,
+            tls=parts.tls,
+            limits=limits,
+        ),
     )
 
 

@@ -23,7 +23,7 @@ from drivers.dnp3.wire.channel import ChannelSettings
 from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
-from gateway.aio.server.listener import EvictionPolicy, Limits, Listener
+from gateway.aio.server.listener import EvictionPolicy, Limits
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
@@ -38,7 +38,7 @@ from gateway.kit.simulate.simulated_values import (
     integer_limits,
 )
 from gateway.kit.simulate.site import SimulatedSite
-from gateway.kit.simulate.stations import serve_stations
+from gateway.kit.simulate.stations import listener_factory, serve_stations
 
 _VALUE_LIMITS: Final = {  # value limits by point type; others are floats
     "bi": ValueLimits(shape=ValueShape.SWITCH),
@@ -83,14 +83,7 @@ def make(
         channel=ChannelSettings(link=link_settings(model)),
         is_stream=True,
         clock=clock,
-        listener=lambda accept: Listener(
-            spec.name,
-            listen.host,
-            listen.port,
-            accept=accept,
-            clock=clock,
-            limits=Limits(full=EvictionPolicy.DROP_IDLE),
-        ),
+        listener=listener_factory(spec.name, listen, clock, Limits(full=EvictionPolicy.DROP_IDLE)),
     )
     server.admit(
         _master(device, data[device.name], layouts[device.name], server, values, model.local)

@@ -17,7 +17,7 @@ from drivers.iec104.serving.server import Iec104Server
 from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
-from gateway.aio.server.listener import Limits, Listener
+from gateway.aio.server.listener import Limits
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
@@ -32,7 +32,7 @@ from gateway.kit.simulate.simulated_values import (
     integer_limits,
 )
 from gateway.kit.simulate.site import SimulatedSite
-from gateway.kit.simulate.stations import serve_stations
+from gateway.kit.simulate.stations import listener_factory, serve_stations
 
 # the most recently started client receives the events
 ANY_ADDRESS: Final = (ip_network("0.0.0.0/0"), ip_network("::/0"))
@@ -100,14 +100,7 @@ def make(
         select_ns=SELECT_NS,
         cyclic_ns=BACKGROUND_NS,
         background_ns=BACKGROUND_NS,
-        listener=lambda accept: Listener(
-            spec.name,
-            listen.host,
-            listen.port,
-            accept=accept,
-            clock=clock,
-            limits=Limits(connections_max=64),
-        ),
+        listener=listener_factory(spec.name, listen, clock, Limits(connections_max=64)),
     )
     return server, values, ", ".join(map(str, state.stations))
 

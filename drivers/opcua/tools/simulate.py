@@ -22,7 +22,7 @@ from drivers.opcua.security.security_policies import POLICIES
 from drivers.opcua.server import OpcUaServer
 from drivers.opcua.tools.simulated_nodes import SimulatedNodes
 from drivers.opcua.wire.security import SecurityMode
-from gateway.aio.server.listener import Limits, Listener
+from gateway.aio.server.listener import Limits
 from gateway.api.users.store import Role, normalise_name
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
@@ -37,7 +37,7 @@ from gateway.kit.simulate.simulated_values import (
     integer_limits,
 )
 from gateway.kit.simulate.site import SimulatedSite
-from gateway.kit.simulate.stations import serve_stations
+from gateway.kit.simulate.stations import listener_factory, serve_stations
 
 FOLDER: Final = Path("opcua-simulator")
 """Folder for the servers' certificates.
@@ -125,14 +125,7 @@ def make(
         ),
         launch=values.launch,
         clock=clock,
-        listener=lambda accept: Listener(
-            spec.name,
-            listen.host,
-            listen.port,
-            accept=accept,
-            clock=clock,
-            limits=Limits(connections_max=64),
-        ),
+        listener=listener_factory(spec.name, listen, clock, Limits(connections_max=64)),
     )
     server.set_authentication(CertificateFolder(folder / spec.name, trusts_anybody=True), AllowAllUsers())
     return server, values, ", ".join(layout.device for layout in layouts)

@@ -15,6 +15,7 @@ from gateway.aio.host.logs import set_up_logs
 from gateway.aio.host.loop import run as run_loop
 from gateway.aio.host.process import on_stop_signal
 from gateway.aio.host.stdin_lines import on_lines
+from gateway.aio.server.listener import Accept, Limits, Listener
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.load import load
 from gateway.config.parsing.scalars import choice
@@ -49,6 +50,11 @@ class Stations(msgspec.Struct, frozen=True):
     server: Server
     values: SimulatedValues
     names: str
+
+
+def listener_factory(name: str, at: HostPort, clock: Clock, limits: Limits) -> Callable[[Accept], Listener]:
+    """Return the function with which a simulated server creates its TCP listener."""
+    return lambda accept: Listener(name, at.host, at.port, accept=accept, clock=clock, limits=limits)
 
 
 def run_stations(
