@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json
+from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, objects_in, read_json
 
 TYPE: Final = "ImagingStudy"
 GROWING_ELEMENTS: Final = frozenset({"series", "modality", "numberOfSeries", "numberOfInstances"})
@@ -20,12 +20,12 @@ _PATIENT: Final = re.compile(r"(?:^|/)(Patient/[^/]+)(?:/_history/[^/]+)?$")
 
 def is_study_with_series(resource: Mapping[str, Any]) -> bool:
     """Return whether a resource is an ImagingStudy that lists at least one series."""
-    return resource.get("resourceType") == TYPE and bool(_objects(resource.get("series")))
+    return resource.get("resourceType") == TYPE and bool(objects_in(resource, "series"))
 
 
 def study_uid(resource: Mapping[str, Any]) -> str:
     """Return the Study Instance UID as written in the identifier (`urn:oid:1.2.3`), or an empty string."""
-    for identifier in _objects(resource.get("identifier")):
+    for identifier in objects_in(resource, "identifier"):
         if identifier.get("system") == UID_SYSTEM and isinstance(identifier.get("value"), str):
             return str(identifier["value"])
     return ""
@@ -40,13 +40,13 @@ def merge_studies(stored: Mapping[str, Any], *others: Mapping[str, Any]) -> Reso
     instances: dict[str, dict[str, Mapping[str, Any]]] = {}  # keyed by series, then by instance
     modalities: dict[tuple[object, object], Mapping[str, Any]] = {}
     for study in (stored, *others):
-        for item in _objects(study.get("series")):
+        for item in objects_in(study, "series"):
             key = _key(item)
             series.setdefault(key, dict(item))
             series_instances = instances.setdefault(key, {})
-            for instance in _objects(item.get("instance")):
+            for instance in objects_in(item, "instance"):
                 series_instances.setdefault(_key(instance), instance)
-        for item in _objects(study.get("modality")):
+        for item in objects_in(study, "modality"):
             modalities.setdefault((item.get("system"), item.get("code")), item)
     for key, item in series.items():
         if instances[key]:
@@ -78,7 +78,7 @@ def subject_at_server(study: Mapping[str, Any], entries: Sequence[Any], response
     """
     subject = subject_of(study)
     try:
-        results = _objects(read_json(response).get("entry"))
+        results = objects_in(read_json(response), "entry")
     except UnreadableResourceError:
         return subject
     for entry, result in zip(entries, results if len(results) == len(entries) else (), strict=False):
@@ -100,8 +100,8 @@ def belongs_to_other_patient(stored_study: Mapping[str, Any], subject: str) -> b
 def _uids(study: Mapping[str, Any]) -> set[tuple[str, str]]:
     return {
         (_key(series), key)
-        for series in _objects(study.get("series"))
-        for key in ("", *map(_key, _objects(series.get("instance"))))
+        for series in objects_in(study, "series")
+        for key in ("", *map(_key, objects_in(series, "instance")))
     }
 
 
@@ -112,7 +112,3 @@ def _key(item: Mapping[str, Any]) -> str:
 def _count(item: Mapping[str, Any], name: str = "numberOfInstances") -> int:
     count = item.get(name)
     return count if isinstance(count, int) else 0
-
-
-def _objects(listed: object) -> list[Mapping[str, Any]]:
-    return [item for item in listed if isinstance(item, dict)] if isinstance(listed, list) else []

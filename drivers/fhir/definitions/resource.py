@@ -104,6 +104,12 @@ def _is_too_deep(resource: Resource) -> bool:
     return True
 
 
+def objects_in(resource: Mapping[str, Any], key: str) -> list[Resource]:
+    """Return the JSON objects of a repeating element, or none if the element is not a list."""
+    listed = resource.get(key)
+    return [item for item in listed if isinstance(item, dict)] if isinstance(listed, list) else []
+
+
 def write_json(resource: Mapping[str, Any]) -> bytes:
     """Serialise a resource as compact JSON, preserving all digits of its numbers."""
     return _encode(resource)

@@ -158,7 +158,7 @@ class ValueSets:
 
     def _concepts(self, system: str) -> Mapping[str, Mapping[str, Any]]:
         definition = self._definitions.resource(system) or {}
-        return {concept["code"]: concept for concept in _walk_concepts(definition.get("concept", ()))}
+        return {concept["code"]: concept for concept in _walk_concepts(definition, "concept")}
 
     def _find(self, canonical: str, depth: int) -> ValueSet | None:
         if canonical not in self._value_sets:
@@ -263,13 +263,13 @@ def _any(results: Iterable[bool | None]) -> bool | None:
     return True if True in values else None if None in values else False
 
 
-def _walk_concepts(concepts: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
-    """Yield these concepts and all their descendants."""
-    waiting = list(concepts)
+def _walk_concepts(parent: Mapping[str, Any], key: str) -> Iterator[Mapping[str, Any]]:
+    """Yield the concepts under `key` and all their descendants."""
+    waiting = list(parent.get(key, ()))
     while waiting:
         concept = waiting.pop()
         yield concept
-        waiting += concept.get("concept", ())
+        waiting += concept.get(key, ())
 
 
 def _descendants(concepts: Mapping[str, Mapping[str, Any]], top: str) -> frozenset[str]:
@@ -304,20 +304,12 @@ def _from_expansion(expansion: Mapping[str, Any] | None) -> ValueSet | None:
         return None
     codes: dict[str, set[str]] = {}
     count = 0
-    for item in _contains(expansion):
+    for item in _walk_concepts(expansion, "contains"):
         count += 1
         if "code" in item and not item.get("abstract"):
             codes.setdefault(item.get("system", ""), set()).add(item["code"])
     is_complete = expansion.get("total", count) <= count and not expansion.get("extension")
     return ValueSet(codes, {} if is_complete else dict.fromkeys(codes, undetermined))
-
-
-def _contains(expansion: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    waiting = list(expansion.get("contains", ()))
-    while waiting:
-        item = waiting.pop()
-        yield item
-        waiting += item.get("contains", ())
 
 
 def _union(parts: Iterable[ValueSet]) -> ValueSet:

@@ -7,7 +7,7 @@ from urllib.parse import unquote
 
 from msgspec.structs import replace
 
-from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.definitions.resource import Resource, objects_in
 from drivers.fhir.rest.resources import value_query
 from drivers.fhir.results.numbers import Number, as_identifier, has_authority, kind_of
 from drivers.fhir.updates.instructions import Entry, condition_of, update_instructions
@@ -69,7 +69,7 @@ async def condition_for_number(number: Number, server: ServerState, patient: Res
     for record in await server.search("Patient", value_query("identifier", ours.value)):
         named = [
             (theirs, stored)
-            for stored in _items(record, "identifier")
+            for stored in objects_in(record, "identifier")
             if (theirs := _typed(stored)).authority == ours.authority and theirs.value == ours.value
         ]
         is_same = bool(named) and all(ours.compare(theirs) is Match.SAME for theirs, _ in named)
@@ -110,7 +110,7 @@ async def _require_certain_merge(
 
 
 def _identity(patient: Resource) -> PatientIdentity:
-    return PatientIdentity(tuple(map(_typed, _items(patient, "identifier"))))
+    return PatientIdentity(tuple(map(_typed, objects_in(patient, "identifier"))))
 
 
 def _typed(number: Number) -> Identifier:
@@ -173,7 +173,7 @@ def _is_other_person(incoming: Resource, stored: Resource) -> bool:
 
 def _names(patient: Resource) -> set[str]:
     return {
-        f"{name.get('family')} {name.get('given', [])[:1]}".casefold() for name in _items(patient, "name")
+        f"{name.get('family')} {name.get('given', [])[:1]}".casefold() for name in objects_in(patient, "name")
     }
 
 
@@ -186,14 +186,14 @@ def _inheriting(entry: Entry, prior: Resource) -> Entry:
     )
     inherited.get("meta", {}).pop("source", None)  # without event times, the current time does not matter
     resource = merge_resource(inherited, entry["resource"], update_instructions(entry), now_s=0)
-    new_identifiers = _items(entry["resource"], "identifier")
+    new_identifiers = objects_in(entry["resource"], "identifier")
     resource.get("identifier", []).sort(key=lambda identifier: identifier not in new_identifiers)
     return {**entry, "resource": resource}
 
 
 def _identifier(patient: Resource, condition: str) -> Resource | None:
     """Return the identifier that a condition searches for, or None if the patient does not have it."""
-    for identifier in _items(patient, "identifier"):
+    for identifier in objects_in(patient, "identifier"):
         if unquote(_condition(identifier)) == unquote(condition):
             return identifier
     return None
@@ -201,7 +201,7 @@ def _identifier(patient: Resource, condition: str) -> Resource | None:
 
 def _links(patient: Resource, type_: str) -> dict[Any, Resource]:
     """Return the links of one type by their target."""
-    links = [link for link in _items(patient, "link") if link.get("type") == type_]
+    links = [link for link in objects_in(patient, "link") if link.get("type") == type_]
     return {
         str(link["other"].get("reference")): link for link in links if isinstance(link.get("other"), dict)
     }
@@ -210,8 +210,3 @@ def _links(patient: Resource, type_: str) -> dict[Any, Resource]:
 def _without(entry: Entry, key: str, item: Resource) -> Entry:
     resource = {**entry["resource"], key: [element for element in entry["resource"][key] if element != item]}
     return {**entry, "resource": {name: value for name, value in resource.items() if value != []}}
-
-
-def _items(resource: Resource, key: str) -> list[Resource]:
-    listed = resource.get(key)
-    return [element for element in listed if isinstance(element, dict)] if isinstance(listed, list) else []

@@ -17,23 +17,7 @@ def _exists(call: Invocation) -> Compiled:
     run = call.source.run
     if not call.arguments:
         return of_truth(lambda this, context: bool(run(this, context)))
-    matches, spread = as_predicate(call.on_items(0)), call.spread()
-
-    def exists(this: Items, context: Context) -> bool:
-        undecidable: UndecidableError | None = None
-        for item in spread(run(this, context), context):
-            try:
-                if matches(item, context):
-                    return True
-            except LimitError:
-                raise
-            except UndecidableError as reason:
-                undecidable = reason
-        if undecidable is not None:
-            raise undecidable
-        return False
-
-    return of_truth(exists)
+    return _any_or_all(call, is_all=False)
 
 
 def _empty(call: Invocation) -> Compiled:
@@ -46,23 +30,28 @@ def _not(call: Invocation) -> Compiled:
 
 
 def _all(call: Invocation) -> Compiled:
+    return _any_or_all(call, is_all=True)
+
+
+def _any_or_all(call: Invocation, *, is_all: bool) -> Compiled:
+    """Compile `exists(criteria)` or `all(criteria)`. An undecidable item matters only if no other decides."""
     run, matches, spread = call.source.run, as_predicate(call.on_items(0)), call.spread()
 
-    def every(this: Items, context: Context) -> bool:
+    def decide(this: Items, context: Context) -> bool:
         undecidable: UndecidableError | None = None
         for item in spread(run(this, context), context):
             try:
-                if not matches(item, context):
-                    return False
+                if (not matches(item, context)) is is_all:  # a counterexample for all, a match for exists
+                    return not is_all
             except LimitError:
                 raise
             except UndecidableError as reason:
                 undecidable = reason
         if undecidable is not None:
             raise undecidable
-        return True
+        return is_all
 
-    return of_truth(every)
+    return of_truth(decide)
 
 
 def _quantifier(*, wanted: bool, is_any: bool) -> Function:
