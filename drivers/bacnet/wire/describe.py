@@ -11,6 +11,7 @@ from drivers.bacnet.wire.frames import Address, Bvlc, BvlcMessage, NetworkMessag
 from drivers.bacnet.wire.names import AbortReason, RejectReason, Service, Unconfirmed, name_of
 from drivers.bacnet.wire.values import BitString, ObjectId, Undecodable
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.formatting import first_few
 
 _ITEMS_SHOWN: Final = 4
 _VALUE_CHARACTERS: Final = 60
@@ -80,7 +81,8 @@ def _request(apdu: Apdu) -> str:
         case Service.READ_PROPERTY:
             return str(services.Reference.decode(apdu.data))
         case Service.READ_PROPERTY_MULTIPLE:
-            return _some([str(reference) for reference in services.decode_read_multiple(apdu.data)])
+            items = [str(reference) for reference in services.decode_read_multiple(apdu.data)]
+            return first_few(items, _ITEMS_SHOWN)
         case Service.WRITE_PROPERTY:
             write = services.WriteProperty.decode(apdu.data)
             return _results([(write.reference, write.value)]) + (
@@ -109,7 +111,8 @@ def _notification(data: bytes) -> str:
 
 
 def _results(results: Sequence[tuple[services.Reference, services.Result]]) -> str:
-    return _some([f"{reference} = {_value(result)[:_VALUE_CHARACTERS]}" for reference, result in results])
+    items = [f"{reference} = {_value(result)[:_VALUE_CHARACTERS]}" for reference, result in results]
+    return first_few(items, _ITEMS_SHOWN)
 
 
 def _value(value: services.Result) -> str:
@@ -127,8 +130,3 @@ def _value(value: services.Result) -> str:
         case ObjectId() | services.PropertyError():
             return str(value)
     return repr(value)
-
-
-def _some(items: list[str]) -> str:
-    more = len(items) - _ITEMS_SHOWN
-    return ", ".join(items[:_ITEMS_SHOWN]) + (f" and {more} more" if more > 0 else "")

@@ -36,7 +36,7 @@ class Coding:
 
     def split(self, data: bytes, delimiter: bytes, limit: int = -1) -> list[bytes]:
         """Split as `bytes.split` does, but never inside a character."""
-        if self._colliding is None or delimiter not in data or _is_plain(data):
+        if self._colliding is None or delimiter not in data or is_plain_ascii(data):
             return data.split(delimiter, limit)
         masked = self._colliding.sub(lambda match: b"x" * len(match[0]), data)
         parts, start = [], 0
@@ -90,7 +90,7 @@ def declared_coding(header: bytes, delimiters: Delimiters) -> Coding:
         name = fields[17].decode("latin-1") if len(fields) > 17 else ""
         return named_codec(name, delimiters) if name.strip() else None
 
-    if not _is_plain(header):  # an earlier field may contain the separator's byte inside a character
+    if not is_plain_ascii(header):  # an earlier field may contain the separator's byte inside a character
         for codec in _COLLIDING:
             if declared(coding := Coding(codec)) == codec:
                 return coding
@@ -106,5 +106,6 @@ def target_coding(name: str) -> Coding:
     return Coding(codec)
 
 
-def _is_plain(data: bytes) -> bool:
-    return data.isascii() and b"\x1b" not in data
+def is_plain_ascii(data: bytes) -> bool:
+    """Return whether the data is ASCII without escape sequences."""
+    return data.isascii() and b"\x1b" not in data  # ISO 2022 uses seven bits too

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from drivers.hl7.editing.coding import Coding
+from drivers.hl7.editing.coding import Coding, is_plain_ascii
 from drivers.hl7.editing.draft import Hl7Draft
 from drivers.hl7.editing.escapes import recoded
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
@@ -58,7 +58,7 @@ def body_as_utf8(body: bytes, codec: str) -> bytes | None:
     """Convert a body to UTF-8. Return None if it is not valid in `codec`."""
     if codec == "utf-16" and not body.startswith(_WIDE_MARKS):
         codec = "utf-16be"  # RFC 2781, 4.3
-    if _is_plain_ascii(body) and codec not in _WIDE_CODECS:
+    if is_plain_ascii(body) and codec not in _WIDE_CODECS:
         return body
     try:
         text = body.decode(codec)
@@ -121,7 +121,7 @@ def to_utf8(message: bytes) -> bytes:
 
     ASCII and UTF-8 are returned unchanged. Raises `ValueError` without quoting the message.
     """
-    if _is_plain_ascii(message):
+    if is_plain_ascii(message):
         return message
     header = read_header(message)
     codec = named_codec(header.character_set, header.delimiters)
@@ -135,7 +135,3 @@ def to_utf8(message: bytes) -> bytes:
     draft = Hl7Draft(Content.of(message))
     draft.recode(UTF_8)
     return b"".join(draft.finish().chunks())
-
-
-def _is_plain_ascii(data: bytes) -> bool:
-    return data.isascii() and b"\x1b" not in data  # ISO 2022 uses seven bits too
