@@ -159,7 +159,7 @@ class ServerSession:
         """Read integer values such as limits or times, with 0 for each one that the server
         does not provide.
         """
-        values = [None if data.value is None else data.value.value for data in await self.read(nodes)]
+        values = [data.content for data in await self.read(nodes)]
         return [value if isinstance(value, int) else 0 for value in values]
 
     async def read_number(self, node: NodeId) -> int:

@@ -178,7 +178,7 @@ async def _type_names(source: ProbedNodes, browsed: Browsed) -> dict[NodeId, str
     nodes = [*{branch.type: None for branch in browsed.objects.values() if branch.type.namespace}]
     names: dict[NodeId, str] = {}
     for node, data in zip(nodes, await source.read(nodes, attribute=BROWSE_NAME), strict=True):
-        value = None if data.value is None else data.value.value
+        value = data.content
         if isinstance(value, QualifiedName) and value.name:
             names[node] = value.name
     return names

@@ -98,6 +98,11 @@ class DataValue(NamedTuple):
     source_time_ns: int | None = None
     server_time_ns: int | None = None
 
+    @property
+    def content(self) -> Any:
+        """The value inside the variant, or None if there is no variant."""
+        return None if self.value is None else self.value.value
+
 
 class ExtensionObject(NamedTuple):
     """An undecoded structure with its encoding id. `structures.decode_extension` decodes it.

@@ -38,7 +38,7 @@ class DictionaryFinder:
         if description is None:
             return None
         (data,) = await self._source.read([description])
-        name = None if data.value is None else data.value.value
+        name = data.content
         owner = await self._owner(description)
         if not isinstance(name, str) or owner is None:
             return None
@@ -76,7 +76,7 @@ class DictionaryFinder:
     async def _load(self, node: NodeId) -> Dictionary | str:
         if node not in self._parsed:
             (data,) = await self._source.read([node])
-            document = None if data.value is None else data.value.value
+            document = data.content
             if not isinstance(document, bytes):
                 return f"cannot read the server's type dictionary: {name_of(data.status)}"
             try:

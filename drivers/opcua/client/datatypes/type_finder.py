@@ -123,7 +123,7 @@ class TypeFinder:
             (await self._source.read([node], attribute=attribute))[0]
             for attribute in (VALUE, DATA_TYPE, VALUE_RANK)
         ]
-        rank, variant = _content(declared), current.value
+        rank, variant = declared.content, current.value
         rank = rank if isinstance(rank, int) else -1
         is_array = rank >= 0
         if variant is not None and variant.type:
@@ -145,7 +145,7 @@ class TypeFinder:
             if isinstance(structure, str):
                 raise ValueError(f"the server does not describe its type {structure}")
             return NodeType(structure, is_array, max(rank, 0))
-        if not isinstance(type_id := _content(data_type), NodeId):
+        if not isinstance(type_id := data_type.content, NodeId):
             status = name_of(data_type.status)
             raise ValueError(f"cannot read the node's data type: {status}")
         return NodeType(await self.resolve_encoding(type_id), is_array, max(rank, 0))
@@ -173,7 +173,7 @@ class TypeFinder:
         """
         data_type = next(iter(await targets(self._source, encoding, HAS_ENCODING, inverse=True)), None)
         if data_type is None and variable is not None:
-            declared = _content((await self._source.read([variable], attribute=DATA_TYPE))[0])
+            declared = (await self._source.read([variable], attribute=DATA_TYPE))[0].content
             if isinstance(declared, NodeId):
                 data_type = await self._owner_among([declared], encoding)
         if data_type is None:
@@ -313,7 +313,7 @@ class TypeFinder:
 
     async def name_of(self, node: NodeId) -> str:
         """Return the browse name of a node, or else its NodeId as text."""
-        name = _content((await self._source.read([node], attribute=BROWSE_NAME))[0])
+        name = (await self._source.read([node], attribute=BROWSE_NAME))[0].content
         return (name.name if isinstance(name, QualifiedName) else None) or node_text(node)
 
 
@@ -323,13 +323,9 @@ def _standard(encoding: NodeId) -> StructureType | None:
     return None if name is None else standard_type(name)
 
 
-def _content(data: DataValue) -> Any:
-    return None if data.value is None else data.value.value
-
-
 def _definition(data: DataValue) -> Any:
     """Decode a DataTypeDefinition attribute. Return None if it is missing or malformed."""
-    content = _content(data)
+    content = data.content
     try:
         return structures.decode_extension(content) if isinstance(content, ExtensionObject) else content
     except RemoteProtocolError:

@@ -46,7 +46,7 @@ async def read_details(source: Source, variables: Iterable[Variable]) -> Variabl
         if value is not None and value.type:
             types[variable.node] = tag_type(value.type, is_array=value.is_array)
     empty = [variable.node for variable in listed if variable.node not in types]
-    return VariableDetails(_raw_value(names) or [], types | await _declared_types(source, empty), values)
+    return VariableDetails(names.content or [], types | await _declared_types(source, empty), values)
 
 
 async def _declared_types(source: Source, nodes: Sequence[NodeId]) -> dict[NodeId, str]:
@@ -56,7 +56,8 @@ async def _declared_types(source: Source, nodes: Sequence[NodeId]) -> dict[NodeI
     finder, tag_types = TypeFinder(source, {}), dict[NodeId, str]()
     data_types = await source.read(nodes, attribute=DATA_TYPE)
     ranks = await source.read(nodes, attribute=VALUE_RANK)
-    for node, data_type, rank in zip(nodes, map(_raw_value, data_types), map(_raw_value, ranks), strict=True):
+    for node, type_data, rank_data in zip(nodes, data_types, ranks, strict=True):
+        data_type, rank = type_data.content, rank_data.content
         if not isinstance(data_type, NodeId):
             continue
         try:
@@ -75,7 +76,7 @@ async def with_abstract_types(source: Source, details: VariableDetails) -> Varia
     """
     nodes, types, untyped = list(details.types), dict(details.types), set()
     for node, data in zip(nodes, await source.read(nodes, attribute=DATA_TYPE), strict=True):
-        data_type = None if data.value is None else data.value.value
+        data_type = data.content
         if data_type == _NUMBER and types[node] == "int":
             types[node] = "float"
         elif data_type == _BASE_DATA_TYPE:
@@ -89,7 +90,7 @@ def tag_config_keys(variable: Variable, details: VariableDetails) -> dict[str, A
     if kind != "float":
         keys["type"] = kind
     for node in variable.properties.values():
-        property_value = _raw_value(details.values[node])
+        property_value = details.values[node].content
         if isinstance(property_value, ExtensionObject):
             with suppress(RemoteProtocolError):  # a malformed property only loses its own key
                 property_value = structures.decode_extension(property_value)
@@ -121,10 +122,6 @@ def new_tag_keys(variable: Variable, details: VariableDetails) -> dict[str, Any]
 def _without_variables(text: str) -> str:
     """Return a label that a configuration accepts."""
     return text.replace("${", "$ {")
-
-
-def _raw_value(data: DataValue) -> Any:
-    return None if data.value is None else data.value.value
 
 
 def address_text(node: NodeId, uris: Sequence[str]) -> str:
