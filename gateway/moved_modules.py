@@ -730,6 +730,7 @@ MOVED: Final = {
     "gateway.pipeline.plan.wear": "gateway.pipeline.plan.estimates.wear",
     "gateway.pipeline.plan.window_arguments": "gateway.pipeline.plan.calculated.windows",
     "gateway.pipeline.plan.windows": "gateway.pipeline.plan.calculated.windows",
+    "gateway.pipeline.status.software_version": "gateway.aio.host.software_version",
     "gateway.pipeline.translate.command": "gateway.pipeline.translate.commands.command",
     "gateway.pipeline.translate.command_payload": "gateway.pipeline.translate.commands.command_payload",
     "gateway.pipeline.translate.document": "gateway.pipeline.translate.documents.document",

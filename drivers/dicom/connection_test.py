@@ -5,12 +5,17 @@ from __future__ import annotations
 import ssl
 from typing import Final
 
-from drivers.dicom.config import DicomDestination, DicomSource
+from drivers.dicom.config import DicomDestination
 from drivers.dicom.wire.terms import VERIFICATION
 from gateway.aio.connection_steps import client_tls, step_connect, step_listen
 from gateway.aio.tasks.blocking_call import BlockingCall
-from gateway.config.site import Site
-from gateway.core.contracts.connection_test import WAIT_S, Claim, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import (
+    WAIT_S,
+    ConnectionTest,
+    Tester,
+    claim_listener,
+    no_claims,
+)
 from gateway.core.errors import LinkError
 
 
@@ -66,11 +71,7 @@ def _echo(model: DicomDestination, tls: ssl.SSLContext | None) -> bool:
     return True
 
 
-def _port(model: DicomSource, _site: Site) -> list[Claim]:
-    return [Claim.of_wire(f"listen tcp {model.listen}")]
-
-
-SOURCE: Final = Tester(run=_test_source, claims=_port, sends_secrets=False)
+SOURCE: Final = Tester(run=_test_source, claims=claim_listener, sends_secrets=False)
 # An archive at its limit rejects a new association; it does not abort an open one.
 DESTINATION: Final = Tester(
     run=_test_destination, claims=no_claims, peer_keys=("transport", "host", "ca", "cert")

@@ -10,8 +10,7 @@ from drivers.dicomweb.config import DicomWebDestination, DicomWebSource
 from drivers.dicomweb.credentials import destination_credentials, source_credentials
 from gateway.aio.connection_steps import step_connect, step_listen
 from gateway.config.keys.web_client import PEER_KEYS
-from gateway.config.site import Site
-from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import ConnectionTest, Tester, claim_listener, no_claims
 
 
 async def _test_source(test: ConnectionTest) -> None:
@@ -34,9 +33,5 @@ async def _test_destination(test: ConnectionTest) -> None:
     (test.steps.passed if has_worked else test.steps.skipped)(description)
 
 
-def _port(model: DicomWebSource, _site: Site) -> list[Claim]:
-    return [Claim.of_wire(f"listen tcp {model.listen}")]
-
-
-SOURCE: Final = Tester(run=_test_source, claims=_port, sends_secrets=False)
+SOURCE: Final = Tester(run=_test_source, claims=claim_listener, sends_secrets=False)
 DESTINATION: Final = Tester(run=_test_destination, claims=no_claims, peer_keys=PEER_KEYS)

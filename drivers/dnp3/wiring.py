@@ -14,7 +14,7 @@ from gateway.config.keys.networks import NetworkField
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import Model, defaults
 from gateway.config.parsing.scalars import format_choices
-from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host_port
+from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host_port, wrap_in_list
 from gateway.core.errors import Problem
 
 PORT: Final = 20000  # IANA dnp
@@ -49,14 +49,10 @@ def _required_for_serial(value: object, info: ValidationInfo) -> object:
     return value
 
 
-def _networks(value: object) -> object:
-    return value if isinstance(value, list) else [value]
-
-
 AddressField = Annotated[HostPort | None, PlainValidator(_address), WithJsonSchema({"type": "string"})]
 Networks = Annotated[
     list[NetworkField],
-    BeforeValidator(_networks),
+    BeforeValidator(wrap_in_list),
     WithJsonSchema({"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}}]}),
 ]
 

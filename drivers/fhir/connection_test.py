@@ -6,12 +6,17 @@ import contextlib
 import re
 from typing import Final
 
-from drivers.fhir.config import FhirDestination, FhirSource
+from drivers.fhir.config import FhirDestination
 from gateway.aio.connection_steps import certificate_paths, describe_http_status, step_connect, step_listen
 from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.tls import client_context
-from gateway.config.site import Site
-from gateway.core.contracts.connection_test import WAIT_S, Claim, ConnectionTest, Tester, no_claims
+from gateway.core.contracts.connection_test import (
+    WAIT_S,
+    ConnectionTest,
+    Tester,
+    claim_listener,
+    no_claims,
+)
 from gateway.core.errors import LinkError
 
 _VERSION: Final = re.compile(r"\d{1,2}(\.\d{1,2}){1,2}")
@@ -75,11 +80,7 @@ def _version(body: bytes) -> str:
     return version[0]
 
 
-def _port(model: FhirSource, _site: Site) -> list[Claim]:
-    return [Claim.of_wire(f"listen tcp {model.listen}")]
-
-
-SOURCE: Final = Tester(run=_test_source, claims=_port, sends_secrets=False)
+SOURCE: Final = Tester(run=_test_source, claims=claim_listener, sends_secrets=False)
 DESTINATION: Final = Tester(
     run=_test_destination, claims=no_claims, peer_keys=("url", "token_url", "ca", "cert")
 )

@@ -19,7 +19,7 @@ from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS, certificate_f
 from gateway.config.keys.networks import Network, NetworkField
 from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
-from gateway.config.values import Duration, FileRef, HostPort, Size, host_port
+from gateway.config.values import Duration, FileRef, HostPort, Size, host_port, wrap_in_list
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
@@ -38,13 +38,9 @@ def _listen(value: object, info: ValidationInfo) -> HostPort:
     )
 
 
-def _networks(value: object) -> object:
-    return value if isinstance(value, list) else [value]
-
-
 Networks = Annotated[
     list[NetworkField],
-    BeforeValidator(_networks),
+    BeforeValidator(wrap_in_list),
     Field(min_length=1),
     WithJsonSchema(
         {"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}, "minItems": 1}]}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
-from typing import Annotated, ClassVar, Final, Literal, TypeVar
+from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import Field, PlainValidator, WithJsonSchema
 
@@ -17,9 +17,8 @@ from gateway.config.keys.value_keys import wide_encoding_problems
 from gateway.config.kinds import DriverModels
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
-from gateway.config.parsing.scalars import format_value
 from gateway.config.tag import Tag
-from gateway.config.values import Duration, Host, HostPort, fault
+from gateway.config.values import Duration, Host, HostPort, parsed_by
 from gateway.core.errors import Problem
 from gateway.core.native_type import NativeType
 from gateway.core.outputs import ANY, part_of
@@ -30,18 +29,11 @@ from gateway.core.values.raw_conversion import ValueForm, integers_of
 
 PORT: Final = 44818
 _DATES: Final = {"DT": CountedDate(unit_ns=1000), "LDT": CountedDate(unit_ns=1)}
-T = TypeVar("T")
 _TEXT: Final = WithJsonSchema({"type": "string"})
 
 
-def _parsed_by(parse: Callable[[str], T]) -> PlainValidator:
-    def validate(value: object) -> T:
-        try:
-            return parse(value if isinstance(value, str) else "?")
-        except ValueError as error:
-            raise fault(format_value(value), str(error)) from None
-
-    return PlainValidator(validate)
+def _parsed_by(parse: Callable[[str], object]) -> PlainValidator:
+    return parsed_by(lambda value: parse(value if isinstance(value, str) else "?"))
 
 
 def _checked_route(text: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable, Iterable, Sequence
-from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
 import msgspec
@@ -23,6 +22,7 @@ from drivers.modbus.wire.pdu_identity import OBJECT_SIZE_MAX, Identity
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import UnknownUnit
 from gateway.aio.endpoint import Endpoint
+from gateway.aio.host.software_version import software_version
 from gateway.aio.server.listener import Connection, EvictionPolicy, Listener, Medium
 from gateway.aio.server.listener import Limits as ListenerLimits
 from gateway.aio.tasks.backoff import Backoff
@@ -194,11 +194,7 @@ def _line(model: ModbusServerLink, units: Sequence[int]) -> Callable[[Responder]
 
 def _identity(link: str) -> Identity:
     """Return the device identification for function 43/14: the product, its version and the link name."""
-    try:
-        revision = version(_PACKAGE)
-    except PackageNotFoundError:  # run from a source tree that was never installed
-        revision = "source"
-    objects = {0: _PRODUCT, 1: _PACKAGE, 2: revision, 4: _PRODUCT, 6: link}
+    objects = {0: _PRODUCT, 1: _PACKAGE, 2: software_version(), 4: _PRODUCT, 6: link}
     return Identity({key: text.encode()[:OBJECT_SIZE_MAX] for key, text in objects.items()})
 
 

@@ -37,6 +37,7 @@ from drivers.opcua.subscriptions.subscribing import SubscriptionServices
 from drivers.opcua.wire.standard_ids import SERVER
 from drivers.opcua.writing import RejectionCallback, WriteService
 from gateway.aio.environment import current_environment
+from gateway.aio.host.software_version import software_version
 from gateway.core.alarms import Alarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -44,7 +45,6 @@ from gateway.core.driver import CompiledServer, PastValues
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
-from gateway.pipeline.status.software_version import software_version
 
 SUBSCRIPTION_IDS: Final = 1 << 31
 """The modulus for the first subscription ID, which is derived from the clock so that a client does not

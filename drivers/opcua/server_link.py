@@ -11,7 +11,7 @@ from drivers.opcua.methods.method_model import MethodModel
 from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.keys.networks import NetworkField
 from gateway.config.models import Exposed, Exposure, ServerLink
-from gateway.config.values import Host, HostPort, Text
+from gateway.config.values import Host, HostPort, Text, wrap_in_list
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.values.conversion import WireForm
@@ -21,10 +21,6 @@ PORT: Final = 4840
 CONNECTIONS_MAX: Final = 1024
 SecurityName = Literal["sign_encrypt", "sign", "none"]
 PolicyName = Literal["Basic256Sha256", "Aes128-Sha256-RsaOaep", "Aes256-Sha256-RsaPss"]
-
-
-def _as_list(value: object) -> object:
-    return value if isinstance(value, list) else [value]
 
 
 class OpcUaServerLink(ServerLink):
@@ -58,7 +54,7 @@ class OpcUaServerLink(ServerLink):
     )
     security: Annotated[
         list[SecurityName],
-        BeforeValidator(_as_list),
+        BeforeValidator(wrap_in_list),
         Field(min_length=1),
         WithJsonSchema(
             {

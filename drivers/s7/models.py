@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Iterable
-from typing import Annotated, Any, ClassVar, Final, Literal, TypeVar
+from collections.abc import Iterable
+from typing import Annotated, Any, ClassVar, Final, Literal
 from zoneinfo import ZoneInfo
 
-from pydantic import ConfigDict, Field, PlainValidator, WithJsonSchema
+from pydantic import ConfigDict, Field, WithJsonSchema
 
 from drivers.s7.address import BYTE_MAX, WIDTHS, Address, bit_of, parse_address
 from drivers.s7.data_types import CODES, DataType, parse_type
@@ -19,11 +19,10 @@ from gateway.config.keys.value_keys import wide_encoding_problems
 from gateway.config.kinds import DriverModels
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
-from gateway.config.parsing.scalars import format_value
 from gateway.config.plugins.installing import missing_library
 from gateway.config.resolve.local_dates import TimeZoneKey, time_zone_problem
 from gateway.config.tag import Tag
-from gateway.config.values import Duration, Host, HostPort, fault
+from gateway.config.values import Duration, Host, HostPort, parsed_by
 from gateway.core.errors import Problem
 from gateway.core.native_type import NativeType
 from gateway.core.outputs import part_of
@@ -37,19 +36,6 @@ _DATES: Final = frozenset({"date", "dt", "dtl", "ldt"})
 _CONNECTION_CODES: Final = {"pg": 1, "op": 2, "basic": 3}  # the first byte of the remote TSAP
 _BIT_STRINGS: Final = frozenset({"byte", "word", "dword", "lword"})
 _TEXT_SCHEMA: Final = WithJsonSchema({"type": "string"})
-T = TypeVar("T")
-
-
-def _validator(parse: Callable[[object], T]) -> PlainValidator:
-    """Return a validator for a parser whose `ValueError` says what was expected."""
-
-    def validate(value: object) -> T:
-        try:
-            return parse(value)
-        except ValueError as error:
-            raise fault(format_value(value), str(error)) from None
-
-    return PlainValidator(validate)
 
 
 def parse_tsap(value: object) -> int:
@@ -68,7 +54,7 @@ def format_tsap(tsap: int) -> str:
     return tsap.to_bytes(2).hex(".").upper()
 
 
-Tsap = Annotated[int, _validator(parse_tsap), _TEXT_SCHEMA]
+Tsap = Annotated[int, parsed_by(parse_tsap), _TEXT_SCHEMA]
 
 
 class S7Link(Link):
@@ -171,11 +157,11 @@ class S7Tag(Tag):
         },
     )
 
-    at: Annotated[Address, _validator(lambda value: parse_address(str(value))), _TEXT_SCHEMA] = Field(
+    at: Annotated[Address, parsed_by(lambda value: parse_address(str(value))), _TEXT_SCHEMA] = Field(
         description="`DB10.DBD4`, `DB10.DBX0.3`, `MW20`, `I0.1`, `QB2`, `T5`, `C5`; a data block and the "
         'offset that TIA Portal shows, `DB10.4.0`; or an address with a type, `"DB10,REAL4"`.'
     )
-    type: Annotated[DataType, _validator(lambda value: parse_type(str(value))), _TEXT_SCHEMA] | None = Field(
+    type: Annotated[DataType, parsed_by(lambda value: parse_type(str(value))), _TEXT_SCHEMA] | None = Field(
         None,
         description='Data type as declared in the PLC: `Int`, `Real`, `DTL`, `"String[20]"`, '
         '`"Array[0..9] of Int"` and so on. Default: the type in the address, Bool for a bit, '

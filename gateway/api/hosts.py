@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ipaddress
 
+from gateway.aio.transport.exchange import is_address
+
 
 def is_loopback(host: str) -> bool:
     """Return whether a host is a loopback address or `localhost`."""
@@ -19,10 +21,4 @@ def is_local_name(host: str) -> bool:
     """
     name = host.rsplit(":", 1)[0] if not host.endswith("]") and host.count(":") != 0 else host
     name = name.removeprefix("[").removesuffix("]")
-    if name.lower() == "localhost":
-        return True
-    try:
-        ipaddress.ip_address(name)
-    except ValueError:
-        return False
-    return True
+    return name.lower() == "localhost" or is_address(name)

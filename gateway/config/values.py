@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Callable
 from typing import Annotated, Any, Final, TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
 import msgspec
-from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler, StringConstraints
+from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler, PlainValidator, StringConstraints
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from gateway.config.credentials import credential_name
@@ -326,3 +327,20 @@ def is_name(value: object) -> bool:
 
 
 Text: TypeAlias = Annotated[str, StringConstraints(max_length=1024)]
+
+
+def wrap_in_list(value: object) -> object:
+    """Accept a single value for a key that takes a list."""
+    return value if isinstance(value, list) else [value]
+
+
+def parsed_by(parse: Callable[[object], object]) -> PlainValidator:
+    """Return a validator for a parser whose `ValueError` says what was expected."""
+
+    def validate(value: object) -> object:
+        try:
+            return parse(value)
+        except ValueError as error:
+            raise fault(format_value(value), str(error)) from None
+
+    return PlainValidator(validate)

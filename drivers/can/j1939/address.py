@@ -11,11 +11,11 @@ from typing import Final, Literal, TypeAlias, get_args
 
 import msgspec
 
+from drivers.can.wire.j1939.trouble_codes import SPN_MAX
 from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 
-SPN_MAX: Final = (1 << 19) - 1
 FMI_MAX: Final = 31
 
 FaultMessage = Literal["dm1", "dm2"]

@@ -206,20 +206,24 @@ def _header(tag: int, vr: str, length: int, *, is_implicit: bool) -> bytes:
     return struct.pack("<HH2sH", group, element, vr.encode(), length)
 
 
+def look_up_vr(tag: int, signed_or_unsigned: str) -> str:
+    """Return the VR of a tag in the dictionary, or UN if it is unknown."""
+    if tag >> 16 & 1:
+        return "LO" if 0x10 <= tag & 0xFFFF <= 0xFF else "UN"
+    try:
+        vr = dictionary_VR(tag)
+    except KeyError:
+        return "UN"
+    return vr if vr in STANDARD_VR else "OW" if "OW" in vr else signed_or_unsigned
+
+
 def _implicit_vr(tag: int, length: int, scope: _Scope) -> str:
     """Look up the VR of an attribute in implicit VR (PS3.5, 6.2.2 and A.1)."""
     if length == UNDEFINED and tag != _PIXEL_DATA:
         return "SQ"
     if scope.is_target_implicit:
         return "UN"
-    if tag >> 16 & 1:
-        return "LO" if 0x10 <= tag & 0xFFFF <= 0xFF and length < 0xFFFF else "UN"
-    try:
-        vr = dictionary_VR(tag)
-    except KeyError:
-        return "UN"
-    if vr not in STANDARD_VR:
-        vr = "OW" if "OW" in vr else scope.signed_or_unsigned
+    vr = look_up_vr(tag, scope.signed_or_unsigned)
     return vr if vr in EXPLICIT_VR_LENGTH_32 or length < 0xFFFF else "UN"
 
 

@@ -8,11 +8,10 @@ import struct
 from collections.abc import Iterator
 from typing import BinaryIO, Final, NamedTuple
 
-from pydicom.datadict import dictionary_VR
 from pydicom.valuerep import STANDARD_VR
 
 from drivers.dicom.child.anonymising.clean_copy import TRUNCATED, UNDEFINED
-from drivers.dicom.child.conversion import NESTED_MAX, ConversionError, read_strict_header
+from drivers.dicom.child.conversion import NESTED_MAX, ConversionError, look_up_vr, read_strict_header
 from drivers.dicom.wire.parser import ITEM, ITEM_END, SEQUENCE_END
 
 PIXEL_DATA: Final = 0x7FE0_0010
@@ -94,7 +93,7 @@ class ElementWalk:
                 self._at = max(map(sum, self.fragments(offset)), default=offset) + 8
                 continue
             if vr in {"", "UN"}:
-                vr = "SQ" if length == UNDEFINED else _dictionary_vr(tag, signed_or_unsigned)
+                vr = "SQ" if length == UNDEFINED else look_up_vr(tag, signed_or_unsigned)
             if length != UNDEFINED and offset + length > self._size:
                 raise ConversionError(TRUNCATED)
             yield Located((*path, tag), vr, offset, length)
@@ -143,13 +142,3 @@ class ElementWalk:
     def _consume(self, count: int) -> bytes:
         self._at += count
         return self.read(self._at - count, count)
-
-
-def _dictionary_vr(tag: int, signed_or_unsigned: str) -> str:
-    if tag >> 16 & 1:
-        return "LO" if 0x10 <= tag & 0xFFFF <= 0xFF else "UN"
-    try:
-        vr = dictionary_VR(tag)
-    except KeyError:
-        return "UN"
-    return vr if vr in STANDARD_VR else "OW" if "OW" in vr else signed_or_unsigned

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -16,6 +15,7 @@ from drivers.dnp3.serving.reporting import EventsOf
 from drivers.dnp3.serving.served_point import ServedPoint
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.wire.attributes import Value
+from gateway.aio.host.software_version import software_version
 from gateway.config.resolve.calculated import ResettableCounterTag
 from gateway.config.server_events import ServerEvent, server_events
 from gateway.config.site import ExposedPoint, ExposeRule, Site
@@ -27,7 +27,6 @@ _TEXTS: Final = frozenset({ValueType.STRING, ValueType.BYTES})
 _STATES: Final = frozenset({"bi", "dbi", "bo"})
 _COUNTERS: Final = frozenset({"ctr", "fctr"})
 _PRODUCT: Final = "Edge Gateway"
-_PACKAGE: Final = "edge-gateway"
 _ATTRIBUTE_MAX: Final = 255  # octets
 _COUNTS: Final = {"bi": (239, 238), "dbi": (236, 235), "bo": (224, 223), "ctr": (229, 228), "ai": (233, 232),
                   "ao": (221, 220)}  # fmt: skip
@@ -161,11 +160,7 @@ def _type_problems(exposed_point: ExposedPoint) -> Iterable[Problem]:
 
 def _attributes(site: Site, served: Sequence[ServedPoint]) -> dict[int, Value]:
     """Return the device attributes: the gateway's identity and the point counts."""
-    try:
-        revision = version(_PACKAGE)
-    except PackageNotFoundError:  # run from a source tree that was never installed
-        revision = "source"
-    values: dict[int, Value] = {252: _PRODUCT, 250: _PRODUCT, 242: revision, 247: site.name}
+    values: dict[int, Value] = {252: _PRODUCT, 250: _PRODUCT, 242: software_version(), 247: site.name}
     if site.site:
         values[245] = site.site
     for key, (count, last) in _COUNTS.items():

@@ -21,7 +21,7 @@ from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire.event_buffer import EventBuffer, Events
 from drivers.dnp3.wire.terms import Flag
 from gateway.core import quality as q
-from gateway.core.batch import Batch, Kind
+from gateway.core.batch import Batch, Kind, columns_of
 from gateway.core.bounded import Bound, Level
 from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout
@@ -29,7 +29,6 @@ from gateway.core.quality import Quality
 from gateway.pipeline.flow.addressed_layout import AddressedLayout
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
 
 WINDOW: Final = 1000  # events in memory per class and master; the rest stay in the journal
 EVENTS: Final = Bound(

@@ -22,12 +22,11 @@ from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import Cause
 from drivers.iec104.wire.timetag import CP24_SIZE
 from gateway.core import quality as q
-from gateway.core.batch import Batch, Kind
+from gateway.core.batch import Batch, Kind, columns_of
 from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.pipeline.flow.outbox import Entry
-from gateway.pipeline.flow.reporting.batch_rows import columns_of
 
 Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
 """Layout column → the information objects that expose the point."""

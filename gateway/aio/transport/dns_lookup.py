@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
 from gateway.aio.environment import current_environment
 from gateway.aio.tasks.blocking_call import BlockingCall
+from gateway.aio.transport.exchange import is_address
 
 T = TypeVar("T")
 
@@ -19,7 +19,7 @@ class Lookup:
         self._host: Final = host
         self._port: Final = port
         self._environment: Final = current_environment()
-        self._is_address: Final = _is_address(host)
+        self._is_address: Final = is_address(host)
         self._call: Final = BlockingCall(f"lookup of {host}", self._look_up)
 
     @property
@@ -49,11 +49,3 @@ class Lookup:
             return self._environment.resolve(self._host, self._port)
         except UnicodeError as error:
             raise OSError(f"{self._host!r} is not a valid host name: {error}") from None
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True

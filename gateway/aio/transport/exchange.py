@@ -133,7 +133,7 @@ class Exchange:
 
     def _resolve(self, host: str, port: int) -> list[str]:
         """Resolve a host name. `getaddrinfo` has no timeout, so it runs in a thread that can be abandoned."""
-        if _is_address(host):
+        if is_address(host):
             return [host]
         result: Future[list[str]] = Future()
 
@@ -153,7 +153,8 @@ class Exchange:
             raise TimeoutError(f"timed out: {host} was not resolved within {self.timeout_s:g} s") from None
 
 
-def _is_address(host: str) -> bool:
+def is_address(host: str) -> bool:
+    """Return whether `host` is an IP address rather than a name."""
     try:
         ipaddress.ip_address(host)
     except ValueError:

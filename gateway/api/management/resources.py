@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.host.software_version import software_version
 from gateway.aio.tasks.threads import Worker
 from gateway.api.host_routes import host_routes
 from gateway.api.management.auth.access import Access
@@ -59,7 +60,6 @@ from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.recent_logs import RecentLogs
-from gateway.pipeline.status.software_version import software_version
 from gateway.pipeline.status.status import Status
 
 _log = logging.getLogger("gateway.management")

@@ -8,11 +8,11 @@ from typing import Any
 
 import msgspec
 
+from gateway.aio.host.software_version import software_version
 from gateway.aio.tasks.threads import Worker
 from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role
-from gateway.pipeline.status.software_version import software_version
 
 
 class Component(msgspec.Struct, frozen=True, kw_only=True):

@@ -18,7 +18,7 @@ import msgspec
 
 from gateway.cluster.keyvalue.item_map import ItemMap
 from gateway.cluster.storage.engine import Compacted, Engine, Update
-from gateway.cluster.storage.entries import DETAILS, Details
+from gateway.cluster.storage.entries import DETAILS, Details, decode_details
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.cluster.storage.recent_changes import replay
@@ -42,7 +42,6 @@ BATCH_DELAY_S: Final = 0.02  # time to batch changes, unless a caller is waiting
 # Beyond: `RESOURCE_EXHAUSTED`.
 WATCHES_MAX: Final = 2000
 _REVISION: Final = attrgetter("revision")
-_details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class RangeWaiter(msgspec.Struct, frozen=True, eq=False):
@@ -108,7 +107,7 @@ class StoreCopy:
     def details(self, key: bytes, item: Item) -> Details | None:
         """Return the metadata of `item`, or None if it was not written through the storage platform."""
         stored = self._items.get(DETAILS + key)
-        return _details(stored.value) if stored is not None and stored.changed == item.changed else None
+        return decode_details(stored.value) if stored is not None and stored.changed == item.changed else None
 
     def range(self, first: bytes, end: bytes = LAST) -> Iterator[tuple[bytes, Item]]:
         """Iterate in order over the keys from `first` up to but excluding `end`.

@@ -65,6 +65,9 @@ class Details(msgspec.Struct, frozen=True, omit_defaults=True, rename=None):
     value_class: ValueClass | None = None
 
 
+decode_details: Final = msgspec.msgpack.Decoder(Details).decode
+
+
 class Version(msgspec.Struct, frozen=True, array_like=True):
     """The record of an older version of a replaced object."""
 

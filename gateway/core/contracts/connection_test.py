@@ -133,3 +133,8 @@ class Connection(msgspec.Struct, frozen=True, kw_only=True):
 def no_claims(_model: object, _site: Site) -> tuple[Claim, ...]:
     """Return no claims: the `Tester.claims` for peers that accept any number of clients."""
     return ()
+
+
+def claim_listener(model: Any, _site: Site) -> list[Claim]:
+    """Claim the TCP address in `listen`: the `Tester.claims` for a server."""
+    return [Claim.of_wire(f"listen tcp {model.listen}")]

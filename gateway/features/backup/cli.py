@@ -137,8 +137,8 @@ def back_up(
 
     With `encrypt`, prompt for the passphrase unless a file provides it.
     """
+    from gateway.aio.host.software_version import software_version
     from gateway.features.backup.save import save
-    from gateway.pipeline.status.software_version import software_version
 
     passphrase = _new_passphrase(file, passphrase_file) if encrypt or passphrase_file else ""
     os.nice(NICE)

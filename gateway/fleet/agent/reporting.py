@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from gateway.aio.host.software_version import software_version
 from gateway.fleet.agent.memory import Memory, read_memory, read_record
 from gateway.fleet.agent.views import AgentView, OfferView
 from gateway.fleet.errors import FleetError
@@ -22,7 +23,6 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.report import FAILURES, Installed, Report, SavedCopy, Update, Wait
 from gateway.fleet.settings import FleetSettings, read_settings
 from gateway.fleet.updates.install_request import InstallerStatus
-from gateway.pipeline.status.software_version import software_version
 
 _log = logging.getLogger("gateway.fleet")
 

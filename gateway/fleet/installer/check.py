@@ -72,11 +72,11 @@ class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
 
 def run_check(request: CheckRequest) -> CheckResult:
     """Check the configuration and return the result. Contacts no device and writes no files."""
+    from gateway.aio.host.software_version import software_version
     from gateway.config.load import ConfigErrors, check
     from gateway.pipeline.maps.folder import check_map_folder, missing_drivers
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
-    from gateway.pipeline.status.software_version import software_version
 
     for module in _UPDATE_MODULES:
         importlib.import_module(module)

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.aio.host.software_version import software_version
 from gateway.change.baseline import Baseline
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.config.keys.zones import load_zone
@@ -41,7 +42,6 @@ from gateway.fleet.trust.verified import Offer, Verified
 from gateway.fleet.updates import window_waiver
 from gateway.fleet.updates.install_request import InstallRequest
 from gateway.fleet.wrong_clock import is_clock_behind
-from gateway.pipeline.status.software_version import software_version
 
 MOVES_MAX: Final = 8  # consecutive group moves; plans could move a gateway in a cycle
 

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.host.logs import extra_fields
+from gateway.aio.host.software_version import software_version
 from gateway.aio.tasks.crashes import TaskProblem
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
@@ -24,7 +25,6 @@ from gateway.pipeline.status.frame_capture import FrameCapture
 from gateway.pipeline.status.levels import queue_metric_families
 from gateway.pipeline.status.model import HealthModel, HealthReport, state_warnings
 from gateway.pipeline.status.point_board import PointBoard
-from gateway.pipeline.status.software_version import software_version
 from gateway.pipeline.status.verdicts import Verdict
 from gateway.pipeline.views import source as api
 from gateway.pipeline.views.source import Health

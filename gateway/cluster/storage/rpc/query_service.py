@@ -5,10 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-import msgspec
-
 from gateway.cluster.storage.dropped_copies import DroppedCopies
-from gateway.cluster.storage.entries import Details
+from gateway.cluster.storage.entries import decode_details
 from gateway.cluster.storage.entry_messages import build_entry, range_bounds
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
@@ -18,7 +16,6 @@ from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.search.queries import Query
 
 WAIT_S: Final = 10.0  # maximum wait for the index; a client's deadline can shorten it
-_details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class QueryService:
@@ -56,7 +53,7 @@ class QueryService:
         response = messages.QueryResponse(
             entries=[
                 build_entry(
-                    entry.key.decode(), entry.item, _details(entry.details) if entry.details else None
+                    entry.key.decode(), entry.item, decode_details(entry.details) if entry.details else None
                 )
                 for entry in page.entries
             ],

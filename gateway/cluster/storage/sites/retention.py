@@ -18,7 +18,7 @@ from gateway.cluster.replication.compliance import Compliance, ComplianceRule, E
 from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import LAST
 from gateway.cluster.storage.engine import Compacted
-from gateway.cluster.storage.entries import DETAILS, Details, versions_prefix
+from gateway.cluster.storage.entries import DETAILS, decode_details, versions_prefix
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.ports import SITES, AgentResponse, Handler, SiteLines, SiteRequest
 from gateway.cluster.storage.sites.sizes import stored_size
@@ -39,7 +39,6 @@ LATE_S: Final = 600.0  # how late a deletion may be before it counts as a violat
 BATCH_SIZE: Final = 100  # keys per transaction
 EXAMPLES_MAX: Final = 10
 REPORT_S: Final = 20.0
-_details: Final = msgspec.msgpack.Decoder(Details).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -118,7 +117,7 @@ class Retention:
 
         def written_ms(key: bytes) -> int:
             try:
-                return min(_details(values[DETAILS + key]).written_ms or now_ms, now_ms)
+                return min(decode_details(values[DETAILS + key]).written_ms or now_ms, now_ms)
             except (KeyError, *DECODE_ERRORS):
                 return now_ms
 

@@ -8,9 +8,8 @@ import msgspec
 
 from gateway.cluster.replication.intelligent import NEVER, SendBy, choose
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import Details
+from gateway.cluster.storage.entries import Details, decode_details
 
-_details: Final = msgspec.msgpack.Decoder(Details).decode
 _CLASS_FIELD: Final = b"value_class"  # details without this text need not be decoded
 
 
@@ -29,7 +28,7 @@ def send_mode(rule: SendRule, details: bytes) -> str:
     """Return the send mode of a key. `details` is the key's encoded `Details` from the store, or empty."""
     if not details or (rule.send_by is None and _CLASS_FIELD not in details):
         return rule.send
-    return select_mode(rule, _details(details))
+    return select_mode(rule, decode_details(details))
 
 
 def select_mode(rule: SendRule, details: Details) -> str:

@@ -4,24 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-import msgspec
-
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import Details
+from gateway.cluster.storage.entries import Details, decode_details
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.files import FileReference
 
 REFERENCES: Final = (b"object of ", b"file of ")
 """The value of every object and file starts with one of these."""
 
-_decode_details: Final = msgspec.msgpack.Decoder(Details).decode
-
 
 def content_size(value: bytes | None, details: bytes) -> int:
     """Return the size in bytes of the object or file that a value refers to, or 0 for any other value."""
     if value is None or not value.startswith(REFERENCES):
         return 0
-    return _referenced_size(value, _decode_details(details) if details else None) or 0
+    return _referenced_size(value, decode_details(details) if details else None) or 0
 
 
 def stored_size(copy: StoreCopy, key: bytes, item: Item) -> int:

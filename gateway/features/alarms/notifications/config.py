@@ -16,6 +16,7 @@ from gateway.config.keys.alarms import Priority
 from gateway.config.keys.proxy import HttpProxy, proxy_problems
 from gateway.config.keys.publish import Patterns
 from gateway.config.keys.slow_lines import DayHours
+from gateway.config.keys.web_client import SECRET_HEADERS
 from gateway.config.model import Model, Name
 from gateway.config.parsing.tree import Mapping as MappingNode
 from gateway.config.resolve.links import resolve_file_paths
@@ -27,10 +28,6 @@ from gateway.features.alarms.notifications.template_check import template_proble
 
 _ADDRESS: Final = re.compile(r"[^@\s<>,;:\"]+@[^@\s<>,;:\"]+")
 _DAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
-_SECRET_HEADERS: Final = Secret(
-    public_keys=frozenset({"accept", "content-type", "user-agent"}),
-    public_values=r"([A-Za-z]{1,12} )?\{\w+\}",  # such as `Bearer {token}`
-)
 
 
 class MailServer(Model):
@@ -122,7 +119,7 @@ class Recipient(Model):
         description="File with a token for the webhook. It is sent as `Authorization: Bearer`, or in the "
         "headers that contain {token}.",
     )
-    headers: Annotated[dict[str, Text], _SECRET_HEADERS] = Field(
+    headers: Annotated[dict[str, Text], SECRET_HEADERS] = Field(
         default_factory=dict,
         max_length=32,
         description="HTTP headers for the webhook. Values can contain placeholders.",

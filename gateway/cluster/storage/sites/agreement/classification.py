@@ -17,7 +17,7 @@ from gateway.cluster.replication.classifier import SEARCHED_BYTES_MAX, PatternCl
 from gateway.cluster.settings.send_config import SendByClass
 from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.engine import NoAnswer
-from gateway.cluster.storage.entries import DETAILS, DIGEST_BYTES, Details, ValueClass
+from gateway.cluster.storage.entries import DETAILS, DIGEST_BYTES, Details, ValueClass, decode_details
 from gateway.cluster.storage.sites.agreement.records import changed_keys, format_key
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.agreement.write_plan import WritePlan
@@ -29,8 +29,6 @@ from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference
 from gateway.core.errors import GatewayError
 from gateway.features.forecasts.api import KeyDescription
-
-_decode_details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class ClassifierPorts(msgspec.Struct, frozen=True):
@@ -78,7 +76,7 @@ class WriteClassifier:
                 updates[DETAILS + key] = Delete(DETAILS + key)
                 continue
             if isinstance(details := last.get(DETAILS + key), Put):
-                value = _Value(change, _decode_details(details.value), None)
+                value = _Value(change, decode_details(details.value), None)
             else:
                 value = _Value(change, Details(), FileReference.of(change.value))
             if not is_labelled(rule, value.details):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import msgspec
 
 from gateway.cluster.keyvalue.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
@@ -11,7 +9,7 @@ from gateway.cluster.keyvalue.guards import guard_key, locked_message
 from gateway.cluster.keyvalue.rejections import KEPT, InvalidWriteError, WriteDeniedError
 from gateway.cluster.keyvalue.write_requests import WRITE_REQUESTS, WriteResponse
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import DETAILS, INTERNAL_PREFIX, VERSIONS, Details
+from gateway.cluster.storage.entries import DETAILS, INTERNAL_PREFIX, VERSIONS, decode_details
 from gateway.cluster.storage.sites.agreement.records import (
     KEYS_MAX,
     Changes,
@@ -24,8 +22,6 @@ from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.store_steps import holds, unchanged_condition
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
-
-_decode_details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class WritePlan(msgspec.Struct, frozen=True):
@@ -118,7 +114,7 @@ def check_portable(change: Put | Delete) -> None:
         return
     if change.lease:
         raise InvalidWriteError("found a key with a lease, which does not exist at other sites")
-    if change.key.startswith(DETAILS) and _decode_details(change.value).manifest is not None:
+    if change.key.startswith(DETAILS) and decode_details(change.value).manifest is not None:
         raise InvalidWriteError(
             "found an object, expected a value or a file (`gateway cluster put --file`): `all_or_none` does "
             "not support objects, and under `lead` only the leading site accepts them"

@@ -8,7 +8,7 @@ from typing import ClassVar, Final, Protocol
 
 import msgspec
 
-from gateway.cluster.storage.entries import Details, digests_of
+from gateway.cluster.storage.entries import Details, decode_details, digests_of
 from gateway.cluster.storage.objects.chunk_files import digest_of
 from gateway.cluster.storage.sites.changes.files import FileStore, FileTransfer, file_of
 from gateway.cluster.storage.sites.changes.records import Content, has_content
@@ -18,7 +18,6 @@ from gateway.core.errors import GatewayError
 DIGESTS_MAX: Final = 4096  # maximum number of digests per request
 FILES_AT_ONCE: Final = 16  # files whose presence at a site is queried concurrently
 CHUNK_TIMEOUT_S: Final = 120.0  # timeout for one chunk
-_details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class ChunkStore(Protocol):
@@ -171,4 +170,4 @@ def locked_until_ms(content: Content) -> int:
 
 def _object_details(content: Content) -> Details | None:
     is_object = content.value is not None and content.value.startswith(b"object of ") and content.details
-    return _details(content.details) if is_object else None
+    return decode_details(content.details) if is_object else None

@@ -12,13 +12,12 @@ import msgspec
 
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import Details
+from gateway.cluster.storage.entries import Details, decode_details
 from gateway.cluster.storage.sites.changes.records import SHARED, Content, Record
 from gateway.cluster.storage.sites.changes.rules import LEAD, PLAIN, KeyRule, KeyRules, RuleSummary
 from gateway.cluster.wire.commands import Put
 
 _summaries: Final = msgspec.msgpack.Decoder(tuple[RuleSummary, ...]).decode
-_details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 def is_expiry(rule: KeyRule, record: Record, content: Content | None, now_ms: int) -> bool:
@@ -29,7 +28,7 @@ def is_expiry(rule: KeyRule, record: Record, content: Content | None, now_ms: in
     """
     if record.is_leased:
         return True
-    details = _details(content.details) if content is not None and content.details else Details()
+    details = decode_details(content.details) if content is not None and content.details else Details()
     if 0 < details.delete_at_ms <= now_ms:
         return True
     written_ms = min(record.place, details.written_ms or record.version.last.number)

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import Details
+from gateway.cluster.storage.entries import decode_details
 from gateway.cluster.storage.sites.changes.arbiter import Arbiter, LocalChange
 from gateway.cluster.storage.sites.changes.records import (
     RECORDS,
@@ -24,8 +23,6 @@ from gateway.cluster.storage.sites.changes.versioning.origins import Origins
 from gateway.cluster.storage.sites.changes.versioning.versions import with_revision
 from gateway.cluster.wire.changes import Change
 from gateway.core.crdt.conflict_resolution import SPLITTING_RULES
-
-_details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class Stamper:
@@ -106,5 +103,5 @@ class Stamper:
         is_new = change.revision > self._first_revision if change.revision else self._deleted_at is None
         if is_new:
             return change.now_ms
-        written_ms = _details(change.content.details).written_ms if change.content.details else 0
+        written_ms = decode_details(change.content.details).written_ms if change.content.details else 0
         return min(change.now_ms, max(written_ms or default_ms or change.now_ms, self._first_position + 1))
