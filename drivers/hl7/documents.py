@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from types import MappingProxyType
@@ -16,7 +17,6 @@ from drivers.hl7.editing.segments import Hl7SegmentDraft
 from drivers.hl7.groups import SegmentGroups
 from drivers.hl7.nodes import Node, compile_nodes, value_of
 from drivers.hl7.orders import OrderReader
-from drivers.hl7.outline import outline_message
 from drivers.hl7.patient_changes import read_patient_changes
 from drivers.hl7.subjects import read_subjects
 from drivers.hl7.values import populated_values
@@ -47,7 +47,7 @@ from gateway.core.documents.document import (
     ShownPart,
 )
 from gateway.core.documents.document_editing import Content, PathUse, SegmentUse, TextTemplate
-from gateway.core.documents.document_outline import OutlineNode
+from gateway.core.documents.document_outline import OutlineNode, check_outline_size
 from gateway.core.documents.document_subjects import Subject
 from gateway.core.documents.document_values import PopulatedValue
 from gateway.core.documents.orders import OrderedStep, PatientChange
@@ -57,6 +57,26 @@ CHARACTER_SET: Final = "MSH-18"
 # Limit (HL7): Segments that a map's `each` selects, times the number of segment types in the message.
 # Beyond: The message is dead-lettered.
 PART_SEGMENTS_MAX: Final = 2_000_000
+
+
+def outline_message(content: Content) -> tuple[OutlineNode, ...]:
+    """Return each segment with its non-empty fields, as they are written: with delimiters and escapes."""
+    check_outline_size(size_bytes=content.size_bytes)
+    segments = parse(b"".join(content.chunks()), is_lenient=True).segments
+    check_outline_size(fields=sum(len(segment) - segment.count("") for segment in segments))
+    totals, seen = Counter(segment[0] for segment in segments), Counter[str]()
+    nodes = []
+    for title, *texts in segments:
+        seen[title] += 1
+        names = FIELDS.get(title, [])
+        fields = tuple(
+            OutlineNode(str(number), f"-{number}", text, names[number - 1] if number <= len(names) else "")
+            for number, text in enumerate(texts, 1)
+            if text
+        )
+        step = f"{title}[{seen[title]}]" if totals[title] > 1 else title
+        nodes.append(OutlineNode(title, step, name=SEGMENTS.get(title, ""), children=fields))
+    return tuple(nodes)
 
 
 class Part(NamedTuple):

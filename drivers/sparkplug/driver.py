@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -13,7 +13,6 @@ import msgspec
 
 from drivers.sparkplug.birth_store import BirthStore
 from drivers.sparkplug.births import Birth
-from drivers.sparkplug.discovery import Discovery
 from drivers.sparkplug.held_values import HeldValues
 from drivers.sparkplug.host import UNDEFINED, EdgeNode, Message, parse_topic, rebirth_request
 from drivers.sparkplug.host_state import StateMessages
@@ -51,6 +50,28 @@ SUPERVISE_INTERVAL_NS: Final = 500_000_000
 _BOUNDS: Final = command_bounds("sparkplug", "edge nodes")
 _RETAINED: Final = "retained messages"
 _COUNTERS: Final = ("sequence gaps", "rebirth requests", UNDEFINED, "outdated deaths", _RETAINED)
+
+
+class Discovery:
+    """Passes each device's tags to `take_tags` when they differ from the last ones."""
+
+    def __init__(self) -> None:
+        self.take_tags: DiscoveredTagsCallback | None = None
+        self._reported: Final[dict[str, object]] = {}  # by device
+
+    def report(self, source: Source, reader: DeviceTags, held: Iterable[Readings]) -> None:
+        """Report the tags for the last birth, and for held values that it no longer defines."""
+        name = reader.plan.spec.name
+        if reader.plan.model.match and (source.is_online or source.announced) and self.take_tags is not None:
+            awaited = [pair for message in held for pair in message.resolved if reader.awaits(pair[0])]
+            tags = reader.discover([*source.announced, *awaited])
+            if tags != self._reported.get(name):
+                self._reported[name] = tags
+                self.take_tags(name, tags)
+
+    def forget(self, device: str) -> None:
+        """Let the next `report` pass the device's tags on, even if they are unchanged."""
+        self._reported.pop(device, None)
 
 
 class SparkplugDriver:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -14,9 +14,12 @@ from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.aio.tasks.threads import Worker
 from gateway.config.resolve.field_points import FieldPoints
+from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.pair.duty import Duty, OutputGate
+from gateway.core.point import Layout
+from gateway.core.quality import DISABLED
 from gateway.core.service import Part
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
@@ -55,7 +58,6 @@ from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.partial_layouts import message_layouts
 from gateway.runtime.calculated_state import CalculatedState
 from gateway.runtime.connections.links import Links
-from gateway.runtime.disabled_values import DisabledValues
 from gateway.runtime.discarded_values import DiscardedValues
 from gateway.runtime.pulse_store import StoredPulses
 from gateway.runtime.store import Store
@@ -67,6 +69,40 @@ if TYPE_CHECKING:
 _log = logging.getLogger("gateway")
 
 LINKS_STOP_S: Final = 1.0  # timeout for links to stop; including the services, shutdown takes at most 5 s
+
+
+class DisabledValues:
+    """Publishes one batch for each layout of a disabled device, so that no receiver keeps a good value."""
+
+    def __init__(self, hub: Hub, clock: Clock) -> None:
+        self._hub: Final = hub
+        self._clock: Final = clock
+        self._layouts: frozenset[Layout] = frozenset()
+        self._pending: dict[Layout, bool] = {}  # whether it is scanned
+
+    def collect(self, layouts: Sequence[Layout], scans: Container[str]) -> None:
+        """Set the layouts of the disabled devices. `scans` has the names of the scan classes."""
+        published = self._layouts.difference(self._pending)
+        self._pending = {
+            layout: layout.scan in scans for layout in layouts if len(layout) and layout not in published
+        }
+        self._layouts = frozenset(layouts)
+
+    def publish(self) -> None:
+        """Publish the pending layouts, unless the storage is full."""
+        while self._pending and not self._hub.is_blocked():
+            layout, is_scanned = self._pending.popitem()
+            self._hub.put(
+                Batch(
+                    layout=layout,
+                    values=(None,) * len(layout),
+                    quality=DISABLED,
+                    kind=Kind.SCAN if is_scanned else Kind.EVENT,
+                    cause=Cause.CYCLIC if is_scanned else Cause.EVENT,
+                    received_ns=self._clock.wall_ns(),
+                    monotonic_ns=self._clock.monotonic_ns(),
+                )
+            )
 
 
 class Core:

@@ -13,7 +13,6 @@ from drivers.opcua import structures
 from drivers.opcua.client.calling import MethodCaller
 from drivers.opcua.client.event_items import event_filter, request_condition_refresh
 from drivers.opcua.client.finding.discovered_nodes import find_discovered
-from drivers.opcua.client.handover import hand_over, has_moved_path
 from drivers.opcua.client.items import Item, is_unreadable
 from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.client.nodes import NodeFinder
@@ -64,6 +63,39 @@ _NO_CAPACITY_STATUSES: Final = frozenset(
         StatusCode.BadResourceUnavailable,
     }
 )
+
+
+def hand_over(monitored: Iterable[Item], items: Iterable[Item]) -> dict[Item, Item]:
+    """Copy the state of monitored tags to the `items` that request the same. Return these by old tag."""
+    candidates: dict[str, list[Item]] = {}
+    for old in monitored:
+        if old.events or (old.last is not None and not is_unreadable(old.last.status)):
+            candidates.setdefault(_request(old), []).append(old)
+    successors = {}
+    for item in items:
+        if alike := candidates.get(_request(item)):
+            old = alike.pop(0)
+            item.node, item.last, item.filters_locally = old.node, old.last, old.filters_locally
+            item.source_ns, item.source_value = old.source_ns, old.source_value
+            successors[old] = item
+    return successors
+
+
+async def has_moved_path(finder: NodeFinder, items: Iterable[Item]) -> bool:
+    """Return whether the configured path of any tag now leads to another node, or to none."""
+    try:
+        for item in items:
+            if item.address.path and await finder.find(item.address, item.root) != item.node:
+                return True
+    except UnknownNodeError:
+        return True
+    return False
+
+
+def _request(item: Item) -> str:
+    timing = item.period_ns, item.sampling_ns
+    deadband = item.deadband, item.needs_all_changes
+    return repr((item.address, item.path, item.root, timing, deadband, item.events, item.call))
 
 
 class _Retry(NamedTuple):

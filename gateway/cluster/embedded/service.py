@@ -17,7 +17,6 @@ from gateway.api.request import ApiError
 from gateway.cluster.api import Applied, ChangesView, ClusterRequest, KeysView, KeyView, WatchRequest
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.consensus.strategy import Members
-from gateway.cluster.embedded.advice import recovery_instructions
 from gateway.cluster.embedded.member_record import DIRECTORY, read_member_record
 from gateway.cluster.embedded.requests import ClusterRequests
 from gateway.cluster.embedded.settings import (
@@ -33,6 +32,7 @@ from gateway.cluster.embedded.tls import MemberTls, load_tls, tls_files_of
 from gateway.cluster.file_api import ClusterFiles
 from gateway.cluster.keyvalue.write_requests import COMMANDS
 from gateway.cluster.membership.absence import describe_absence
+from gateway.cluster.membership.admission import Advice
 from gateway.cluster.metrics import cluster_families
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.server.member import Member
@@ -60,6 +60,35 @@ _log = logging.getLogger("gateway.cluster")
 
 TASK: Final = "cluster"
 LEADER_CHECK_TIMEOUT_NS: Final = 2_000_000_000  # timeout for a majority to confirm the leadership
+
+
+def recovery_instructions(config: Path, section: ClusterSection, state: Path) -> Advice:
+    """Return the recovery instructions for this member. `config` is the configuration directory."""
+    member_id = section.member
+    join = (
+        f"replace this gateway's member number {member_id} with one that was never used, in `cluster` on all "
+        f"gateways, and reload them; then run `gateway cluster join {config} --state {state}` here and "
+        "restart this gateway"
+    )
+    lost = (
+        ". If the majority is permanently lost, `gateway cluster snapshot --help` explains how to start a "
+        "new cluster from the data on disk"
+    )
+    run_where = "on each of the other members in turn" if section.algorithm == "pbft" else "on the leader"
+    rejoin_command = f"`gateway cluster join {config} --state {state}`"
+    if section.algorithm == "pbft":  # `join` needs four other members
+        rejoin_command = (
+            f"`gateway cluster restore FILE {config} --state {state}` with the same FILE as the others"
+        )
+    return Advice(
+        forgotten=f"To rejoin: run `gateway cluster remove {member_id}` {run_where}; {join}{lost}",
+        removed=f"To rejoin: {join}. Otherwise remove `cluster` from its configuration",
+        replaced=(
+            f"To rejoin: stop this gateway, run `mv {state / DIRECTORY} {state / DIRECTORY}.old` "
+            f"and {rejoin_command}, then start it. Member {member_id} must be in `members` on all gateways. "
+            "Writes that only this member has are not carried over"
+        ),
+    )
 
 
 class EmbeddedMember(Service[ClusterSection]):

@@ -11,6 +11,7 @@ from typing import Final
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import UPLINK, EndpointSpec, SourceModel
 from gateway.core.contracts.document_transport import (
+    AcknowledgedAtSource,
     ArchivedContent,
     ArchivedDocument,
     CommittingDestination,
@@ -23,7 +24,6 @@ from gateway.core.documents.document import Document
 from gateway.core.documents.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
-from gateway.features.documents.acknowledgements import apply_acknowledgement
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.delivery.split_files import FileSplitter, Origin
 from gateway.features.documents.fields import FieldReader, sanitise_label
@@ -38,6 +38,26 @@ NO_FIELDS: Final[Mapping[str, str]] = MappingProxyType({})
 NO_MAPS: Final = frozenset[str]()
 INLINE_BYTES_MAX: Final = 20_000  # a larger document is parsed in a worker thread
 SIZE_CHECK_BYTES: Final = 200_000  # a smaller document cannot exceed the limits of maps
+
+
+def apply_acknowledgement(destinations: Mapping[str, object], data: bytes, *, sender: str) -> list[str]:
+    """Return the destinations that may have sent the acknowledgement `data`, and apply it if there is exactly
+    one.
+
+    If a document went to several destinations, those that match the sender's address are preferred, then
+    those that are still waiting for an acknowledgement.
+    """
+    matches = {
+        name: match
+        for name, destination in destinations.items()
+        if isinstance(destination, AcknowledgedAtSource)
+        and (match := destination.match_acknowledgement(data, sender=sender))
+    }
+    ranks = {name: (match.is_same_host, match.is_open) for name, match in matches.items()}
+    best = [name for name, rank in ranks.items() if rank == max(ranks.values())]
+    if len(best) == 1:
+        matches[best[0]].apply()
+    return best
 
 
 class RunningSource:

@@ -15,11 +15,12 @@ from gateway.api.ports import Ports
 from gateway.cluster.embedded.service import EmbeddedMember
 from gateway.cluster.embedded.shared_store import SharedStore
 from gateway.cluster.service import ClusterMember
+from gateway.config.site import Site
 from gateway.core.bounded import Level
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import first_few
-from gateway.core.health.components import Component, ComponentKind, ComponentState
+from gateway.core.health.components import JOURNAL_NAME, Component, ComponentKind, ComponentState
 from gateway.core.health.metrics import Family, Sample
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.service import Service, ServiceHealth
@@ -32,16 +33,50 @@ from gateway.features.redundancy.links import LinkHandover
 from gateway.features.redundancy.partner import Partner
 from gateway.features.redundancy.ports import Pair, PairPart
 from gateway.features.redundancy.role.actions import RoleActions
-from gateway.features.redundancy.role.fitness import Fitness, describe
+from gateway.features.redundancy.role.fitness import DEVICE, DISK, UPLINK, Fitness, Resource, describe
 from gateway.features.redundancy.role.reachability import Reachability
-from gateway.features.redundancy.role.resources import fitness_of
 from gateway.features.redundancy.role.runner import RoleRunner
 from gateway.features.redundancy.sharing.part import StatePart
 from gateway.features.redundancy.views import FORCE_WARNING, PairGateway, PairView
+from gateway.pipeline.status.model import HealthReport
 from gateway.pipeline.status.status import Status
 
 PartT = TypeVar("PartT", bound=PairPart)
 _FORCED: Final = f"the active role is forced: {FORCE_WARNING}"
+
+
+def fitness_of(report: HealthReport, site: Site) -> Fitness:
+    """Return the state of the devices, the uplinks and the disk."""
+    by_state: dict[ComponentState, set[Resource]] = {state: set() for state in ComponentState}
+    for resource, state in _states(report, site):
+        by_state[state].add(resource)
+    return Fitness(
+        working=frozenset(by_state[ComponentState.OK] | by_state[ComponentState.DEGRADED]),
+        failed=frozenset(by_state[ComponentState.DOWN]),
+        untested=frozenset(by_state[ComponentState.STANDBY]),
+    )
+
+
+def _states(report: HealthReport, site: Site) -> Iterator[tuple[Resource, ComponentState]]:
+    links = {}
+    for verdict in report.verdicts:
+        kind, name = verdict.facts.kind, verdict.facts.name
+        if kind is ComponentKind.LINK:
+            links[name] = verdict
+        elif kind is ComponentKind.UPLINK:
+            state = verdict.state
+            if state is ComponentState.STARTING:  # it is reconnecting, or connects only to send
+                state = ComponentState.DOWN if verdict.facts.pending else ComponentState.STANDBY
+            yield (UPLINK, name), state
+        elif kind is ComponentKind.JOURNAL and name == JOURNAL_NAME:
+            yield (DISK, ""), ComponentState.DOWN if verdict.state.is_problem else verdict.state
+    for name, device in site.devices.items():
+        if (link := links.get(device.link or "")) is None:
+            continue
+        state = link.state
+        if name in link.facts.outages and state not in {ComponentState.STANDBY, ComponentState.DOWN}:
+            state = ComponentState.STARTING if link.facts.outages[name] is None else ComponentState.DOWN
+        yield (DEVICE, name), state
 
 
 class PairService(Service[PairSpec]):

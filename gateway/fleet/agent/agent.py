@@ -11,6 +11,7 @@ import logging
 import math
 import os
 import platform
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
@@ -27,7 +28,6 @@ from gateway.fleet.agent.decisions import (
     record_request,
     updates_of,
 )
-from gateway.fleet.agent.demands import demanded_offer
 from gateway.fleet.agent.desired import has_moved, offers_for
 from gateway.fleet.agent.downloads.fetch_plan import FetchPlan
 from gateway.fleet.agent.downloads.sharing import ShareServer
@@ -35,7 +35,7 @@ from gateway.fleet.agent.gateway_watch import POLL_INTERVAL_S, GatewayWatch
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.inbox_manager import InboxManager
 from gateway.fleet.agent.jobs import Gateway
-from gateway.fleet.agent.memory import read_memory, write_record
+from gateway.fleet.agent.memory import Memory, read_memory, write_record
 from gateway.fleet.agent.poll_schedule import FIRST_S_MAX, HURRIED_FIRST_S_MAX
 from gateway.fleet.agent.poller import Poller
 from gateway.fleet.agent.reporting import (
@@ -68,6 +68,26 @@ ORDERS_LIFETIME_S: Final = 15.0  # how long the permits from a check-in stay val
 BOARD_INTERVAL_S: Final = 1.0  # interval between samples of the boards while a job is suspended
 LISTEN_RETRY_S: Final = 10.0
 CLOCK_BEHIND_MS_MAX: Final = 86_400_000
+
+
+def demanded_offer(text: str, offers: Iterable[Offer], report: Report, memory: Memory) -> Offer:
+    """Return the offer with the number that the operator has entered. Raises `FleetError`."""
+    by_number = {str(offer.rollout.number): offer for offer in offers}
+    offer = by_number.get(text.strip(" #"))
+    if offer is None:
+        numbers = ", ".join(by_number) or "there are none"
+        raise FleetError(f"found the roll-out {text!r:.40}, expected one for this gateway: {numbers}")
+    if offer.manifest is None:
+        raise FleetError(offer.unfit)
+    number, title = offer.rollout.number, offer.rollout.title
+    phase = next(update.phase for update in report.updates if update.rollout == number)
+    if phase in IN_PROGRESS:
+        raise FleetError(f"{title} is already being installed")
+    if phase == "kept" and not any(item.is_drifted for item in report.installed if item.rollout == number):
+        raise FleetError(f"{title} is already installed")
+    if number in {*memory.recalled, *memory.go_back}:
+        raise FleetError(f"the fleet server has rolled back {title}: publish it again")
+    return offer
 
 
 class Agent:

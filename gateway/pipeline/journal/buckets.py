@@ -17,20 +17,88 @@ from typing import Final
 import msgspec
 
 from gateway.core.aggregates.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
+from gateway.core.changes.past_points import PastPoint
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Moment
 from gateway.core.point import Point
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.restarts import NO_DOWNTIMES, Downtimes, Restarts
 from gateway.pipeline.journal.span_grid import Spans
-from gateway.pipeline.journal.span_order import SpanOrder
-from gateway.pipeline.journal.span_redefinitions import SpanRedefinitions
 from gateway.pipeline.journal.span_summary import Elided, Run, Summary, is_outage, is_usable, to_number
 
 __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
 
 LONG_AGO_NS: Final = -(1 << 63)
 STEP_NS: Final = NS_PER_S  # a larger gap between wall clock and monotonic time means that the clock was set
+
+
+class SpanOrder:
+    """Finds the spans whose readings are not consecutive, because the gateway's clock was set back.
+
+    It follows one point through the spans, in recording order.
+    A span that is entered again counts what a counter rose in between, and the next one then continues from
+    a reading that is newer than its own.
+    """
+
+    def __init__(self, spans: Spans) -> None:
+        self.out_of_order: Final[set[int]] = set()
+        self._spans: Final = spans
+        self._visited: Final[set[int]] = set()
+        self._current = 0, 0  # start and end; empty outside the spans
+
+    def visit(self, sample: Sample, until_ns: int) -> None:
+        """Record that a sample was read, and held until `until_ns`."""
+        if sample.is_device_time:
+            return
+        spans, from_ns, last_ns = self._spans, sample.time_ns, max(sample.time_ns, until_ns - 1)
+        if self._current[0] <= from_ns < self._current[1]:
+            from_ns = self._current[1]
+        if from_ns > last_ns:
+            return
+        from_ns = max(from_ns, spans.from_ns)
+        while from_ns <= last_ns and from_ns < spans.to_ns:
+            index = spans.index(from_ns)
+            self.out_of_order.update(self._visited & {index, index + 1})
+            self._visited.add(index)
+            self._current = spans.bounds(index)
+            from_ns = self._current[1]
+        if not spans.from_ns <= last_ns < spans.to_ns:
+            self._current = 0, 0
+
+
+class SpanRedefinitions:
+    """Finds the spans in which a counter steps because its tag was redefined, and not because it counted.
+
+    It follows the good readings of one tag, in the order in which `delta` compares them.
+    """
+
+    def __init__(self, spans: Spans) -> None:
+        self.indexes: Final[set[int]] = set()
+        self._spans: Final = spans
+        self._latest: Sample | None = None
+        self._before_outage: Sample | None = None
+
+    def add(self, sample: Sample) -> None:
+        """Add the tag's next value."""
+        self._latest = self._step(self._latest, sample)
+
+    def start_outage(self) -> None:
+        """Note that stored events may later be inserted after the latest value."""
+        self._before_outage = self._latest
+
+    def fill_outage(self, sample: Sample) -> None:
+        """Add a stored event from the latest outage."""
+        self._before_outage = self._step(self._before_outage, sample)
+
+    def _step(self, previous: Sample | None, sample: Sample) -> Sample | None:
+        if not is_usable(sample) or to_number(sample.value) is None:
+            return previous
+        point, spans = sample.point, self._spans
+        if previous and isinstance(point, PastPoint) and spans.from_ns <= sample.time_ns < spans.to_ns:
+            low_ns, high_ns = sorted((previous.received_ns, sample.received_ns))
+            if any(low_ns < at_ns <= high_ns for at_ns in point.redefinitions_ns):
+                self.indexes.add(spans.index(sample.time_ns))
+        return sample
 
 
 def is_late(current: Sample, sample: Sample) -> bool:

@@ -32,6 +32,7 @@ from gateway.core.driver import (
     IgnoringLink,
     LinkDriver,
     ScheduledLink,
+    SourceFilteringLink,
 )
 from gateway.core.errors import Problem
 from gateway.core.identity import Uids
@@ -61,7 +62,6 @@ from gateway.pipeline.plan.presentation import (
     with_current_uids,
 )
 from gateway.pipeline.plan.rules import check_rules
-from gateway.pipeline.plan.source_filters import limit_source_filters
 from gateway.pipeline.plan.uplink_plugins import compile_uplink
 
 if TYPE_CHECKING:
@@ -73,6 +73,37 @@ else:  # `help()` evaluates the annotations of structs
 Plan = TypeVar("Plan")
 
 _log = logging.getLogger("gateway.config")
+
+
+def limit_source_filters(
+    site: Site, links: Mapping[str, CompiledLink], virtual: VirtualPlan, windows: WindowPlan | None
+) -> dict[str, CompiledLink]:
+    """Return replacements for the links whose peers apply deadbands.
+
+    Peers must not filter the tags that alarms, calculated tags and windows evaluate.
+    """
+    filtering = {
+        name: link
+        for name, link in links.items()
+        if isinstance(link, SourceFilteringLink) and link.deadband_tags
+    }
+    inputs = set(_inputs(virtual, windows)) if filtering else set()
+
+    def is_evaluated(name: str) -> bool:
+        device, _, tag = name.partition("/")
+        return name in inputs or site.devices[device].tags[tag].model.alarm is not None
+
+    return {
+        name: link.with_unfiltered(frozenset(filter(is_evaluated, link.deadband_tags)))
+        for name, link in filtering.items()
+    }
+
+
+def _inputs(virtual: VirtualPlan, windows: WindowPlan | None) -> Iterator[str]:
+    for point in virtual.points:
+        yield from (source.tag for source in point.inputs)
+    for group in () if windows is None else windows.groups:
+        yield from (group.input_of(column).name for column in range(len(group.tags)))
 
 
 class Link(msgspec.Struct):

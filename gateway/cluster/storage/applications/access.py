@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from contextlib import aclosing
 from typing import Final
 
 import grpc
@@ -17,8 +18,7 @@ from gateway.cluster.storage.applications.access_notes import AccessNotes
 from gateway.cluster.storage.applications.activity import SAMPLE_S
 from gateway.cluster.storage.applications.administration import Administration
 from gateway.cluster.storage.applications.authoriser import ApplicationAuthoriser
-from gateway.cluster.storage.applications.directory import Directory
-from gateway.cluster.storage.applications.feed import sync_directory
+from gateway.cluster.storage.applications.directory import PREFIXES, Directory
 from gateway.cluster.storage.applications.issuer import InvalidCredentialsError, TokenIssuer
 from gateway.cluster.storage.applications.quotas import Count, Quotas
 from gateway.cluster.storage.applications.signing import SigningKeys
@@ -29,6 +29,7 @@ from gateway.cluster.storage.generated import application_service_pb2 as schema
 from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
 from gateway.cluster.storage.objects.retention import Retention
 from gateway.cluster.storage.rpc.calls import Call
+from gateway.cluster.wire.changes import end_of
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
@@ -38,6 +39,29 @@ CATCH_UP_TIMEOUT_S: Final = (
     2.0  # maximum time that a response waits for this member's copy to include the change
 )
 RETRY_S: Final = 5.0
+SYNC_RETRY_S: Final = 0.5
+
+
+async def sync_directory(copy: StoreCopy, directory: Directory) -> None:
+    """Apply the store's changes to `directory` until cancelled."""
+    async with asyncio.TaskGroup() as tasks:
+        for prefix in PREFIXES:
+            tasks.create_task(_sync_prefix(copy, directory, prefix), name="applications")
+
+
+async def _sync_prefix(copy: StoreCopy, directory: Directory, prefix: bytes) -> None:
+    end = end_of(prefix)
+    await copy.wait_for_revision(1)
+    while True:
+        revision = copy.revision
+        directory.replace(prefix, {key: item.value for key, item in copy.range(prefix, end)})
+        try:
+            async with aclosing(copy.subscribe(prefix, end, from_revision=revision + 1)) as updates:
+                async for update in updates:
+                    for change in update.changes:
+                        directory.apply_change(change.key, None if change.item is None else change.item.value)
+        except GatewayError:  # changes were compacted, or too many watches: reload from the copy
+            await asyncio.sleep(SYNC_RETRY_S)
 
 
 class ApplicationAccess:

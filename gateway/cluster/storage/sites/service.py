@@ -24,6 +24,8 @@ from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.aio.transport.pump import Owner
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import Reply, SiteLag, SitesSettings, SitesState, SiteState, WireRequest
+from gateway.api.request import ProblemDetails
+from gateway.cluster.replication.advice import Advice
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.settings.sites import SitesSection
 from gateway.cluster.storage.copy import StoreCopy
@@ -39,7 +41,6 @@ from gateway.cluster.storage.sites.agreement.classification import ClassifierPor
 from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.changes.files import FileStore
-from gateway.cluster.storage.sites.gateway_analyst import request_advice, request_classes
 from gateway.cluster.storage.sites.lag_watch import LagWatch
 from gateway.cluster.storage.sites.lines import SiteConnections, SiteRoute
 from gateway.cluster.storage.sites.operator_requests import (
@@ -59,9 +60,11 @@ from gateway.cluster.storage.sites.verification.scope import SharedRules
 from gateway.cluster.storage.sites.verification.verifier import Verifier
 from gateway.core.clock import Clock
 from gateway.core.contracts.abilities import implements
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.core.probation import Probation
 from gateway.disk.filesystem import RealFileSystem
+from gateway.features.forecasts.api import CLASSES_PATH, SERIES_PATH, ClassAdvice, ClassRequest, SeriesRequest
 
 _log = logging.getLogger("gateway.sites")
 
@@ -70,6 +73,30 @@ CONNECTIONS_MAX: Final = 64
 SECRET_MODE: Final = 0o600
 
 P = TypeVar("P")
+T = TypeVar("T")
+
+
+async def request_advice(gateway: GatewayLink, request: SeriesRequest) -> Advice:
+    """Return the analyst's advice on a time series. Raises `GatewayError` if none is available."""
+    return await _request(gateway, SERIES_PATH, request, Advice)
+
+
+async def request_classes(gateway: GatewayLink, request: ClassRequest) -> ClassAdvice:
+    """Return the remote analyst's classes for some values. Raises `GatewayError` if it gives none."""
+    return await _request(gateway, CLASSES_PATH, request, ClassAdvice)
+
+
+async def _request(
+    gateway: GatewayLink, path: str, request: SeriesRequest | ClassRequest, kind: type[T]
+) -> T:
+    body = msgspec.json.encode(request)
+    reply = await gateway.request("POST", path, application="sites", body=body, within_s=request.within_s)
+    try:
+        if reply.code != 200:
+            raise GatewayError(msgspec.json.decode(reply.body, type=ProblemDetails).detail)
+        return msgspec.json.decode(reply.body, type=kind)
+    except DECODE_ERRORS as error:
+        raise GatewayError(f"invalid response from the analyst: {error}") from error
 
 
 class SitesService:

@@ -43,12 +43,12 @@ from gateway.features.documents.storage.queue_set import UNLIMITED, Destination,
 from gateway.features.documents.storage.references import References
 from gateway.features.documents.storage.repetitions import Repetitions
 from gateway.features.documents.storage.spool import Spool
-from gateway.features.documents.storage.store_settings import DocumentSettings
 from gateway.features.documents.storage.store_state import StoreState
 from gateway.features.documents.storage.unfinished import UnfinishedReplays
 from gateway.features.documents.translation import Translation
 from gateway.pipeline.journal.jobs import WriteMode
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.settings import JournalSettings
 
 __all__ = ["MISSED", "SPOOL", "Destination", "DocumentSettings", "DocumentStore"]
 
@@ -59,6 +59,17 @@ REPLAYS: Final = "replays"
 SPOOL: Final = "spool"
 _NO_FIELDS: Final[Mapping[str, str]] = MappingProxyType({})
 _NO_TRANSLATIONS: Final[Mapping[str, Translation]] = MappingProxyType({})
+
+
+class DocumentSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """Size and retention limits of the document store."""
+
+    inline_bytes_max: int = 4 << 20  # a larger document must be in the spool
+    keep_ns: int = 0  # retention after delivery to all destinations; 0 for none
+    max_bytes: int = 1 << 30  # total size; above it, delivered documents are deleted early
+    release_after_ns: int = 60_000_000_000  # delay, so that a running backup still finds its objects
+    references_save_ns: int = 60_000_000_000
+    journal: JournalSettings = JournalSettings(commit_interval_ms=1, waits_for_turn=True)
 
 
 class DocumentStore:

@@ -12,10 +12,10 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from gateway.aio.clock import SystemClock
+from gateway.cluster.storage.applications.access import sync_directory
 from gateway.cluster.storage.applications.administration import Administration
 from gateway.cluster.storage.applications.authoriser import ApplicationAuthoriser
 from gateway.cluster.storage.applications.directory import Directory
-from gateway.cluster.storage.applications.feed import sync_directory
 from gateway.cluster.storage.applications.issuer import TokenIssuer
 from gateway.cluster.storage.applications.signing import SigningKeys
 from gateway.cluster.storage.applications.tokens import Claims, check
