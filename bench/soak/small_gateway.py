@@ -1,18 +1,36 @@
-"""Run the `gateway` command with shorter lists of recent documents.
+"""Run the `gateway` command so that its slowest bounded tables reach their final size during the warm-up.
 
-These limits have no configuration key. The plant would take over four hours to reach the normal ones, and
-until then the growing lists could not be distinguished from a leak.
+Otherwise their growth could not be distinguished from a leak. They have no configuration keys.
 """
 
 from __future__ import annotations
 
 import runpy
+import sys
+import threading
 from typing import Final
 from unittest.mock import patch
 
-RECENT_MAX: Final = 300  # about eight minutes of the plant's documents
+RECENT_MAX: Final = 300  # eight minutes of the plant's documents; the normal limit takes over four hours
+STARTED_S: Final = 120.0  # by then, the modules are imported
+NAMES_PER_DAY: Final = 500_000
+
+
+def age_interned_strings() -> None:
+    """Intern and drop about as many strings as the plant does in a day.
+
+    CPython rebuilds its table when dropped strings have filled it, with room for three times the live ones.
+    The first rebuild adds 2 MB, and would happen after about 45 minutes.
+    """
+    for number in range(NAMES_PER_DAY):
+        sys.intern(f"name-{number}")
+
 
 if __name__ == "__main__":
+    if sys.version_info[:2] != (3, 12):  # 3.12 never frees interned strings
+        timer = threading.Timer(STARTED_S, age_interned_strings)
+        timer.daemon = True
+        timer.start()
     with (
         patch("gateway.features.documents.storage.repetitions.RECENT_MAX", RECENT_MAX),
         patch("drivers.hl7.receiver.RECENT_IDS_MAX", RECENT_MAX),
