@@ -27,7 +27,7 @@ def age_interned_strings() -> None:
 
 
 if __name__ == "__main__":
-    if sys.version_info[:2] != (3, 12):  # 3.12 never frees interned strings
+    if not (3, 12) <= sys.version_info < (3, 12, 7):  # these never free interned strings
         timer = threading.Timer(STARTED_S, age_interned_strings)
         timer.daemon = True
         timer.start()

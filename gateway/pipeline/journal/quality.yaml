@@ -28,3 +28,4 @@ queries:
   aggregates of a tag that has not changed for longer than keep: {status: todo, why: "its only record has expired, so its bars are unknown until it changes"}
   further functions (with) on expired values: {status: exempt, why: "they need the recorded values; the query is rejected with the earliest possible start"}
   reading the files (--state) while many segments are being compacted: {status: todo, why: "the query fails with a message after five attempts; query the running gateway instead"}
+  constant memory on Python 3.12.0 to 3.12.6: {status: todo, why: "pathlib interns each new file name, and these versions never free it: about 110 bytes per name"}
