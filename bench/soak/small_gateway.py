@@ -11,6 +11,8 @@ import threading
 from typing import Final
 from unittest.mock import patch
 
+from gateway.aio.host.memory import share_heap
+
 RECENT_MAX: Final = 300  # eight minutes of the plant's documents; the normal limit takes over four hours
 STARTED_S: Final = 120.0  # by then, the modules are imported
 NAMES_PER_DAY: Final = 500_000
@@ -28,6 +30,7 @@ def age_interned_strings() -> None:
 
 if __name__ == "__main__":
     if not (3, 12) <= sys.version_info < (3, 12, 7):  # these never free interned strings
+        share_heap()  # as the gateway does before its first thread
         timer = threading.Timer(STARTED_S, age_interned_strings)
         timer.daemon = True
         timer.start()
