@@ -56,6 +56,7 @@ class LaneInventory:
         self._first = NumberFile(directory.with_name(directory.name + ".first"), filesystem=filesystem)
         self._previous: Inventory | None = None
         self._first_index = 0
+        self._unsaved_first = 0  # the number that a full disk kept out of `LANE.first`
         self._epoch = 0
         self._contents: dict[str, SegmentContent] = {}  # sealed segments, by name
         self._synced_ns: int | None = None  # monotonic
@@ -188,8 +189,10 @@ class LaneInventory:
 
     def _write_all(self, inventory: Inventory) -> None:
         try:
+            if self._unsaved_first:  # the inventory may list a segment that has been deleted since
+                self._first.write(self._unsaved_first)
             self._all.write(_encode(inventory))
-        except StorageError as error:
+        except (StorageError, OSError) as error:
             self._log_failure(str(error))
 
     def _write_newest(self, newest: NewestSegment, *, is_synced: bool) -> None:
@@ -211,9 +214,11 @@ class LaneInventory:
         """
         try:
             self._first.write(index)
+            self._unsaved_first = 0
         except OSError as error:
             if error.errno not in DISK_FULL_ERRNOS:
                 raise
+            self._unsaved_first = index
             # without an inventory, nothing is reported as missing
             with contextlib.suppress(FileNotFoundError):
                 self._filesystem.unlink(self._all.path)
