@@ -28,6 +28,7 @@ from gateway.pipeline.flow.hub import Hub
 
 RETRY_DELAYS_S: Final = (0.5, 1.0, 2.0, 5.0, 10.0)  # after successive failures; the last one repeats
 _TAKEOVER_CHECK_S: Final = 0.5
+_READ_AGAIN_S: Final = 2.0  # a device may show a write later than it confirms it
 STORAGE_CHECK_S: Final = 0.25
 _BLOCKED: Final = "reading is paused because the journal is full"
 
@@ -75,6 +76,7 @@ class Recorder:
         self._version = 0  # increases whenever the trigger changes, is lost or returns
         self._stored = -1  # the version whose record is on disk
         self._writable = -1  # the version that can be acknowledged without reading the acknowledgement first
+        self._matched = -1  # the version that the acknowledgement matched in one read
         self._settled = -1  # the version that the acknowledgement matches
         self._failures = 0  # successive failures
         self._wake: Final = asyncio.Event()
@@ -170,7 +172,7 @@ class Recorder:
             self._wake.clear()
             if self._has_handshake and not self._ports.may_write():
                 # The partner serves the trigger. After a takeover, the acknowledgement shows whether it did.
-                self._due, self._writable, self._settled = None, -1, -1
+                self._due, self._writable, self._matched, self._settled = None, -1, -1, -1
                 counts.step, self.progress.obstacle = "idle", ""
                 self._is_between_steps.set()
                 await wait_at_most(_TAKEOVER_CHECK_S, self._wake)
@@ -250,7 +252,12 @@ class Recorder:
                 return
             value = result.samples[0].value
             if (bool(value) if is_on_rise else value) == level:
-                self._settled, progress.obstacle = version, ""
+                progress.obstacle, progress.counts.step = "", "idle"
+                if self._matched == version:
+                    self._settled = version
+                else:
+                    self._matched = version
+                    await self._pause(_READ_AGAIN_S, version)
                 return
             if not is_reset and self._stored != version:
                 progress.note("found an unacknowledged trigger; its record may repeat the previous one")
@@ -295,6 +302,9 @@ class Recorder:
         self._is_between_steps.set()
         delay_s = RETRY_DELAYS_S[min(self._failures, len(RETRY_DELAYS_S) - 1)]
         self._failures += 1
+        await self._pause(delay_s, version)
+
+    async def _pause(self, delay_s: float, version: int) -> None:
         if self._version == version:
             self._wake.clear()
             await wait_at_most(delay_s, self._wake)
