@@ -70,19 +70,13 @@ def read_identity(locations: Locations) -> Identity | None:
         ) from error
 
 
-def require_identity(locations: Locations) -> Identity:
-    """Return the gateway's identity. Raises `FleetError`, also if it has not joined a fleet."""
+def read_member(locations: Locations) -> Member:
+    """Return this gateway's registry entry, with its public keys. Raises `FleetError`."""
     identity = read_identity(locations)
     if identity is None:
         raise FleetError(
             "this gateway has not joined a fleet: see `gateway fleet pair` and `gateway fleet join`"
         )
-    return identity
-
-
-def read_member(locations: Locations) -> Member:
-    """Return this gateway's registry entry, with its public keys. Raises `FleetError`."""
-    identity = require_identity(locations)
     return _member(identity, _public_signing_key(_read_signing_key(locations), locations))
 
 

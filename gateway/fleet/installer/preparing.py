@@ -18,6 +18,7 @@ from gateway.config.keys.zones import load_zone
 from gateway.disk.atomic_file import replace_file
 from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.host.record import Job, Part, Record, Switch, Version, slot_of
+from gateway.fleet.identity import Identity
 from gateway.fleet.installer.check import CheckResult
 from gateway.fleet.installer.joint_check import JointCheck
 from gateway.fleet.installer.kind import BeforeSwitch, UpdateHandler
@@ -32,7 +33,7 @@ from gateway.fleet.installer.rules import (
     check_time,
 )
 from gateway.fleet.installer.saved_copies import copies_on_disk
-from gateway.fleet.joining import require_identity
+from gateway.fleet.joining import read_identity
 from gateway.fleet.manifest import Kind, Manifest
 from gateway.fleet.reasons import CLOCK_IS_BEHIND
 from gateway.fleet.report import Installed
@@ -65,7 +66,7 @@ class Preparation:
 
         machine, locations = self._machine, self._machine.locations
         for _ in range(MOVES_MAX):
-            identity = require_identity(locations)
+            identity = self._identity()
             verified = verify(
                 machine.inbox,
                 locations.trust,
@@ -198,8 +199,7 @@ class Preparation:
             checked = self._machine.checker.check(self._machine.python())
         except UpdateRejectedError as error:  # the update may fix this error
             checked = CheckResult(release=software_version(), errors=(str(error),))
-        identity = require_identity(self._machine.locations)
-        return BeforeSwitch(identity=identity, checked=checked, look=self._snapshot(), kept=None)
+        return BeforeSwitch(identity=self._identity(), checked=checked, look=self._snapshot(), kept=None)
 
     def _settings(self, checked: CheckResult) -> CheckResult | FleetSettings:
         """Return the configured settings or, if the configuration has errors, those that were last used."""
@@ -207,6 +207,14 @@ class Preparation:
             with self._machine.user.acting(), contextlib.suppress(FleetError):
                 return read_settings(self._machine.locations.settings, FleetSettings) or checked
         return checked
+
+    def _identity(self) -> Identity:
+        identity = read_identity(self._machine.locations)
+        if identity is None:
+            raise FleetError(
+                "this gateway has not joined a fleet: see `gateway fleet pair` and `gateway fleet join`"
+            )
+        return identity
 
     def _snapshot(self, probing: Probing = Probing.NONE) -> GatewaySnapshot | None:
         return try_snapshot(self._machine, probing)[0]
