@@ -34,7 +34,7 @@ _log = logging.getLogger("gateway.found_devices")
 
 
 class DiscoveryPorts(msgspec.Struct, frozen=True, kw_only=True):
-    """What the writers of discovered devices and tags need from the runtime.
+    """The runtime services that the writers of discovered devices and tags use.
 
     `site()` returns the running configuration, and `is_as_loaded()` whether it is the one on disk.
     `try_out(files)` returns the configuration with these files, or raises `ConfigError`. These three are
