@@ -62,3 +62,12 @@ def test_deadline_is_extended_when_the_machine_slows_down(machine: Machine) -> N
     assert not limit.has_expired()
     machine.now += 160
     assert limit.has_expired()
+
+
+@pytest.mark.parametrize("factor", [1, 12])
+def test_measuring_takes_under_one_percent_of_the_time(machine: Machine, factor: int) -> None:
+    machine.piece_s *= factor
+    for _ in range(1000):
+        machine.now += 1
+        slowness()
+    assert machine.now < 1010

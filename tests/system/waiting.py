@@ -17,7 +17,7 @@ LOOPBACK: Final = "127.0.0.1"
 READY_S: Final = 20.0  # timeout for startup
 STOP_S: Final = 5.0  # guaranteed shutdown time after SIGTERM
 POLL_S: Final = 0.01  # initial interval for polling another process
-POLL_MAX_S: Final = 0.05  # `until` backs off to this, as polling loads both processes
+POLL_MAX_S: Final = 0.2  # `until` backs off to this, as polling loads both processes
 T = TypeVar("T")
 
 
