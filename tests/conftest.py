@@ -30,6 +30,7 @@ pytest_plugins = [
     "tests.harness.process_state",
     "tests.harness.reporting",
     "tests.harness.resuming",
+    "tests.harness.rsa_keys",
     "tests.harness.scheduling",
 ]
 # These rigs contain complete tests that are shared by several storage engines.

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import fcntl
 import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,6 +21,16 @@ def slow_files() -> list[str]:
     """Return the test files that take longest, the slowest first."""
     lines = Path(__file__).with_name("slow_files.txt").read_text().splitlines()
     return [line for line in lines if not line.startswith("#")]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Let one worker at a time import a test file, so that only the first has to compile it."""
+    if not (isinstance(collector, pytest.Module) and hasattr(collector.config, "workerinput")):
+        return (yield)
+    with collector.path.open("rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 @pytest.hookimpl(trylast=True)
