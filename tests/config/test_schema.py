@@ -11,7 +11,7 @@ import pytest
 
 from gateway.config.parsing.reader import read
 from gateway.config.parsing.tree import to_python
-from gateway.config.schema import schema, schema_text
+from gateway.config.schema import schema_text
 from tests.config.kinds import kinds
 from tests.config.loading import CONFIGS, SITES, full_schema
 
@@ -28,7 +28,7 @@ def test_schema_is_deterministic() -> None:
 
 
 def test_every_key_has_a_description() -> None:
-    for name, definition in schema(kinds())["$defs"].items():
+    for name, definition in full_schema()["$defs"].items():
         for key, node in _properties(definition):
             assert "description" in node or "$ref" in node or key in {"raw", "eu", "word", "byte"}, (
                 f"{name}.{key}"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import random
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 
 import grpc
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.cluster.storage.generated.object_service_pb2 import (
@@ -84,7 +84,8 @@ class Content:
 
     def chunk(self, number: int) -> bytes:
         rest = min(CHUNK_BYTES, self.size - number * CHUNK_BYTES)
-        return random.Random(self._seed * 100_000 + number).randbytes(rest)
+        key = self._seed.to_bytes(8) + number.to_bytes(8)  # a key stream is much faster than `random`
+        return Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor().update(bytes(rest))
 
     def digest(self) -> bytes:
         hasher = hashlib.sha256()
