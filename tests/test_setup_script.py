@@ -1,4 +1,4 @@
-"""`script/setup` chooses the fastest Python build that it finds, and leaves the services of peers off."""
+"""`script/setup` prefers the system's Python build, and leaves the services of peers off."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SYSTEM_PYTHON = Path(f"/usr/bin/python3.{sys.version_info.minor}")
 
 def chosen(folder: Path, **variables: str) -> str:
     """Return the interpreter that the script's functions choose when `folder` is first on PATH."""
-    functions = re.search(r"^is_new_enough\(\).*?^loop_us\(\).*?^}$", SETUP, re.MULTILINE | re.DOTALL)
+    functions = re.search(r"^is_new_enough\(\).*?^system_build_of\(\).*?^}$", SETUP, re.MULTILINE | re.DOTALL)
     assert functions is not None
     program = f'have() {{ command -v "$1" >/dev/null; }}\n{functions[0]}\nfind_python'
     env = {"PATH": f"{folder}:{os.defpath}", **variables}
@@ -25,17 +25,17 @@ def chosen(folder: Path, **variables: str) -> str:
 
 
 @pytest.mark.integration
-def test_system_python_is_preferred_to_a_slow_build_unless_overridden(tmp_path: Path) -> None:
+def test_system_python_is_preferred_to_another_build_unless_overridden(tmp_path: Path) -> None:
     if (
         not SYSTEM_PYTHON.exists()
         or subprocess.run([SYSTEM_PYTHON, "-c", "import ensurepip"], check=False).returncode
     ):
         pytest.skip(f"{SYSTEM_PYTHON} is missing, or makes no virtual environments")
-    slow = tmp_path / "python3"
-    slow.write_text(f'#!/bin/sh\nexec {SYSTEM_PYTHON} -X tracemalloc "$@"\n')
-    slow.chmod(0o755)
+    other = tmp_path / "python3"
+    other.write_text(f'#!/bin/sh\nexec {SYSTEM_PYTHON} "$@"\n')
+    other.chmod(0o755)
     assert chosen(tmp_path) == str(SYSTEM_PYTHON)
-    assert chosen(tmp_path, PYTHON=str(slow)) == str(slow)
+    assert chosen(tmp_path, PYTHON=str(other)) == str(other)
 
 
 # Installs two packages with a service each, on a copy-on-write view of this machine's files.
