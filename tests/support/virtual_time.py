@@ -319,7 +319,12 @@ def run(
     """
     loop = VirtualLoop(start_ns=start_ns, limit_ns=limit_ns, outside=outside)
     unhandled: list[Exception] = []
-    loop.set_exception_handler(lambda _loop, context: unhandled.append(_as_exception(context)))
+
+    def on_exception(_loop: object, context: dict[str, Any]) -> None:
+        if not _is_cancelled_stream_handler(context):
+            unhandled.append(_as_exception(context))
+
+    loop.set_exception_handler(on_exception)
     asyncio.set_event_loop(loop)
     try:
         try:
@@ -343,6 +348,12 @@ def run(
 def run_with_real_waits(main: Coroutine[Any, Any, T]) -> T:
     """Run `main` for a test with short timeouts and both ends of its sockets in the loop."""
     return run(main, outside=Outside.REAL_WAITS)
+
+
+def _is_cancelled_stream_handler(context: dict[str, Any]) -> bool:
+    """Python 3.11.7 and 3.12.1 wrongly report the cancellation of a `start_server` handler as an error."""
+    is_cancelled = isinstance(context.get("exception"), asyncio.CancelledError)
+    return is_cancelled and "StreamReaderProtocol.connection_made" in context["message"]
 
 
 def _as_exception(context: dict[str, Any]) -> Exception:
