@@ -34,8 +34,17 @@ def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     site.gateway.kill()
 
 
-@pytest.mark.parametrize("phase", [pytest.param("coverage", marks=pytest.mark.long), "fuzzing"])
-def test_responses_match_description_for_any_request(console: Console, tmp_path: Path, phase: str) -> None:
+@pytest.mark.parametrize(
+    ("phase", "examples"),
+    [
+        ("fuzzing", 4),
+        pytest.param("fuzzing", 10, marks=pytest.mark.long),
+        pytest.param("coverage", 10, marks=pytest.mark.long),
+    ],
+)
+def test_responses_match_description_for_any_request(
+    console: Console, tmp_path: Path, phase: str, examples: int
+) -> None:
     """The coverage phase sends about 2,300 boundary requests, and the fuzzing phase sends random ones."""
     require("schemathesis")
     client = Client(console, "anna")
@@ -44,12 +53,12 @@ def test_responses_match_description_for_any_request(console: Console, tmp_path:
     assert described == {line.replace(" ", " /api/v1").replace("*}", "}") for line in RIGHTS}
     # With a token, Schemathesis has no session to end. It cannot restore either: that needs the gateway's
     # name.
-    token = client.request("POST", "tokens", {"name": phase, "role": "administrator"})["token"]
+    token = client.request("POST", "tokens", {"name": f"{phase}{examples}", "role": "administrator"})["token"]
     done = subprocess.run(
         [
             str(Path(sys.executable).with_name("st")), "run", f"{console.url}/api/v1/openapi.json",
             "--url", console.url, "--header", f"Authorization: Bearer {token}", "--checks", CHECKS,
-            "--phases", phase, "--max-examples", "10", "--seed", "1", "--no-color",
+            "--phases", phase, "--max-examples", str(examples), "--seed", "1", "--no-color",
             "--request-timeout", str(scaled_timeout(10)), "--continue-on-failure",
             *[argument for name in EXCLUDED_OPERATIONS for argument in ("--exclude-operation-id", name)],
         ],

@@ -85,6 +85,13 @@ def test_the_sdist_has_nothing_that_git_ignores(python_files):
     assert (result.returncode, result.stdout) == (1, "")
 
 
+def test_sdist_installs_and_runs_the_demo(python_files, tmp_path):
+    environment = Environment(tmp_path)
+    environment.install_with_test_libraries(str(only_match(python_files, "*.tar.gz")))
+    run_demo(environment.gateway)
+
+
+@pytest.mark.long  # repeats the test of the wheel, which is built from this sdist
 def test_sdist_runs_both_demos(python_files, tmp_path):
     environment = Environment(tmp_path)
     environment.install(f"{only_match(python_files, '*.tar.gz')}[all]")

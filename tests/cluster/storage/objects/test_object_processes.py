@@ -1,4 +1,4 @@
-"""Upload a gigabyte to three real members while the connection is cut ten times and one member is killed."""
+"""Upload an object to three real members while the connection is cut ten times and one member is killed."""
 
 from __future__ import annotations
 
@@ -43,11 +43,12 @@ def memory_kb(storage: Storage, field: str) -> int:
     return int(text.split(f"{field}:")[1].split()[0])
 
 
+@pytest.mark.parametrize("megabytes", [256, pytest.param(1024, marks=pytest.mark.long)])
 def test_content_is_intact_and_each_cut_resends_at_most_one_chunk(
-    site: tuple[Members, dict[int, Storage]],
+    site: tuple[Members, dict[int, Storage]], megabytes: int
 ) -> None:
     members, storages = site
-    content = Content(1, 1 << 30)
+    content = Content(1, megabytes << 20)
     cut_offsets = [number * content.size // CUTS + 5_000_000 for number in range(CUTS)]
 
     metadata = storages[1].metadata

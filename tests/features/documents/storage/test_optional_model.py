@@ -17,6 +17,7 @@ from gateway.features.documents.storage.store import MISSED, Destination
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.disk.salts import salts as salts  # noqa: PLC0414 - a fixture
 from tests.features.documents.support import BOTH, SMALL, Bench, deliver, message
+from tests.support.seeds import seeds
 
 LIMIT = 1000
 ALWAYS = 1 << 62
@@ -108,7 +109,7 @@ class Model:
             assert (queue.waiting, queue.waiting_bytes, queue.lost) == (len(texts), sum(map(len, texts)), 0)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@seeds(2, of=4)
 def test_every_accepted_document_is_delivered_in_order_or_accounted_for(seed: int, salts) -> None:
     salts(seed)
     model = Model(seed)
