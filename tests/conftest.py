@@ -18,7 +18,7 @@ from gateway.features.demo import ports
 from tests.support.search_path import prefer_system_programs
 
 prefer_system_programs()
-# None is installed, but every process would search the hundreds of test packages for one.
+# No pydantic plug-in is installed, but every process would search hundreds of packages for one.
 os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
 pytest_plugins = [
     "tests.harness.tiers",  # first: the others import it

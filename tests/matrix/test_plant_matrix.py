@@ -19,7 +19,6 @@ pytestmark = [pytest.mark.simulation, pytest.mark.integration, pytest.mark.timeo
 
 WARM_UP_S = 20.4  # faults begin between two scans, so that the devices know which responses have arrived
 HOLD_S = 80  # recipients get one message a minute
-SHORT_HOLD_S = 20
 
 
 async def watch(plant: Plant, for_s: int, *, allowed: set[str], required: set[str]) -> None:
@@ -39,21 +38,9 @@ async def status_command(plant: Plant) -> tuple[int, set[str]]:
     return result.exit_code, {item["id"] for item in components if item["state"] in {"degraded", "down"}}
 
 
+@pytest.mark.parametrize("hold_s_min", [20, pytest.param(HOLD_S, marks=pytest.mark.long)])
 @pytest.mark.parametrize(("component", "fault"), cells(VIRTUAL))
-def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
-    # A hang is the fault that could delay the recipients, and only the full time shows their progress.
-    # The DICOM source also needs the full time to show progress after an exception.
-    is_full = fault in {Fault.HANG, Fault.RAISES} or component.startswith(("recipient/", "journal/"))
-    check_cell(tmp_path, component, fault, HOLD_S if is_full else SHORT_HOLD_S)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(("component", "fault"), cells(VIRTUAL))
-def test_cell_with_a_lasting_fault(tmp_path: Path, component: str, fault: Fault) -> None:
-    check_cell(tmp_path, component, fault, HOLD_S)
-
-
-def check_cell(tmp_path: Path, component: str, fault: Fault, hold_s: int) -> None:
+def test_cell(tmp_path: Path, component: str, fault: Fault, hold_s_min: int) -> None:
     outcome = VIRTUAL[component][fault]
     named, stopped, within_s = set(), set(), 0
     allowed = {component, *outcome.may_name, *outcome.also_names} if isinstance(outcome, Named) else set()
@@ -73,10 +60,12 @@ def check_cell(tmp_path: Path, component: str, fault: Fault, hold_s: int) -> Non
                 await watch(plant, within_s, allowed=allowed, required=set())
                 before = plant.progress()
                 await watch(plant, 1, allowed=allowed, required=named)
-                await watch(plant, hold_s - 1, allowed=allowed, required=named if is_steady else set())
-                quiet = {key for key, count in plant.progress().items() if count == before[key]}
-                not_due = {key for key in quiet if hold_s < HOLD_S and key.startswith("recipient/")}
-                assert quiet - not_due <= stopped
+                for held_s in range(2, HOLD_S + 1):
+                    await watch(plant, 1, allowed=allowed, required=named if is_steady else set())
+                    quiet = {key for key, count in plant.progress().items() if count == before[key]}
+                    if held_s >= hold_s_min and quiet <= stopped:
+                        break
+                assert quiet <= stopped
                 assert await status_command(plant) == (1 if named else 0, named)
             accepted, before = plant.expected_items(), plant.progress()
             for _ in range(RECOVERY_S):

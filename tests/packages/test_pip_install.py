@@ -70,6 +70,8 @@ def test_wheel_runs_demo_and_runs_plant_after_installing_suggested_extras(python
     assert advice, error_output
     environment.pip(*shlex.split(advice[1]))
     run_plant_demo(environment.gateway)
+    environment.install(f"{only_match(python_files, '*.whl')}[all]")
+    environment.gateway("schema")  # loads every driver and feature
 
 
 def test_the_wheel_has_the_built_manual(python_files):

@@ -16,9 +16,7 @@ T = TypeVar("T")
 
 _CALIBRATION_STEPS: Final = 1_000_000  # additions that take _CALIBRATION_S on the idle reference machine
 _CALIBRATION_S: Final = 0.035
-_REMEASURE_S: Final = (
-    5.0  # scaled by the factor, so that measuring takes under 1 % of the time on any machine
-)
+_REMEASURE_S: Final = 5.0  # scaled by the factor, so that measuring takes under 1 % of the time
 _MARGIN: Final = 3  # the load may increase while a test waits
 # One measurement may fall into a quiet moment, but the other workers will continue.
 _WORKERS_PER_CORE: Final = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")) // len(
