@@ -25,6 +25,7 @@ os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
 pytest_plugins = [
     "tests.harness.tiers",  # first: the others import it
     "tests.support.fuzz",
+    "tests.support.outside_data",
     "tests.support.planted_patients",
     "tests.harness.connections",
     "tests.harness.forked_commands",

@@ -11,6 +11,7 @@ from collections.abc import Generator
 
 import pytest
 
+from tests.support.outside_data import NO_DATA
 from tests.support.peers import X86_ONLY, in_ci
 
 
@@ -22,8 +23,9 @@ class PeerCount:
         self.skipped: dict[str, str] = {}
 
     def missing(self) -> list[str]:
-        """Return the tests that were skipped although this CPU architecture supports them."""
-        return sorted(nodeid for nodeid, reason in self.skipped.items() if not reason.endswith(X86_ONLY))
+        """Return the tests that were skipped for lack of something that `script/setup` installs."""
+        excuses = X86_ONLY, NO_DATA
+        return sorted(nodeid for nodeid, reason in self.skipped.items() if not reason.endswith(excuses))
 
     def line(self) -> str:
         """Return the summary line for the end of the session."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from decimal import Decimal
-from pathlib import Path
 
 import pytest
 
@@ -16,8 +15,9 @@ from drivers.fhir.xml.writing import write_xml
 from gateway.pipeline.edit.steps import InvalidEditError
 from gateway.pipeline.translate.json_editing import paths
 from tests.support.edit_steps import apply_steps
+from tests.support.outside_data import SHARED
 
-EXAMPLES = Path(__file__).resolve().parents[4] / "shared" / "medical" / "fhir" / "examples"
+EXAMPLES = SHARED / "medical" / "fhir" / "examples"
 EXTRAS = {"extension": [{"url": "http://x.example", "valueString": "SECRET"}]}
 DIV = '<div xmlns="http://www.w3.org/1999/xhtml">a<br/>b</div>'
 
@@ -351,7 +351,7 @@ def test_work_grows_with_the_number_of_entries(edited, monkeypatch):
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not EXAMPLES.is_dir(), reason="../shared/medical/fhir is missing")
+@pytest.mark.outside_data(EXAMPLES)
 @pytest.mark.parametrize("format_", ["json", "xml"])
 def test_every_value_of_the_official_examples_can_be_read_copied_and_removed(format_):
     def load(data):

@@ -17,10 +17,11 @@ from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
 from tests.drivers.fhir.verdict_cases import US_CORE
+from tests.support.outside_data import SHARED, require_data
 
 ROOT = Path(__file__).parents[3]
 MAPS = ROOT / "translation_maps" / "documents"
-SHARED = (ROOT.parent / "shared" / "medical", ROOT.parent / "shared" / "corpora" / "medical")
+CORPORA = (SHARED / "medical", SHARED / "corpora" / "medical")
 NOT_MESSAGES = {".json", ".csv", ".tsv", ".md"}
 
 # Errors that HAPI reports although the map is right.
@@ -35,7 +36,7 @@ NOT_OURS = {
 
 def corpus(type_: str) -> Iterator[tuple[str, bytes]]:
     """Yield the name and bytes of each shared document of this type."""
-    for folder in SHARED:
+    for folder in CORPORA:
         if type_ == "dicom":
             yield from ((path.name, path.read_bytes()) for path in sorted(folder.rglob("*.dcm")))
         elif type_ == "hl7v2":
@@ -72,8 +73,7 @@ def outputs(map_: DocumentMap) -> Iterator[tuple[str, Document]]:
 def test_hapi_accepts_what_the_maps_write(tmp_path: Path) -> None:
     if missing():
         pytest.skip(missing())
-    if not (US_CORE.is_file() and all(folder.is_dir() for folder in SHARED)):
-        pytest.skip("the shared medical corpora are missing")
+    require_data(US_CORE, *CORPORA)
     origins: dict[bytes, tuple[str, str]] = {}
     for path in sorted(MAPS.glob("*/*.yaml")):
         map_ = load_document_map(path)

@@ -21,6 +21,7 @@ from gateway.core.validation import Finding
 from tests.drivers.fhir import verdict_cases
 from tests.drivers.fhir.unpacked import unpack
 from tests.drivers.fhir.verdict_cases import US_CORE
+from tests.support.outside_data import require_data
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
@@ -95,8 +96,7 @@ def left_over(peer: str, our_errors: Sequence[Finding], peer_errors: Sequence[st
 @pytest.mark.interop
 def test_each_difference_to_these_validators_has_a_clause(tmp_path: Path) -> None:
     peer = require("fhir")
-    if not US_CORE.is_file():
-        pytest.skip("the official examples are not there")
+    require_data(US_CORE)
     cases = {file.name: file.read_bytes() for file in verdict_cases.examples()}
     cases |= {
         f"{case.example.name}, {case.act}": write_json(case.resource)

@@ -73,7 +73,7 @@ CODES = {
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.skipif(not PUBLISHED.is_dir(), reason="HL7's published maps are not beside the checkout"),
+    pytest.mark.outside_data(PUBLISHED),
 ]
 
 

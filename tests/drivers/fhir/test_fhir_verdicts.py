@@ -22,6 +22,7 @@ from tests.drivers.fhir.hapi_peer import slices
 from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
 from tests.drivers.fhir.hapi_peer.us_core import GOOD
 from tests.drivers.fhir.verdict_cases import US_CORE
+from tests.support.outside_data import require_data
 
 ITS_OWN_EXAMPLES = "official examples of R4 break it, so that it is a warning here"
 OF_PUBLISHING = "a rule for what HL7 publishes, in no definition of R4"
@@ -79,8 +80,7 @@ def difference(our_errors: Iterable[Finding], peer_errors: Iterable[tuple[str, s
 def test_the_official_engine_gives_the_same_verdicts(tmp_path: Path) -> None:
     if missing():
         pytest.skip(missing())
-    if not US_CORE.is_file():
-        pytest.skip("the official examples are not there")
+    require_data(US_CORE)
     planted: dict[Path, tuple[Path, str]] = {}
     for number, one in enumerate(verdict_cases.injected_fault_cases()):
         written = tmp_path / f"{number}.json"

@@ -8,7 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-PUBLISHED = Path(__file__).parents[4] / "shared" / "medical" / "hl7" / "v2-to-fhir"
+from tests.support.outside_data import SHARED
+
+PUBLISHED = SHARED / "medical" / "hl7" / "v2-to-fhir"
 _PLACEHOLDER = re.compile(r"\{([^{}]*)\}")
 _OF_PIECE = re.compile(r"(?:[A-Z][A-Z0-9]{1,2})?\.")
 

@@ -12,8 +12,9 @@ from typing import Any, NamedTuple
 from drivers.fhir.definitions.resource import read_json
 from tests.drivers.fhir.hapi_peer.planting import plant
 from tests.drivers.fhir.hapi_peer.us_core import FAULTS, GOOD, with_fault
+from tests.support.outside_data import SHARED
 
-MEDICAL = Path(__file__).parents[4] / "shared" / "medical" / "fhir"
+MEDICAL = SHARED / "medical" / "fhir"
 US_CORE = MEDICAL / "packages" / "hl7.fhir.us.core-3.1.0.tgz"
 BYTES_MAX = 60_000  # largest example into which an error is injected
 

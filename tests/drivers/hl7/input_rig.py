@@ -6,7 +6,6 @@ import asyncio
 import csv
 import re
 from collections.abc import Callable
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -16,12 +15,13 @@ from drivers.hl7.wire.mllp import frame_message
 from gateway.aio.transport.pump import Pump, Traffic
 from tests.aio.memory import Wire
 from tests.drivers.hl7.receivers import message
+from tests.support.outside_data import SHARED
 
-FOLDER = Path(__file__).resolve().parents[4] / "shared" / "medical" / "hl7"
+FOLDER = SHARED / "medical" / "hl7"
 
 
 def read_index() -> list[dict[str, str]]:
-    if not FOLDER.is_dir():
+    if not SHARED.is_dir():
         return []
     with (FOLDER / "index.tsv").open(newline="") as file:
         return list(csv.DictReader(file, delimiter="\t"))

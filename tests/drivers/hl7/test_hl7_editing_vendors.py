@@ -36,7 +36,7 @@ def test_another_parser_reads_the_text_that_was_set(text, numbers):
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not FOLDER.is_dir(), reason="../shared/medical/hl7 is missing")
+@pytest.mark.outside_data(FOLDER)
 @pytest.mark.parametrize("stride", [25, pytest.param(1, marks=pytest.mark.long)])
 def test_an_edit_of_a_real_message_changes_only_what_it_names(stride):
     rows = [row for row in read_index() if row["broken_lines"] == "0"][::stride]

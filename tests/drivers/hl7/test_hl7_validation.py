@@ -12,9 +12,10 @@ from hypothesis import strategies as st
 from drivers.hl7.validation import validate
 from drivers.hl7.wire.value_types import VALUE_TYPES
 from gateway.cli.main import cli
+from tests.support.outside_data import SHARED
 
 MSH = r"MSH|^~\&|LAB|HOSP|GW|SITE|20260131080000||ORU^R01|C1|P|2.5"
-SHARED = Path(__file__).parents[4] / "shared" / "medical" / "hl7"
+HL7_DATA = SHARED / "medical" / "hl7"
 
 
 def findings_of(*segments: str | bytes, end: bytes = b"\r") -> list[str]:
@@ -215,9 +216,9 @@ FAULTY = {  # each was inspected: the error is in the message
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not SHARED.is_dir(), reason="the messages of vendors are not there")
+@pytest.mark.outside_data(HL7_DATA)
 def test_vendor_messages_are_valid() -> None:
-    files = [SHARED / line.split("\t")[0] for line in (SHARED / "index.tsv").read_text().splitlines()[1:]]
+    files = [HL7_DATA / line.split("\t")[0] for line in (HL7_DATA / "index.tsv").read_text().splitlines()[1:]]
     assert len(files) > 80
     first_errors = {
         file.name: verdict.findings[0].place

@@ -21,7 +21,7 @@ from tests.drivers.hl7.input_rig import FOLDER, read_index
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.skipif(not FOLDER.is_dir(), reason="../shared/medical/hl7 is missing"),
+    pytest.mark.outside_data(FOLDER),
 ]
 
 

@@ -21,11 +21,11 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.modbus.rig import Plc, driven
 from tests.drivers.modbus.sunspec_devices import chain, inverter, model, reference_values, serve
 from tests.support.declared_limits import reaches
+from tests.support.outside_data import SHARED
 from tests.support.virtual_time import run
-from tests.system.waiting import ROOT
 
 ALL = range(0xFFFF)
-CORPUS = ROOT.parent / "shared/corpora/sunspec"
+CORPUS = SHARED / "corpora/sunspec"
 definitions = cache(load_definitions)
 
 
@@ -86,7 +86,7 @@ def dump(name):
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not CORPUS.is_dir(), reason="needs the register dumps in ../shared")
+@pytest.mark.outside_data(CORPUS)
 @pytest.mark.parametrize(
     ("name", "power"),
     [

@@ -14,19 +14,18 @@ from drivers.hl7.wire.batches import split
 from gateway.config.mapfiles.documents import load_document_map
 from gateway.core.documents.document_values import PopulatedValue
 from gateway.pipeline.maps.coverage import MapCoverage, Outcome
+from tests.support.outside_data import SHARED
 
 ROOT = Path(__file__).parents[3]
 MAPS = ROOT / "translation_maps" / "documents" / "hl7"
-CORPORA = [ROOT.parent / "shared" / folder / "hl7" for folder in ("medical", "corpora/medical")]
+CORPORA = [SHARED / folder / "hl7" for folder in ("medical", "corpora/medical")]
 TO_FHIR = ["adt-to-fhir", "oru-to-fhir", "orm-to-fhir"]
 NAMES = [*TO_FHIR, "adt-to-json", "oru-r01-to-observation"]
 SAMPLE_BYTES_MAX = 1500  # each value costs one translation of its message
 SAMPLE_EVERY = 29  # a prime, so that the sample does not always hit the same field of similar segments
 SHARDS = 16  # the full check is split up to keep each test short
 
-needs_corpora = pytest.mark.skipif(
-    not all(folder.is_dir() for folder in CORPORA), reason="no HL7 messages beside the checkout"
-)
+needs_corpora = pytest.mark.outside_data(*CORPORA)
 
 
 @cache

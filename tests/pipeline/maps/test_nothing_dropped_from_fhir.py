@@ -19,9 +19,10 @@ from drivers.hl7.validation import validate as validate_hl7
 from gateway.config.mapfiles.documents import load_document_map
 from gateway.core.documents.document import Document
 from gateway.pipeline.maps.coverage import MapCoverage, Outcome
-from tests.pipeline.maps.shipped import ROOT, coverage
+from tests.pipeline.maps.shipped import coverage
+from tests.support.outside_data import SHARED
 
-CORPORA = [ROOT.parent / "shared" / "medical", ROOT.parent / "shared" / "corpora" / "medical"]
+CORPORA = [SHARED / "medical", SHARED / "corpora" / "medical"]
 SUBJECTS = {  # map → the resource types that it converts to messages
     "bundle-to-adt": ("Patient", "Encounter"),
     "bundle-to-orm": ("ServiceRequest",),
@@ -32,9 +33,7 @@ SUBJECTS = {  # map → the resource types that it converts to messages
 }
 LARGE_BYTES = 40_000
 SAMPLED = ["bundle-to-adt", "bundle-to-orm", "observation-to-json"]  # also checked once for each field path
-needs_corpora = pytest.mark.skipif(
-    not all(map(Path.is_dir, CORPORA)), reason="no corpora beside the checkout"
-)
+needs_corpora = pytest.mark.outside_data(*CORPORA)
 
 
 def check(name: str, documents: Iterable[tuple[str, bytes]], *, is_complete: bool) -> Counter[str]:

@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from tests.drivers.can.slcan_wire import slcan_wire
+from tests.support.outside_data import SHARED
 from tests.support.peers import mosquitto
 from tests.support.timeouts import scaled_timeout
 from tests.system.listeners import PahoListener
@@ -25,7 +26,7 @@ from tests.system.process import Gateway, dump_journal
 from tests.system.protocols.can_site import site
 from tests.system.waiting import ROOT, until
 
-SHARED = ROOT.parent / "shared" / "can"
+CAN_DATA = SHARED / "can"
 LAST = {"coolant": 85, "fuel-temperature": 41, "hours": 219.2, "point5": 1566.5}
 """The last values in the tractor recording."""
 ADAPTER = ("--interface", "slcan", "--set", "sleep_after_open=0", "--transmit")
@@ -42,7 +43,7 @@ def changes(values: list[Any]) -> list[Any]:
 
 
 @pytest.mark.interop
-@pytest.mark.skipif(not SHARED.is_dir(), reason="the shared recordings are not here")
+@pytest.mark.outside_data(CAN_DATA)
 @pytest.mark.parametrize("ending", ["log", "asc", "blf"])
 def test_a_tractor_gives_the_same_values_from_each_recording(
     ending: str, tmp_path: Path, make_gateway: Callable[..., Gateway]
@@ -53,17 +54,17 @@ def test_a_tractor_gives_the_same_values_from_each_recording(
         "hours": {"at": "spn:247"},
         "point5": {"at": "EC1.EngineSpeedAtPoint5"},
     }
-    lines = (SHARED / "logs" / "tractor.expected.jsonl").read_text().splitlines()
+    lines = (CAN_DATA / "logs" / "tractor.expected.jsonl").read_text().splitlines()
     curve = [json.loads(line)["value"]["EngineSpeedAtPoint5"] for line in lines]
     with mosquitto(tmp_path) as broker, slcan_wire() as (gateway_end, peer_end):
         listener = PahoListener(broker.port, "engine/#")
         devices = {"engine": {"source": 0, "tags": tags}}
-        database = [str(SHARED / "dbc" / "css" / "tp_j1939.dbc")]
+        database = [str(CAN_DATA / "dbc" / "css" / "tp_j1939.dbc")]
         gateway = make_gateway(site(gateway_end, devices, broker=broker.port, database=database))
         gateway.start()
         until(lambda: gateway.link("truck")["state"] == "up", "the bus is open")
         replay = command(
-            "can", "replay", SHARED / "logs" / f"tractor.{ending}", peer_end, *ADAPTER, "--speed", 60
+            "can", "replay", CAN_DATA / "logs" / f"tractor.{ending}", peer_end, *ADAPTER, "--speed", 60
         )
         done = subprocess.run(
             replay, check=True, capture_output=True, text=True, cwd=ROOT, timeout=scaled_timeout(30)

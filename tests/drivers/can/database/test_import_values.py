@@ -23,9 +23,10 @@ from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.signals_rig import Rig
+from tests.support.outside_data import SHARED
 from tests.support.seeds import sample
 
-CORPUS = Path(__file__).parents[5] / "shared" / "corpora" / "can" / "dbc"
+CORPUS = SHARED / "corpora" / "can" / "dbc"
 J1939 = 'BA_DEF_ "ProtocolType" STRING;\nBA_ "ProtocolType" "J1939";\n'
 
 
@@ -211,6 +212,7 @@ def test_write_only_object_is_reported_as_skipped() -> None:
 
 
 @pytest.mark.integration
+@pytest.mark.outside_data(CORPUS)
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "file", sample(sorted(CORPUS.glob("*/*.[dD][bB][cC]")), every=7), ids=lambda file: file.name

@@ -3,7 +3,6 @@
 import datetime
 import gzip
 import random
-from pathlib import Path
 
 import pytest
 
@@ -14,8 +13,9 @@ from drivers.can.recording.recorded import Recorded, channel_number
 from drivers.can.wire.frame import BIT_RATE_SWITCH, ERROR, ERROR_STATE, EXTENDED, FD, REMOTE
 from gateway.core.errors import GatewayError
 from tests.drivers.can.driver_rig import FRAMES, START_NS, written
+from tests.support.outside_data import SHARED
 
-LOGS = Path(__file__).parents[5] / "shared" / "can" / "logs"
+LOGS = SHARED / "can" / "logs"
 ERROR_FRAME = Recorded((ERROR, b"", START_NS + 5_000_000_000), "can0")
 
 
@@ -61,7 +61,7 @@ def test_candump_times_do_not_depend_on_time_zone(tmp_path):
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not LOGS.is_dir(), reason="the shared recordings are not here")
+@pytest.mark.outside_data(LOGS)
 @pytest.mark.parametrize("ending", ["asc", "blf"])
 def test_recording_has_same_frames_in_each_format(ending):
     expected, _ = read_frames(LOGS / "tractor.log")

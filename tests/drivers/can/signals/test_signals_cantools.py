@@ -3,7 +3,6 @@
 import logging
 import math
 import random
-from pathlib import Path
 
 import pytest
 
@@ -11,15 +10,16 @@ from drivers.can.database.load import load_databases
 from drivers.can.signals.decoding import NOT_SELECTED, compile_decoder
 from drivers.can.signals.encoding import compose
 from gateway.core.quality import BAD
+from tests.support.outside_data import SHARED
 from tests.support.seeds import sample
 
-SHARED = Path(__file__).parents[5] / "shared" / "can" / "dbc"
-FILES = sorted(path for path in SHARED.glob("*/*.*") if path.suffix in {".dbc", ".kcd", ".sym", ".arxml"})
+DATABASES = SHARED / "can" / "dbc"
+FILES = sorted(path for path in DATABASES.glob("*/*.*") if path.suffix in {".dbc", ".kcd", ".sym", ".arxml"})
 PAYLOADS = 20
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.skipif(not FILES, reason="the shared databases are not there"),
+    pytest.mark.outside_data(DATABASES),
 ]
 
 
@@ -130,7 +130,7 @@ def test_message_definitions_match_cantools(file):
 
 
 def test_database_rejected_by_cantools_loads_without_invalid_messages():
-    database = load_databases([SHARED / "opendbc" / "toyota_2017_ref_pt.dbc"])
+    database = load_databases([DATABASES / "opendbc" / "toyota_2017_ref_pt.dbc"])
     left_out = [problem for problem in database.problems if not problem.is_warning]
     assert (len(database.messages), len(left_out)) == (111, 32)
     assert str(left_out[0]).startswith(

@@ -1,7 +1,5 @@
 """Tests for the `gateway can sniff` table and the `gateway probe can` report, using known frames."""
 
-from pathlib import Path
-
 import pytest
 
 from drivers.can.database.model import Database, Message, Signal
@@ -13,8 +11,9 @@ from drivers.can.tools.traffic import ROWS_MAX, Traffic
 from drivers.can.tools.traffic_table import CHANGE_SHOWN_NS, TrafficTable
 from drivers.can.wire.frame import ERROR, EXTENDED
 from tests.support.declared_limits import reaches
+from tests.support.outside_data import SHARED
 
-LOGS = Path(__file__).parents[5] / "shared" / "can" / "logs"
+LOGS = SHARED / "can" / "logs"
 MS = 1_000_000
 START_NS = 1_700_000_000_000 * MS
 PUMP = Database(
@@ -133,7 +132,7 @@ def test_long_j1939_messages_are_reassembled():
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not LOGS.is_dir(), reason="the shared recordings are not here")
+@pytest.mark.outside_data(LOGS)
 def test_tractor_recording_is_summarised():
     frames = [recorded.frame for recorded in Recording(LOGS / "tractor.log", zone_named("UTC"))]
     listener = Listener()

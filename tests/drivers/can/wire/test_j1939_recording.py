@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import json
-from pathlib import Path
 
 import pytest
 
 from drivers.can.wire.frame import EXTENDED
 from tests.drivers.can.j1939_bench import Bench, S
+from tests.support.outside_data import SHARED
 
-SHARED = Path(__file__).parents[5] / "shared" / "can"
-RECORDING = SHARED / "logs" / "tractor.log"
-EXPECTED = SHARED / "logs" / "tractor.expected.jsonl"
+CAN_DATA = SHARED / "can"
+RECORDING = CAN_DATA / "logs" / "tractor.log"
+EXPECTED = CAN_DATA / "logs" / "tractor.expected.jsonl"
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.skipif(not RECORDING.exists(), reason="the shared recording is not on this machine"),
+    pytest.mark.outside_data(RECORDING),
 ]
 
 SITE = """
@@ -33,7 +33,7 @@ devices:
 @pytest.mark.parametrize("node", ["source: 0x00", "name: engine@0x00"])
 def test_engine_speed_at_point_5_matches_expected_values(node: str) -> None:
     """The database is not marked as J1939. The protocol follows from the device's address."""
-    bench = Bench(SITE.format(database=SHARED / "dbc" / "css" / "tp_j1939.dbc", node=node))
+    bench = Bench(SITE.format(database=CAN_DATA / "dbc" / "css" / "tp_j1939.dbc", node=node))
     assert bench.problems == []
     engine, readings = bench.devices["engine"], []
     lines = [line.split() for line in RECORDING.read_text().splitlines()]

@@ -12,13 +12,14 @@ from typing import Any
 
 from tests.drivers.dicom.peers import ARCHIVE, PORT, Archive, documents, echo, images, instance_uid, run
 from tests.support.certificates import Authority
+from tests.support.outside_data import SHARED
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
 
 ORDERS = 2575
 PEER = Path(__file__).parents[1] / "peer"
-IMAGING_ORDER = ROOT.parent / "shared/medical/hl7/dcm4che/OMI_O23-ImagingOrder.hl7"
+IMAGING_ORDER = SHARED / "medical/hl7/dcm4che/OMI_O23-ImagingOrder.hl7"
 STEP = "ScheduledProcedureStepSequence[0]"
 CALLERS = {"FINDSCU": ["127.0.0.0/8"], "CT1": [], "ELSEWHERE": ["10.0.0.1"]}
 

@@ -10,6 +10,7 @@ import pytest
 
 from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import worklist
+from tests.support.outside_data import require_data
 from tests.support.peers import require
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
@@ -30,8 +31,7 @@ def test_query_across_midnight_after_a_merge(tmp_path: Path) -> None:
 
 
 def test_orders_with_an_ipc_segment(tmp_path: Path) -> None:
-    if not worklist.IMAGING_ORDER.exists():
-        pytest.skip(f"{worklist.IMAGING_ORDER} is missing: an order of dcm4che")
+    require_data(worklist.IMAGING_ORDER)
     run_in_namespace(worklist.orders_with_an_ipc_segment, tmp_path)
 
 

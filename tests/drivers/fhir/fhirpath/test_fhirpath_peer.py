@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,11 +15,12 @@ from drivers.fhir.definitions.structure import Element
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.expressions import compile_invariant
 from tests.drivers.fhir.fhirpath.paths import compile_path
+from tests.support.outside_data import SHARED, require_data
 from tests.support.peers import require
 from tests.support.seeds import sample
 from tests.support.timeouts import scaled_timeout
 
-EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
+EXAMPLES = SHARED / "medical" / "fhir" / "examples"
 DEFINITIONS = Definitions()
 NO_SUCH_ELEMENT = {"cid-0"}  # refers to ChargeItemDefinition.name, which R4 does not have
 NO_RESOURCE = {"MetadataResource"}  # only describes what several resource types have in common
@@ -89,8 +89,7 @@ def as_rule(type_name: str, key: str, resource: Any, context: Context) -> list[s
 @pytest.mark.parametrize("share", sample(range(8), every=8))
 @pytest.mark.timeout(300)
 def test_each_invariant_gives_the_same_result_as_the_peer(share: int) -> None:
-    if not EXAMPLES.is_dir():
-        pytest.skip("the official examples are not there")
+    require_data(EXAMPLES)
     files = sorted(EXAMPLES.glob("*.json"))[share::8]
     expressions = invariants()
     # The peer rejects `as` on several items, although dom-3 uses it; ofType() is equivalent.

@@ -19,8 +19,9 @@ from drivers.fhir.fhirpath.model import TypedValue, get_type_registry
 from drivers.fhir.fhirpath.parser import parse
 from drivers.fhir.validation.files import standard_validator
 from drivers.fhir.validation.invariants import current_time
+from tests.support.outside_data import SHARED
 
-FOLDER = Path(__file__).parents[5] / "shared" / "corpora" / "medical" / "fhir" / "fhirpath"
+FOLDER = SHARED / "corpora" / "medical" / "fhir" / "fhirpath"
 KNOWN_DIFFERENCES = {
     "testDollarOrderNotAllowed": "needs the optional strict mode",
     "testIif6": "needs the optional strict mode",
@@ -93,7 +94,7 @@ def passes(case):
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not FOLDER.is_dir(), reason="the official FHIRPath suite is not there")
+@pytest.mark.outside_data(FOLDER)
 def test_official_suite():
     cases = list(ElementTree.parse(FOLDER / "tests-fhir-r4.xml").iter("test"))
     assert len(cases) == 935

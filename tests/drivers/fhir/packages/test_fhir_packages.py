@@ -23,9 +23,10 @@ from drivers.fhir.packages.errors import UnreadablePackageError
 from drivers.fhir.packages.reading import load_definitions, read_package
 from tests.drivers.fhir.unpacked import unpack
 from tests.support.declared_limits import reaches
+from tests.support.outside_data import SHARED, require_data
 from tests.support.timeouts import scaled_timeout
 
-US_CORE = Path(__file__).parents[5] / "shared/medical/fhir/packages/hl7.fhir.us.core-3.1.0.tgz"
+US_CORE = SHARED / "medical/fhir/packages/hl7.fhir.us.core-3.1.0.tgz"
 PROFILE = {
     "resourceType": "StructureDefinition",
     "url": "http://x.org/p",
@@ -52,8 +53,7 @@ def archive(path: Path, members: dict[str, Any]) -> Path:
 
 @pytest.mark.integration
 def test_us_core_is_the_same_in_every_form(tmp_path: Path) -> None:
-    if not US_CORE.is_file():
-        pytest.skip("the package is not there")
+    require_data(US_CORE)
     package = read_package(US_CORE)
     assert (package.name, package.version, len(package.definitions)) == ("hl7.fhir.us.core", "3.1.0", 65)
     unpack(US_CORE, tmp_path / "folder")

@@ -14,9 +14,10 @@ from drivers.fhir.definitions.reduction import reduce_structure
 from drivers.fhir.packages.errors import UnreadablePackageError
 from drivers.fhir.packages.files import read_definition_files
 from drivers.fhir.packages.snapshots import SnapshotMaker
+from tests.support.outside_data import SHARED, require_data
 from tests.support.peers import require
 
-US_CORE = Path(__file__).parents[5] / "shared/medical/fhir/packages/hl7.fhir.us.core-3.1.0.tgz"
+US_CORE = SHARED / "medical/fhir/packages/hl7.fhir.us.core-3.1.0.tgz"
 KNOWN = {
     "Binary": "the maker of the package added Binary.url to the snapshot only",
     "MetadataResource": "its inv-0 is in no differential; nothing derives from it",
@@ -87,8 +88,7 @@ def differences(pair: tuple[dict[str, Any], dict[str, Any]]) -> list[Any]:
 
 @pytest.mark.integration
 def test_us_core_has_the_same_snapshots() -> None:
-    if not US_CORE.is_file():
-        pytest.skip("the package is not there")
+    require_data(US_CORE)
     resources = [
         json.loads(content)
         for name, content in read_definition_files(US_CORE)

@@ -14,9 +14,10 @@ import pytest
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import UnreadableResourceError, read_json, write_json
 from drivers.fhir.definitions.standard import read_standard, standard_urls
+from tests.support.outside_data import SHARED
 from tests.support.peers import require
 
-OFFICIAL = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "definitions"
+OFFICIAL = SHARED / "medical" / "fhir" / "definitions"
 SCRIPT = Path(__file__).parents[4] / "script" / "fhir-definitions"
 SNOMED = "http://snomed.info/sct"
 DEFINITIONS = Definitions()
@@ -57,7 +58,7 @@ def test_a_version_is_compared() -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not OFFICIAL.is_dir(), reason="the official definitions are not there")
+@pytest.mark.outside_data(OFFICIAL)
 @pytest.mark.parametrize("name", ["Meta", "Binary"])
 def test_packager_additions_are_removed(name: str) -> None:
     official = json.loads((OFFICIAL / f"StructureDefinition-{name}.json").read_bytes())

@@ -23,7 +23,6 @@ from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from tests.drivers.fhir.validation.map_rig import (
     MAPS,
-    ROOT,
     bundle,
     conditions,
     errors_in,
@@ -31,13 +30,14 @@ from tests.drivers.fhir.validation.map_rig import (
     resources,
     translator,
 )
+from tests.support.outside_data import SHARED
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
-SHARED = ROOT.parent / "shared" / "medical" / "hl7"
-SAMPLES = SHARED / "v2-to-fhir" / "samples"
+HL7_DATA = SHARED / "medical" / "hl7"
+SAMPLES = HL7_DATA / "v2-to-fhir" / "samples"
 HEADER = r"MSH|^~\&|{app}|{facility}|GW||20260131080000||{type}|{id}|P|2.5.1"
-needs_messages = pytest.mark.skipif(not SHARED.is_dir(), reason="no messages beside the checkout")
+needs_messages = pytest.mark.outside_data(HL7_DATA)
 
 
 def header(type_: str, *, id_: str = "1", facility: str = "CLINIC") -> str:
@@ -51,7 +51,7 @@ def shared_bundles() -> dict[str, bytes]:
     Two messages have lines that are not segments, and one has all its segments on one line.
     """
     bundles, rejections, empty = {}, [], []
-    for path in sorted(SHARED.rglob("*")):
+    for path in sorted(HL7_DATA.rglob("*")):
         if not path.is_file() or path.suffix in {".json", ".csv", ".tsv", ".md"}:
             continue
         for number, message in enumerate(split(path.read_bytes())):
@@ -327,7 +327,7 @@ def test_damaged_messages_become_valid_bundles_or_are_rejected() -> None:
     chance = random.Random(22)
     messages = [
         (name, message)
-        for path in sorted((SHARED / "fhir-converter").rglob("*.hl7"))
+        for path in sorted((HL7_DATA / "fhir-converter").rglob("*.hl7"))
         for message in split(path.read_bytes())
         for name in ("adt", "oru", "orm")
         if len(message) < 10_000 and message[:300].split(b"|")[8][:3].lower() == name.encode()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
@@ -19,8 +18,9 @@ from drivers.fhir.validation.validator import Validator
 from drivers.fhir.xml.writing import write_xml
 from tests.drivers.fhir.fhirpath.paths import compile_path
 from tests.drivers.fhir.validation.custom_profiles import URL, part, profile, sliced_elements
+from tests.support.outside_data import SHARED, require_data
 
-EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
+EXAMPLES = SHARED / "medical" / "fhir" / "examples"
 CORE = "http://hl7.org/fhir/StructureDefinition/"
 VALUE_SETS = "http://hl7.org/fhir/ValueSet/"
 TERMS = "http://terminology.hl7.org/CodeSystem/"
@@ -333,8 +333,7 @@ FAULTS: Mapping[str, Fault] = {
 
 @cache
 def example(name: str) -> Any:
-    if not EXAMPLES.is_dir():
-        pytest.skip("the official examples are not there")
+    require_data(EXAMPLES)
     return read_json((EXAMPLES / f"{name}.json").read_bytes())
 
 

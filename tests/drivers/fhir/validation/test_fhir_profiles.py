@@ -18,8 +18,9 @@ from drivers.fhir.validation.validator import Validator
 from gateway.cli.planning.validate import validate_command
 from tests.drivers.fhir.hapi_peer import slices, us_core
 from tests.drivers.fhir.validation.custom_profiles import URL, part, profile, sliced_elements
+from tests.support.outside_data import SHARED
 
-PACKAGES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "packages"
+PACKAGES = SHARED / "medical" / "fhir" / "packages"
 US_CORE = PACKAGES / "hl7.fhir.us.core-3.1.0.tgz"
 
 
@@ -311,7 +312,7 @@ def test_user_written_slices_of_every_kind(tmp_path: Path) -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not US_CORE.is_file(), reason="the package US Core is not there")
+@pytest.mark.outside_data(US_CORE)
 def test_us_core_valid_and_invalid_resources() -> None:
     validator = Validator(load_definitions([US_CORE]).definitions)
 
@@ -335,7 +336,7 @@ def test_us_core_valid_and_invalid_resources() -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not US_CORE.is_file(), reason="the package US Core is not there")
+@pytest.mark.outside_data(US_CORE)
 def test_validate_command_with_package(tmp_path: Path) -> None:
     profile_url = "http://hl7.org/fhir/us/core/StructureDefinition/us-core-patient"
     race = "http://hl7.org/fhir/us/core/StructureDefinition/us-core-race"

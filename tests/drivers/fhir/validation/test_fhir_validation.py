@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,8 +13,9 @@ from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import read_json
 from drivers.fhir.validation import validate
 from drivers.fhir.xml.writing import write_xml
+from tests.support.outside_data import SHARED
 
-EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
+EXAMPLES = SHARED / "medical" / "fhir" / "examples"
 
 
 def error_messages(resource: Any) -> list[str]:
@@ -80,7 +80,7 @@ def test_a_file_can_have_a_resource_on_each_line() -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")
+@pytest.mark.outside_data(EXAMPLES)
 def test_official_examples_are_valid() -> None:
     files = sorted(EXAMPLES.glob("*.json"))
     assert len(files) == 400
@@ -88,7 +88,7 @@ def test_official_examples_are_valid() -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")
+@pytest.mark.outside_data(EXAMPLES)
 def test_xml_is_validated_like_json() -> None:
     """Warnings and unchecked items match too."""
 

@@ -7,7 +7,6 @@ import re
 import subprocess
 import time
 from decimal import Decimal
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,10 +18,11 @@ from drivers.fhir.definitions.resource import UnreadableResourceError, read_json
 from drivers.fhir.xml.lines import find_lines
 from drivers.fhir.xml.reading import read_xml
 from drivers.fhir.xml.writing import UnwritableResourceError, write_xml
+from tests.support.outside_data import SHARED, require_data
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
-EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
+EXAMPLES = SHARED / "medical" / "fhir" / "examples"
 DEFINITIONS = Definitions()
 FHIR = 'xmlns="http://hl7.org/fhir"'
 XHTML = 'xmlns="http://www.w3.org/1999/xhtml"'
@@ -35,8 +35,7 @@ def read(xml: str) -> Any:
 
 
 def examples() -> list[Any]:
-    if not EXAMPLES.is_dir():
-        pytest.skip("the official examples are not there")
+    require_data(EXAMPLES)
     return [read_json(file.read_bytes()) for file in sorted(EXAMPLES.glob("*.json"))]
 
 

@@ -21,12 +21,13 @@ from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
 from tests.drivers.opcua.served import Commands
-from tests.support.peers import ROOT, require
+from tests.support.outside_data import SHARED, require_data
+from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout, within
 
 pytestmark = pytest.mark.interop
 
-QUESTIONS = ROOT.parent / "shared/tools/opcua-check/check.js"
+QUESTIONS = SHARED / "tools/opcua-check/check.js"
 NODES = [f"{name.lower()}=ns=1;s=plant/{name}" for name in ("Ramp", "Plain", "Name", "Setpoint")]
 
 
@@ -128,8 +129,7 @@ async def happen(server: OpcUaServer) -> None:
 def test_conformance_checks_pass(tmp_path):
     """Run the shared conformance checks with node-opcua."""
     peer = require("node-opcua")
-    if not QUESTIONS.is_file():
-        pytest.skip(f"{QUESTIONS} is missing")
+    require_data(QUESTIONS)
 
     async def scenario(folder: Path) -> bytes:
         async with live_plant(folder, has_journal=True) as server:

@@ -7,12 +7,13 @@ import pytest
 from drivers.s7.models import S7Tag
 from gateway.pipeline.plan.tables.workbook import read_sheets
 from tests.drivers.s7.tools.tia_exports import block, imported
-from tests.system.waiting import ROOT
+from tests.support.outside_data import SHARED
 
-EXPORTS = ROOT.parent / "shared/s7"
+EXPORTS = SHARED / "s7"
 ROBOT = EXPORTS / "Canabis220+Robot"
 pytestmark = [
     pytest.mark.integration,
+    # These exports are not part of the published test data, so they are optional even with ../shared.
     pytest.mark.skipif(not ROBOT.is_dir(), reason=f"{EXPORTS} with real exports is missing"),
 ]
 

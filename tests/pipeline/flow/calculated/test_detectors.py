@@ -3,7 +3,6 @@
 import gzip
 import math
 import random
-from pathlib import Path
 from statistics import fmean
 
 import pytest
@@ -13,11 +12,12 @@ from gateway.pipeline.flow.calculated.detection import DetectorSettings
 from gateway.pipeline.flow.calculated.detectors import DetectorRunner
 from tests.pipeline.flow import anomaly_benchmark
 from tests.pipeline.flow.series_rig import DAY_S, SECOND_NS, scores
+from tests.support.outside_data import SHARED, require_data
 from tests.support.seeds import sample
 
-DATA = Path(__file__).parents[5] / "shared" / "data"
+DATA = SHARED / "data"
 HELD_OUT = DATA.parent / "corpora" / "data"  # only for reports: never choose a setting on it
-needs_data = pytest.mark.skipif(not DATA.exists(), reason=f"the labelled data of {DATA} is not here")
+needs_data = pytest.mark.outside_data(DATA)
 
 
 def alarm_starts(results):
@@ -53,7 +53,7 @@ def test_outlier_scores_above_fifty_in_the_numenta_benchmark(folder):
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not HELD_OUT.exists(), reason=f"the labelled data of {HELD_OUT} is not here")
+@pytest.mark.outside_data(HELD_OUT)
 def test_the_numenta_benchmark_on_series_that_were_not_used_for_tuning():
     points = numenta_score(anomaly_benchmark.read(HELD_OUT / "nab", "*"))
     print(f"{points:.1f} points")
@@ -75,8 +75,7 @@ def process(name, data=DATA):
     ids=["tuning", "held-out"],
 )
 def test_faults_of_a_chemical_process_are_detected_with_few_false_alarms(data, faults):
-    if not data.exists():
-        pytest.skip(f"the labelled data of {data} is not here")
+    require_data(data)
     normal = process("d00")
     learned = DetectorRunner(DetectorSettings("unusual", (len(normal) - 2) * 180, 0.0))
     for number, row in enumerate(normal):
