@@ -51,7 +51,10 @@ sys.stdout.buffer.write(msgspec.json.encode(asyncio.run(main())))
 """
 
 
-@pytest.fixture(scope="module", params=["68d5e9b", pytest.param("75a9017", marks=pytest.mark.long)])
+@pytest.fixture(
+    scope="module",
+    params=["76007e6", *(pytest.param(older, marks=pytest.mark.long) for older in ("68d5e9b", "75a9017"))],
+)
 def release(request, tmp_path_factory):
     return unpack_release(tmp_path_factory.mktemp("release") / "source", request.param)
 

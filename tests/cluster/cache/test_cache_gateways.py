@@ -81,10 +81,20 @@ def test_rejected_changes_are_listed_retried_and_discarded(gateways):
     assert "the store is unreachable" in command(station, "get", "report/*", "--json")
 
 
-@pytest.mark.parametrize("is_cache_first", [True, False])
-def test_cache_and_store_upgrade_one_at_a_time_and_the_cache_rolls_back(gateways, tmp_path, is_cache_first):
+@pytest.mark.parametrize(
+    ("commit", "is_cache_first"),
+    [
+        ("76007e6", False),
+        ("68d5e9b", True),
+        pytest.param("76007e6", True, marks=pytest.mark.long),
+        pytest.param("68d5e9b", False, marks=pytest.mark.long),
+    ],
+)
+def test_cache_and_store_upgrade_one_at_a_time_and_the_cache_rolls_back(
+    gateways, tmp_path, commit, is_cache_first
+):
     members, line, station = gateways
-    member, released = members.gateways[1], release_prefix(unpack_release(tmp_path / "release", "68d5e9b"))
+    member, released = members.gateways[1], release_prefix(unpack_release(tmp_path / "release", commit))
     member.stop()
     member.start(*released)
     station.start(*released)

@@ -25,7 +25,7 @@ cli.main()
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("commit", "generator_type", "histories"),
-    [("75a9017", Generator, 12), ("68d5e9b", CollidingGenerator, 6)],
+    [("75a9017", Generator, 12), ("68d5e9b", CollidingGenerator, 6), ("76007e6", CollidingGenerator, 2)],
 )
 def test_histories_continue_across_the_upgrade(
     tmp_path: Path, commit: str, generator_type: type[Generator], histories: int

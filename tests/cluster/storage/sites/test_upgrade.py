@@ -175,9 +175,19 @@ def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> N
             assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("order", [BOTH, BOTH[::-1]], ids="-".join)
-def test_sites_with_one_origin_are_upgraded_and_rolled_back(order: list[str], tmp_path: Path) -> None:
-    release = release_prefix(unpack_release(tmp_path / "release", "68d5e9b"))
+@pytest.mark.parametrize(
+    ("commit", "order"),
+    [
+        ("76007e6", BOTH[::-1]),
+        ("68d5e9b", BOTH),
+        pytest.param("76007e6", BOTH, marks=pytest.mark.long),
+        pytest.param("68d5e9b", BOTH[::-1], marks=pytest.mark.long),
+    ],
+)
+def test_sites_with_one_origin_are_upgraded_and_rolled_back(
+    commit: str, order: list[str], tmp_path: Path
+) -> None:
+    release = release_prefix(unpack_release(tmp_path / "release", commit))
     rules = [*RULES, {"match": "sum/*", "at": BOTH, "both_changed": "sum"}]
     with RealSites(tmp_path, rules=rules, before=dict.fromkeys(BOTH, release)) as sites:
         steps, count = Upgrade(sites, tmp_path), 0
