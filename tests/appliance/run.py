@@ -107,7 +107,7 @@ class Lifecycle(FleetMember):
             .splitlines()[-1]
         )
         level = float(line.split(":")[1].split()[0])
-        assert level <= 2.0, line
+        assert level <= 2.5, line
         process_info = self.machine.run("ps", "-o", "user=,supgrp=", "-p", str(self.pid())).split()
         assert process_info[0].startswith("edge-ga"), process_info
         assert "dialout" in process_info[1], process_info

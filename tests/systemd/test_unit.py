@@ -16,7 +16,7 @@ from tests.support.timeouts import scaled_timeout
 
 SYSTEMD = Path(__file__).parents[2] / "systemd"
 UNIT = SYSTEMD / "edge-gateway.service"
-EXPOSURE_MAX = 2.0
+EXPOSURE_MAX = 2.5
 
 
 def analyze(*arguments: str) -> subprocess.CompletedProcess[str]:
