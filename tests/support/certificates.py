@@ -15,11 +15,11 @@ from cryptography.x509.oid import NameOID
 class Authority:
     """A self-signed certificate authority that writes its files to a folder."""
 
-    def __init__(self, folder: Path, name: str) -> None:
+    def __init__(self, folder: Path, name: str, *, days: int = 1) -> None:
         self._folder = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-        self._sign(name, self._name, self._key, is_authority=True, days=1)
+        self._sign(name, self._name, self._key, is_authority=True, days=days)
         self.file = folder / f"{name}.pem"
 
     def issue(self, name: str, *, days: int = 1, role: str = "", dns: str = "") -> tuple[Path, Path]:
