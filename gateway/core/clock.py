@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final, Protocol
+from typing import Final, Protocol, runtime_checkable
+
+from gateway.core.contracts.abilities import implements
 
 UNSYNCHRONISED: Final = (
     "the gateway's clock is not synchronised (without a time server, set `journal: {unsynchronised: trust}`)"
@@ -26,8 +28,30 @@ class Clock(Protocol):
         ...
 
     def is_synchronised(self) -> bool:
-        """Return whether the operating system reports the wall clock as synchronised."""
+        """Return whether the operating system reports the wall clock as synchronised.
+
+        False if that cannot be determined.
+        """
         ...
+
+
+@runtime_checkable
+class QueriedClock(Protocol):
+    """A clock whose query for the synchronisation state can fail."""
+
+    def query_error(self) -> str:
+        """Return why the state cannot be determined and how to fix that, or "" if it is known."""
+        ...
+
+
+def undetermined_reason(clock: Clock) -> str:
+    """Return why it is unknown whether a clock is synchronised, or "" if it is known."""
+    return clock.query_error() if implements(clock, QueriedClock) else ""
+
+
+def unsynchronised_reason(clock: Clock) -> str:
+    """Return the cause and the fix for a clock whose `is_synchronised` is false."""
+    return undetermined_reason(clock) or UNSYNCHRONISED
 
 
 class TrustedClock:

@@ -15,7 +15,7 @@ from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.events import ResponseComplete
 from drivers.dnp3.wire.master import Request
-from gateway.core.clock import UNSYNCHRONISED, Clock
+from gateway.core.clock import Clock, unsynchronised_reason
 
 _log = logging.getLogger("drivers.dnp3")
 
@@ -78,7 +78,7 @@ class Timekeeper:
             self._is_warned = True
             _log.warning(
                 "cannot set the outstation's clock",
-                extra={"device": self._device, "reason": UNSYNCHRONISED},
+                extra={"device": self._device, "reason": unsynchronised_reason(self._clock)},
             )
         return None
 

@@ -21,7 +21,7 @@ from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire import elements as e
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.terms import Cause, TypeId
-from gateway.core.clock import UNSYNCHRONISED, Clock
+from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.command import Action, Command, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.encoding.float32 import as_singles, shortest_singles
 from gateway.core.formatting import range_text
@@ -322,7 +322,8 @@ class StationCommands(DeviceCommands[Target, Action]):
         """Send a command and return the replies for its confirmation and, if `has_end`, its termination."""
         if target.type_id in TIMED:
             if not self._clock.is_synchronised():
-                return (Reply.UNSENT, f"the command needs a timestamp, but {UNSYNCHRONISED}"), _DONE
+                reason = f"the command needs a timestamp, but {unsynchronised_reason(self._clock)}"
+                return (Reply.UNSENT, reason), _DONE
             columns = (*columns, self._zone.write(self._clock.wall_ns()))
         asdu = Asdu(
             target.type_id,

@@ -15,7 +15,7 @@ from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import QOI_STATION, Freeze
 from drivers.iec104.wire.terms import Cause, TypeId
-from gateway.core.clock import UNSYNCHRONISED, Clock
+from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.contracts.gated_driver import WriteGuard
 from gateway.core.formatting import first_few
 from gateway.kit.device_health import DeviceHealth
@@ -259,7 +259,7 @@ class Device:
                     self._clock_warning_logged = True
                     _log.warning(
                         "station clock was not set",
-                        extra={"device": self.name, "reason": UNSYNCHRONISED},
+                        extra={"device": self.name, "reason": unsynchronised_reason(self._clock)},
                     )
                 return None
             self._clock_warning_logged = False

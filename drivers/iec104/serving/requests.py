@@ -30,7 +30,7 @@ from drivers.iec104.wire.elements import (
 )
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core import quality as q
-from gateway.core.clock import UNSYNCHRONISED, Clock
+from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.point import Layout
 from gateway.pipeline.commands.checks import seconds
 from gateway.pipeline.flow.point_in_time import PointInTimeView, SnapshotGetter
@@ -237,7 +237,7 @@ class Requests:
         if time_ns is None or not q.is_good(quality):
             return "the control centre marked the timestamp as invalid"
         if not self._clock.is_synchronised():
-            return f"cannot determine the command's age: {UNSYNCHRONISED}"
+            return f"cannot determine the command's age: {unsynchronised_reason(self._clock)}"
         age_ns = self._clock.wall_ns() - time_ns
         if abs(age_ns) <= limit_ns:
             return ""

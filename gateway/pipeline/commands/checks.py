@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from gateway.core.changes.write_meaning import WriteMeaning
-from gateway.core.clock import UNSYNCHRONISED, Clock
+from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.command import (
     AgeProof,
     Arrival,
@@ -171,7 +171,9 @@ def check_age(command: Command, arrival: Arrival, policy: Policy, clock: Clock) 
     lives = arrival.expiry_ns is not None and arrival.expiry_ns <= ttl_ns and not arrival.redelivered
     if policy.age_proof is AgeProof.LIVE_DELIVERY and lives:
         return None
-    detail = 'it has no issue time, expected "t"' if command.issued_ns is None else UNSYNCHRONISED
+    detail = (
+        'it has no issue time, expected "t"' if command.issued_ns is None else unsynchronised_reason(clock)
+    )
     reason = f"the maximum age is {seconds(ttl_ns)}, and the command's age cannot be verified: {detail}"
     return rejection(reason, RefusalCause.AGE)
 

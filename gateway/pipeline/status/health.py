@@ -9,7 +9,7 @@ from typing import Final
 
 from gateway.config.plugins.features import features
 from gateway.config.site import Site
-from gateway.core.clock import Clock
+from gateway.core.clock import Clock, undetermined_reason
 from gateway.core.formatting import duration
 from gateway.core.service import Part, ServiceHealth
 from gateway.pipeline.plan.certificates import CertificateExpiry, expiring_soon
@@ -64,8 +64,15 @@ class ClockAndCertificates(Part):
     def health(self) -> ServiceHealth:
         """Return the health. All findings are only warnings, because values are still recorded."""
         expiring = tuple(expiry.warning(self._now()) for expiry in self._certificates)
+        warnings, notices = [*self._warnings(), *expiring], list[str]()
+        if reason := undetermined_reason(self._clock):
+            # `trust` does not apply to the storage platform and the fleet agent
+            (notices if self._site().journal.unsynchronised == "trust" else warnings).append(reason)
         return ServiceHealth(
-            warnings=(*self._warnings(), *expiring), expiring_certificates=expiring, names_itself=True
+            warnings=tuple(warnings),
+            notices=tuple(notices),
+            expiring_certificates=expiring,
+            names_itself=True,
         )
 
     def _warnings(self) -> Iterator[str]:

@@ -351,6 +351,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     seq: int = 0  # the last sequence number assigned
     time: str  # now, by the gateway's clock
     time_synchronised: bool
+    time_undetermined: str | msgspec.UnsetType = msgspec.UNSET  # why the clock's state cannot be queried
     started: str
     uptime_s: float
     points: PointCounts

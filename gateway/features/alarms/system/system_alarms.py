@@ -26,7 +26,7 @@ from gateway.core.alarms import (
     ReportedAlarms,
     SiteProblems,
 )
-from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.clock import NS_PER_S, Clock, undetermined_reason
 from gateway.core.contracts.abilities import implements
 from gateway.core.health.components import Component, ComponentKind, ComponentState, DeviceOutage
 from gateway.core.service import Service
@@ -188,7 +188,9 @@ class SystemAlarms(Service[object]):
         if (sites := self._sites()) is not None:
             yield from site_faults(*sites.site_problems())
         if not self._clock.is_synchronised() and site.journal.unsynchronised != "trust":
-            text = "the clock is not synchronised: timestamps may be wrong"
+            text = (
+                undetermined_reason(self._clock) or "the clock is not synchronised: timestamps may be wrong"
+            )
             yield SystemFault(source=site.name, code="clock", text=text, after_ns=CLOCK_ALARM_DELAY_NS)
 
 

@@ -27,7 +27,7 @@ from gateway.cluster.storage.sites.changes.versioning import vectors, versions
 from gateway.cluster.storage.sites.changes.versioning.versions import Side
 from gateway.cluster.storage.sites.ports import SiteLines
 from gateway.cluster.wire.commands import Check, Put
-from gateway.core.clock import Clock
+from gateway.core.clock import Clock, undetermined_reason
 from gateway.core.crdt.conflict_resolution import SPLITTING_RULES
 from gateway.core.errors import GatewayError
 
@@ -288,7 +288,9 @@ class Merger:
         ahead_s = 0.0 if figures is None else figures.clock_ahead_s
         had_time = site not in self.clock_problems
         if not self._clock.is_synchronised():
-            self.clock_problems[site] = "the clock of this site is not synchronised"
+            self.clock_problems[site] = (
+                undetermined_reason(self._clock) or "the clock of this site is not synchronised"
+            )
         elif abs(ahead_s) > CLOCK_SKEW_MAX_S:
             self.clock_problems[site] = (
                 f"its clock is {abs(ahead_s):.0f} s {'ahead' if ahead_s > 0 else 'behind'}"
