@@ -20,6 +20,7 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Priority, Value
 from gateway.core.quality import Quality
+from gateway.core.samples import UNSTORED_SEQ_MIN
 from gateway.kit.messages.fields import compile_tag
 from gateway.kit.messages.models import NEVER_NS, STALE_AFTER_NS
 from gateway.kit.messages.paths import ABSENT
@@ -145,6 +146,7 @@ class GatewayReader:
             rows[column] = reading
             lag_ns = max(received_ns - time_ns, 0) if age is Age.QUEUED else 0
             is_later, state.position = position > state.position, max(position, state.position)
+            is_later |= message.n >= UNSTORED_SEQ_MIN  # always live, but such runs are not numbered in order
             if newest_ns is not None and time_ns < newest_ns:
                 if not is_history and (is_later or state.shown.time_ns is None):
                     # An older event, or a clock that was set back. The gateway's rules for device times

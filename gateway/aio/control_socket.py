@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from gateway.aio.environment import current_environment
+from gateway.disk.failed_disk import disk_errno
+from gateway.disk.running_gateways import substitute_socket
 
 if TYPE_CHECKING:
     import asyncio
@@ -25,11 +27,29 @@ _PATH_BYTES_MAX: Final = 107  # unix(7): sun_path has 108 bytes, the last one is
 _CREDENTIALS: Final = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid, gid
 
 
+def actual_path(path: Path) -> Path:
+    """Return the path of a socket, or that of its substitute if the gateway has started on a failed disk."""
+    with contextlib.suppress(OSError):  # there can be no substitute
+        if (substitute := substitute_socket(path)).exists():
+            return substitute
+    return path
+
+
+def remove_socket(path: Path) -> None:
+    """Delete the file of a closed socket, unless its disk has failed. Raises `OSError`."""
+    try:
+        actual_path(path).unlink(missing_ok=True)
+    except OSError as error:
+        if disk_errno(error) is None:
+            raise
+
+
 @contextlib.contextmanager
 def socket_address(path: Path) -> Iterator[str]:
     """Yield an address for binding or connecting to `path`, even if the path is too
     long for a Unix socket.
     """
+    path = actual_path(path)
     if len(os.fsencode(path)) <= _PATH_BYTES_MAX:
         yield str(path)
         return
@@ -46,7 +66,13 @@ async def open_control_socket(
     """Listen on the Unix socket `path`, replacing a stale socket file. Raises `OSError`."""
     import asyncio  # slow to import, and not needed by clients
 
-    listener = _bind(path, mode)
+    remove_socket(path)  # a stale substitute would hide the new socket
+    try:
+        listener = _bind(path, mode)
+    except OSError as error:
+        if disk_errno(error) is None:
+            raise
+        listener = _bind(substitute_socket(path), mode)
     try:
         return await asyncio.get_running_loop().create_unix_server(accept, sock=listener, backlog=backlog)
     except BaseException:

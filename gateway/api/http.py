@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.control_socket import open_control_socket
+from gateway.aio.control_socket import open_control_socket, remove_socket
 from gateway.aio.tasks.threads import Worker
 from gateway.api.hosts import is_loopback
 from gateway.api.v1_router import V1Router
@@ -106,7 +106,7 @@ class HttpServer:
         self._server.close()
         if self._control is not None and self._control_path is not None:
             self._control.close()
-            self._control_path.unlink(missing_ok=True)
+            remove_socket(self._control_path)
         for connection in (*self._connections, *self._control_connections):
             connection.close()
         try:

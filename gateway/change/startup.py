@@ -43,7 +43,7 @@ def prepare_start(state: Path, filesystem: FileSystem | None = None) -> Startup:
     try:
         with contextlib.closing(filesystem.lock(state / LOCK)):  # a running gateway owns its change
             return _prepare(TransactionRecord(filesystem, state))
-    except StorageError as error:
+    except (StorageError, OSError) as error:
         _log.error("cannot roll back to the previous configuration", extra={"reason": str(error)})
         return Startup()
 

@@ -20,6 +20,12 @@ EPOCHS_SPARE: Final = 1_000_000
 This many starts since the backup are covered even if a clock is wrong.
 """
 
+UNSTORED_SEQ_MIN: Final = 1 << 52
+"""A run that cannot store a new epoch continues the last one, from a random number above this.
+
+No stored run counts this far, and JSON parsers represent numbers exactly up to twice as much.
+"""
+
 
 class GapReason(enum.Enum):
     """The reason why the history has no data for a period."""

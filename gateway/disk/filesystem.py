@@ -213,7 +213,12 @@ class RealFileSystem:
         return status.f_bavail * status.f_frsize
 
     def lock(self, path: Path) -> File:
-        file = _RealFile(path, os.O_RDWR | os.O_CREAT)
+        try:
+            file = _RealFile(path, os.O_RDWR | os.O_CREAT)
+        except OSError as error:
+            if error.errno != errno.EROFS or not path.exists():
+                raise
+            file = _RealFile(path, os.O_RDONLY)  # flock(2) needs no write access
         try:
             file.lock()
         except OSError as error:

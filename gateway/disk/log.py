@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from gateway.core.errors import InvariantError, LocalProtocolError, StorageError
+from gateway.disk.failed_disk import WithoutRepairs
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import BODY_BYTES_MAX, STARTS, VOID, Damage, Position, Record, encode, encode_all
 from gateway.disk.recovery import Recovered, Visit, recover, scan
@@ -62,23 +63,30 @@ class Log:
         """Recover the existing segments and truncate torn writes. Blocks. Raises `StorageError`.
 
         `visit` is called for the records of segments without a footer, which must be scanned. Segment numbers
-        up to `index_min` count as used, even if their files are gone.
+        up to `index_min` count as used, even if their files are gone. A log that has failed is only read.
         """
+        is_writable = self.writer.failure is None
+        filesystem: FileSystem = self._filesystem if is_writable else WithoutRepairs(self._filesystem)
         try:
-            self._filesystem.make_directory(self._directory)
-            recovered = recover(self._filesystem, self._directory, visit)
+            filesystem.make_directory(self._directory)
+            recovered = recover(filesystem, self._directory, visit)
             self._segments = list(recovered.segments)
             self._index = max(recovered.index_max, index_min)
             if self._segments:
                 self.end = self.writer.committed = max(segment.last for segment in self._segments)
                 if not self._segments[-1].sealed:
                     self._active = self._segments[-1]
-                    self.writer.adopt(self._active)
+                    if is_writable:
+                        self.writer.adopt(self._active)
         except OSError as error:
             raise StorageError(
                 f"{self._directory}: cannot open: {error}: check the disk and its permissions"
             ) from error
         return recovered
+
+    def mark_failed(self, failure: StorageError) -> None:
+        """Put the log into the state that follows a write error. Call it before `open`."""
+        self.writer.state, self.writer.failure = State.FAILED, failure
 
     def scan(self, segment: Segment, visit: Visit) -> list[Damage]:
         """Read one sealed segment. Blocking; before `start`. Raises `StorageError`."""

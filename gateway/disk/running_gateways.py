@@ -6,9 +6,12 @@ can outlive its process, so readers must check that the gateway still runs.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import stat
 from pathlib import Path
+
+from gateway.disk.state_directory import INSTALLED_RUNTIME, is_installed
 
 
 def registry_directory() -> Path:
@@ -42,7 +45,17 @@ def registered_states() -> list[Path]:
     if not os.path.lexists(directory):
         return []
     _require_private(directory)
-    return sorted({link.resolve() for link in directory.iterdir()})
+    return sorted({link.resolve() for link in directory.iterdir() if link.is_symlink()})
+
+
+def substitute_socket(path: Path) -> Path:
+    """Return where a socket is if its own disk cannot be written. Raises `OSError` if there is no place."""
+    if is_installed(path.parent):
+        return INSTALLED_RUNTIME / path.name
+    directory = registry_directory()
+    _require_private(directory)
+    digest = hashlib.sha256(os.fsencode(os.path.realpath(path))).hexdigest()
+    return directory / f"{path.name}-{digest[:16]}"
 
 
 def _require_private(directory: Path) -> None:

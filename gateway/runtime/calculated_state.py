@@ -7,6 +7,7 @@ from datetime import UTC
 from typing import TYPE_CHECKING, Final
 
 from gateway.core.clock import Clock
+from gateway.core.service import Part, ServiceHealth
 from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.kept_counts import KeptCounts
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from gateway.pipeline.windows.engine import TimeWindows
 
 
-class CalculatedState:
+class CalculatedState(Part):
     """Loads, reattaches and saves the state of calculated tags, including state that has no owner."""
 
     def __init__(
@@ -38,7 +39,10 @@ class CalculatedState:
         self._stopped_ns = max([segment.last_time_ns for segment in segments], default=0)
         saved_spans = spans.read()
         self._has_spans: Final = bool(saved_spans)
-        self._saved = (*counters.read(), *saved_spans)  # held until the first configuration is applied
+        saved_counts = counters.read()
+        if store.is_live_only:
+            counters.check_disk(saved_counts)
+        self._saved = (*saved_counts, *saved_spans)  # held until the first configuration is applied
         store.probation.on_end(self._discard_displaced)
 
     def apply(self, compiled: Compiled, overrides: Mapping[str, OverrideValue]) -> None:
@@ -48,6 +52,7 @@ class CalculatedState:
         hub.source_times.restore(saved)
         counts = self._kept.attach(compiled.virtual, saved or self._counts())
         hub.set_calculated_tags(compiled.virtual, counts, overrides)
+        hub.set_totals_unsaved(is_unsaved=bool(self._counters.error))
         ownerless.report("totals and detectors", self._kept.identities(), self._kept.discard)
         windows = self.windows = self._create_windows(compiled, saved)
         self._stopped_ns = 0
@@ -72,7 +77,8 @@ class CalculatedState:
             is_sure=compiled.site.journal.unsynchronised != "mark" or clock.is_synchronised(),
             counts=saved,
             stopped_ns=self._stopped_ns,
-            epoch=self._store.journal.epoch,
+            # a run that continues an epoch is later than the run that stored it
+            epoch=self._store.journal.epoch + bool(self._store.journal.start_seq),
         )
         if self.windows is not None:
             windows.adopt(self.windows, now_ns)
@@ -87,9 +93,20 @@ class CalculatedState:
         """Start the saves that are due. Called once per second."""
         self.follow_clock()
         self._counters.maintain(self._counts)
+        if not self._hub.is_blocked():
+            self._hub.set_totals_unsaved(is_unsaved=bool(self._counters.error))
         if self.windows is not None:
             self._spans.save_soon(self.windows.pop_finished_ns())
         self._spans.maintain(self._window_states)
+
+    def health(self) -> ServiceHealth:
+        """Return a warning for each file that cannot be saved."""
+        warnings = []
+        if self._counters.error and self._hub.virtual is not None:
+            warnings.append(f"totals are uncertain, because they cannot be saved: {self._counters.error}")
+        if self._spans.error and self.windows is not None:
+            warnings.append(f"open windows cannot be saved: {self._spans.error}")
+        return ServiceHealth(warnings=tuple(warnings), names_itself=True)
 
     async def close(self) -> None:
         """Save the state a last time, after polling has stopped."""

@@ -17,6 +17,7 @@ from gateway.config.resolve.field_points import FieldPoints
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
+from gateway.core.errors import StorageError
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.point import Layout
 from gateway.core.quality import DISABLED
@@ -134,7 +135,12 @@ class Core:
         `fail(error)` stops the gateway. `leads()` returns whether this gateway executes leader-only commands.
         `on_result(command, result)` is called with the result of each command.
         """
-        opened = audit.open(clock.wall_ns())
+        try:
+            opened = audit.open(clock.wall_ns())
+        except StorageError as error:
+            if not store.can_run_despite(error):
+                raise
+            opened = audit.open_failed(error)
         for problem in opened.problems:
             _log.warning("problem in the audit file", extra={"found": problem})
         launch, filesystem = supervisor.launch, store.filesystem
@@ -163,6 +169,7 @@ class Core:
             clock=clock,
             journal=store,
             epoch=store.epoch,
+            start_seq=store.journal.start_seq,
             image=Image(()),
             set_alarm=self._alarm.set,
             busy_ns=current_environment().busy_ns,
@@ -309,6 +316,7 @@ class Core:
             "deliveries": self.deliveries,
             "commands": self.commands,
             "interventions": self.overrides,
+            **({"calculated tags": self._calculated} if self._calculated.health().warnings else {}),
         }
 
     def read(self, device: str, tag: str) -> Reading | None:

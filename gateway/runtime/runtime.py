@@ -30,6 +30,7 @@ from gateway.core.probation import Probation
 from gateway.core.service import KeepsBacklog, Part
 from gateway.core.values.written_values import WrittenValues
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.failed_disk import disk_errno
 from gateway.disk.ownerless import Ownerless
 from gateway.disk.state_directory import BACKLOG_AT_STOP, OUTLINE
 from gateway.pipeline.commands.audit import Audit
@@ -56,6 +57,7 @@ from gateway.runtime.connections.uplinks import Uplinks
 from gateway.runtime.core import Core
 from gateway.runtime.discovery.discovered_devices import DiscoveredDevicesWriter, DiscoveryPorts
 from gateway.runtime.discovery.discovered_tags import DiscoveredTagsWriter
+from gateway.runtime.failed_start import report_failed_start, stop_reason
 from gateway.runtime.probation_monitor import ProbationMonitor
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
 from gateway.runtime.reloader import Reloader
@@ -103,6 +105,7 @@ class Gateway:
         self._site_clock: Clock = clock  # the clock presented to devices, servers and commands
         self._stop = asyncio.Event()
         self._exit_code = 0
+        self._stop_reason = ""  # for the last status, if the disk has failed
         self._supervisor = Supervisor()
         self._crashes = CrashLog(clock)
         self._reading = Worker("journal-read", environment)
@@ -138,7 +141,12 @@ class Gateway:
         with self._environment.as_current():
             running = self._run(site)
             del site  # a reload replaces it
-            return await running
+            try:
+                return await running
+            except StorageError as error:
+                if not self._is_started and disk_errno(error) is not None:
+                    await report_failed_start(self.compiled, error, self._clock)
+                raise
 
     async def _run(self, site: Site) -> int:
         # the journal and the status still use the operating system's synchronisation state
@@ -214,6 +222,8 @@ class Gateway:
         """Wire up, run and stop the components that need an open journal."""
         loop = asyncio.get_running_loop()
         self._wire(self.compiled, audit)
+        if self._store.is_live_only:
+            self._store.maintain()  # reports the failure, now that the deliveries exist
         self._store.report_orphans(self._core.deliveries.draining_rules())
         on_stop_signal(self.stop)
         loop.add_signal_handler(signal.SIGHUP, self._reloader.request)
@@ -352,7 +362,12 @@ class Gateway:
             _host=host,
             _find=self.services.find,
         )
-        uplinks = Uplinks(ports, committed=self._store.committed, is_settled=core.is_drained)
+        uplinks = Uplinks(
+            ports,
+            committed=self._store.committed,
+            is_settled=core.is_drained,
+            stop_reason=lambda: self._stop_reason,
+        )
         host[UplinkMessages] = host[Uplinks] = uplinks
         self._changes = Changes(
             ports,
@@ -486,6 +501,8 @@ class Gateway:
     def _fail(self, error: BaseException) -> None:
         """Log a fatal error and stop the gateway with exit code 1."""
         _log.critical("stopping: fatal error", extra={"reason": str(error)})
+        if isinstance(error, StorageError):
+            self._stop_reason = self._stop_reason or stop_reason(error)
         self._exit_code = 1
         self._stop.set()
 

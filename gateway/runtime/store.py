@@ -22,6 +22,7 @@ from gateway.core.probation import Probation
 from gateway.core.service import HEALTHY, Part, ServiceHealth
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.block import Compression
+from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import File
 from gateway.disk.number import NumberFile
 from gateway.disk.ownerless import Ownerless
@@ -141,17 +142,29 @@ class Store(Part):
         return self._is_live_only_allowed and self.journal.failure is not None
 
     def open(self, layouts: Sequence[Layout]) -> None:
-        """Recover the journal and persist the new epoch. Raises `StorageError`."""
-        self._lock_state()
-        self._newer_state = open_formats(self.filesystem, self._state, self.directory)
-        self.ownerless.open()
+        """Recover the journal and persist the new epoch. Raises `StorageError`.
+
+        If the disk has failed and `live_only` is configured, `is_live_only` is true afterwards.
+        """
         self.journal.register(layouts)
-        self.history_limits.load()
-        recovery = self._open_journal()
-        self.history_limits.save()
-        self._record_first_epoch()
+        self._lock_state()
+        self.ownerless.open()
+        try:
+            self._newer_state = open_formats(self.filesystem, self._state, self.directory)
+            self.history_limits.load()
+            recovery = self._open_journal()
+            self.history_limits.save()
+            self._record_first_epoch()
+        except StorageError as error:
+            if not self.can_run_despite(error):
+                raise
+            recovery = self.journal.open_failed(error)
         for message in recovery.messages:
             _log.warning("recovered", extra={"found": message})
+
+    def can_run_despite(self, error: BaseException) -> bool:
+        """Return whether an error at the start is a disk failure that `live_only` covers."""
+        return self._is_live_only_allowed and disk_errno(error) is not None
 
     def _open_journal(self) -> Recovery:
         """Open the journal. On probation, each lane's limit is raised by the backlogs that it already has."""
@@ -184,9 +197,10 @@ class Store(Part):
             self.filesystem.make_directory(self._state)
             self._lock = self.filesystem.lock(self._state / LOCK)
         except OSError as error:
-            raise StorageError(
-                f"{self._state}: cannot be used: {describe_os_error(error, 'write')}"
-            ) from error
+            reason = f"{self._state}: cannot be used: {describe_os_error(error, 'write')}"
+            if not self.can_run_despite(error):
+                raise StorageError(reason) from error
+            _log.error("cannot lock the state directory", extra={"reason": reason})
 
     def report_orphans(self, delivered: Container[str] = ()) -> None:
         """Log a warning for each removed rule that still has a backlog, except those in `delivered`.
@@ -261,6 +275,8 @@ class Store(Part):
 
         For rules with `durability: spill`, records acknowledged by the peer count as committed.
         """
+        if self.journal.start_seq:  # receivers would take the numbers before this run's as missing
+            return max(map(self.journal.committed, self._lanes))
         positions = [self.journal.committed(lane) for lane in self.uncommitted_lanes()]
         if self.spool is not None and len(self.spool):
             positions.append(self.spool.low())

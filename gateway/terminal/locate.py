@@ -14,7 +14,7 @@ import socket
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.aio.control_socket import SOCKET, socket_address
+from gateway.aio.control_socket import SOCKET, actual_path, socket_address
 from gateway.core.errors import GatewayError
 from gateway.disk.running_gateways import registered_states
 from gateway.disk.state_directory import INSTALLED_STATE, default_state_dir, state_directory
@@ -48,7 +48,7 @@ def machine_state_dir() -> Path:
     if selected := selected_state():
         return selected
     local = state_directory()
-    return local if (local / SOCKET).exists() or not INSTALLED_STATE.exists() else INSTALLED_STATE
+    return local if actual_path(local / SOCKET).exists() or not INSTALLED_STATE.exists() else INSTALLED_STATE
 
 
 def state_dir_of(config: Path) -> Path:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
-from gateway.aio.control_socket import open_control_socket, peer_uid, peer_user_name
+from gateway.aio.control_socket import open_control_socket, peer_uid, peer_user_name, remove_socket
 from gateway.aio.tasks.threads import Worker
 from gateway.api.hosts import is_loopback
 from gateway.api.management.wire import (
@@ -137,7 +137,7 @@ class ManagementService(Service[Compiled]):
         """Stop listening and close all connections."""
         if self._server is not None:
             self._server.close()
-            self._path.unlink(missing_ok=True)
+            remove_socket(self._path)
         for channel in tuple(self._channels):
             channel.close()
         if self._resources is not None:

@@ -12,6 +12,7 @@ import msgspec
 
 from gateway.config.permissions import describe_os_error
 from gateway.core.errors import StorageError, StorageFull
+from gateway.disk.failed_disk import UNWRITABLE_ERRNOS, disk_errno
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 
 FILE_BYTES_MAX: Final = 1 << 20
@@ -49,8 +50,28 @@ class Series:
         problems found.
 
         Lines are oldest first. With `is_newest_enough`, only the newest file is read. The first `append` does
-        this automatically.
+        this automatically. A read-only or full disk is only read, and `append` tries again.
         """
+        try:
+            return self._open(is_newest_enough=is_newest_enough)
+        except StorageError as error:
+            if disk_errno(error) not in UNWRITABLE_ERRNOS:
+                raise
+            self.close()
+            return self._read(is_newest_enough=is_newest_enough), [str(error)]
+
+    def _read(self, *, is_newest_enough: bool) -> list[bytes]:
+        try:
+            numbers = self._numbers()[-1 if is_newest_enough else 0 :]
+            return [line for number in numbers for line in self._lines(number)]
+        except OSError as error:
+            raise _storage_error(self._directory, error) from error
+
+    def _lines(self, number: int) -> list[bytes]:
+        with closing(self._files.open_read(self._path(number))) as file:
+            return file.pread(file.size(), 0).split(b"\n")[:-1]
+
+    def _open(self, *, is_newest_enough: bool) -> tuple[list[bytes], list[str]]:
         lines: list[bytes] = []
         problems: list[str] = []
         try:
@@ -83,9 +104,7 @@ class Series:
         """Yield the complete lines of all files but the newest, newest first. Raises `StorageError`."""
         try:
             for number in reversed(self._numbers()[:-1]):
-                with closing(self._files.open_read(self._path(number))) as file:
-                    data = file.pread(file.size(), 0)
-                yield from reversed(data.split(b"\n")[:-1])
+                yield from reversed(self._lines(number))
         except OSError as error:
             raise _storage_error(self._directory, error) from error
 
@@ -101,7 +120,7 @@ class Series:
         If another program has removed, renamed, replaced or truncated the open file, a new one is started.
         """
         if not self._was_opened:
-            self.open(is_newest_enough=True)
+            self._open(is_newest_enough=True)
         try:
             file = self._file
             if file is None or self._size + len(line) > self._file_bytes_max or file.size() != self._size:
@@ -178,7 +197,10 @@ class Series:
                 pass  # the caller raises the original error
 
     def _numbers(self) -> list[int]:
-        names = map(FILE_NAME.fullmatch, self._files.listdir(self._directory))
+        try:
+            names = map(FILE_NAME.fullmatch, self._files.listdir(self._directory))
+        except FileNotFoundError:  # the directory could not be created
+            return []
         return sorted(int(match[2]) for match in names if match and match[1] == self._stem)
 
     def _path(self, number: int) -> Path:

@@ -126,7 +126,7 @@ class Documents(Service[DocumentsSpec]):
             settings=_KEEP_ALL if self._probation.is_active else settings,
             trail=self._trail,
         )
-        await service.start(_destinations(section), routes_of(section))
+        await service.start(_destinations(section), routes_of(section), allows_failed_disk=True)
         self._service = service
         self._probation.on_end(self._apply_limits)
         self._requests = DocumentRequests(

@@ -10,10 +10,11 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from gateway.core.command import Command, CommandResult, Operation, Outcome, PartResult
-from gateway.core.errors import StorageFull
+from gateway.core.errors import StorageError
 from gateway.core.formatting import format_count
 from gateway.core.point import Value
 from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.disk.failed_disk import UNWRITABLE_ERRNOS, disk_errno
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.commands.group_result import combine, part_id
 from gateway.pipeline.translate.payload import rfc3339
@@ -136,6 +137,7 @@ class Audit:
         files_max: int = FILES_MAX,
     ) -> None:
         self._lock = threading.Lock()
+        self._open_error = ""
         self._commands = Series(
             files, directory, "commands", file_bytes_max=file_bytes_max, files_max=files_max
         )
@@ -163,13 +165,22 @@ class Audit:
                 try:
                     for record in final:
                         self._commands.append(_json(record), sync=False)
-                except StorageFull as error:  # the next start finds the command unfinished again
+                except StorageError as error:  # the next start finds the command unfinished again
+                    if disk_errno(error) not in UNWRITABLE_ERRNOS:
+                        raise
                     problems.append(f"cannot record that command {final[-1].id} was interrupted: {error}")
                 accepted[key] = _known_command(final[-1])
             self._commands.sync()
         return AuditContents(
-            taken=list(accepted.values()), refused=list(rejected.values()), problems=problems + more + torn
+            taken=list(accepted.values()),
+            refused=list(rejected.values()),
+            problems=list(dict.fromkeys(problems + more + torn)),
         )
+
+    def open_failed(self, error: StorageError) -> AuditContents:
+        """Continue after `open` has failed. No command is accepted, as it may have been executed before."""
+        self._open_error = f"{error}; check the disk, then restart"
+        return AuditContents(taken=[], refused=[], problems=[self._open_error])
 
     def accept(self, command: Command, now_ns: int, waits: str = "") -> None:
         """Durably record that a command is accepted. It must not be sent before this returns.
@@ -177,6 +188,8 @@ class Audit:
         `waits` describes what a queued command is waiting for. Such a command must be accepted again, without
         `waits`, before it is sent.
         """
+        if self._open_error:
+            raise StorageError(self._open_error)
         line = _line(command, command.result(Outcome.ACCEPTED, waits), now_ns)
         with self._lock:
             self._commands.append(line, sync=True)
@@ -195,6 +208,8 @@ class Audit:
         self, commands: Sequence[Command], result: CommandResult, now_ns: int, *, is_accepted: bool
     ) -> None:
         """Record the acceptance or the outcome of a command with several values; durably if `is_accepted`."""
+        if is_accepted and self._open_error:
+            raise StorageError(self._open_error)
         values = [
             ValueRecord(
                 tag=command.target, value=command.value, operation=_operation(command), outcome=result.outcome

@@ -12,10 +12,12 @@ from gateway.aio.environment import current_environment
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.failed_disk import disk_errno
 from gateway.pipeline.flow.calculated.counters import Count, CounterFile
 
 _log = logging.getLogger("gateway.counters")
 SAVE_EVERY_NS: Final = 60_000_000_000  # the most that a power cut loses of a counter; limits memory card wear
+RETRIES_PER_INTERVAL: Final = 12  # after a failed save
 SLICE_NS: Final = 2_000_000
 PAUSE_FACTOR: Final = 4  # pause for this multiple of the time spent working
 INTERVAL_FACTOR: Final = (
@@ -44,10 +46,12 @@ class CounterStore:
         self._launch = launch
         self._saved = hash(())  # hash of the last saved counts, which can be too large to keep
         self._is_closed = False
-        self._is_failing = False  # so that a write failure is logged only once
+        self.error = ""  # why the counts are not saved
+        self._is_unreadable = False  # the disk may still have the true counts, so they must not be replaced
         self._is_saving = False
         self._is_urgent = False
         self._interval_ns = SAVE_EVERY_NS  # longer if saving takes much work
+        self._attempt_ns = clock.monotonic_ns()  # start of the last save
         self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
 
     def read(self) -> tuple[Count, ...]:
@@ -59,9 +63,17 @@ class CounterStore:
                 "cannot read the saved calculated counters: they restart from their initial values",
                 extra={"reason": str(error)},
             )
+            if disk_errno(error) is not None:
+                self.error, self._is_unreadable = f"{error}; check the disk, then restart", True
             return ()
         self._saved = hash(counts)
+        if counts and self._file.is_disk_failed():
+            self.check_disk(counts)
         return counts
+
+    def check_disk(self, counts: tuple[Count, ...]) -> None:
+        """Save the counts that were read, so that `error` is set before the first result. Blocks."""
+        self._write(counts)
 
     def save_soon(self, period_ns: int) -> None:
         """Save with the next `maintain`, because of a change that recurs every `period_ns`.
@@ -73,8 +85,9 @@ class CounterStore:
     def maintain(self, counts: Counts) -> None:
         """Start a background save if one is due. Called every second."""
         now_ns = self._clock.monotonic_ns()
-        if (self._is_urgent or now_ns >= self._next_ns) and not self._is_saving:
-            self._is_saving, self._is_urgent = True, False
+        is_retry_due = self.error and now_ns - self._attempt_ns >= self._interval_ns // RETRIES_PER_INTERVAL
+        if (self._is_urgent or is_retry_due or now_ns >= self._next_ns) and not self._is_saving:
+            self._is_saving, self._is_urgent, self._attempt_ns = True, False, now_ns
             self._next_ns = now_ns + SAVE_EVERY_NS
             self._launch("save counters", self._save_in_background(counts))
 
@@ -107,22 +120,25 @@ class CounterStore:
         self._next_ns = max(self._next_ns, began_ns + INTERVAL_FACTOR * worked_ns)
         self._interval_ns = max(SAVE_EVERY_NS, INTERVAL_FACTOR * worked_ns)
         saved = tuple(collected)
-        if hash(saved) != self._saved and not self._is_closed:  # after `close`, the file holds newer counts
+        # after `close`, the file holds newer counts
+        if (self.error or hash(saved) != self._saved) and not self._is_closed:
             await self._save(saved)
 
     async def _save(self, counts: tuple[Count, ...]) -> None:
         await self._run_in_thread(partial(self._write, counts))
 
     def _write(self, counts: tuple[Count, ...]) -> None:
+        if self._is_unreadable:
+            return
         try:
             self._file.write(counts)
-            self._saved, self._is_failing = hash(counts), False
+            self._saved, self.error = hash(counts), ""
             if len(counts) > TRIM_ABOVE_COUNTS:
                 current_environment().trim_heap()  # encoding used megabytes that are not needed for minutes
         except StorageError as error:
-            if not self._is_failing:
+            if not self.error:
                 _log.error(
                     "cannot save the calculated counters: they will not survive a restart",
                     extra={"reason": str(error)},
                 )
-            self._is_failing = True
+            self.error = str(error)

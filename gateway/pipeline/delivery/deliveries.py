@@ -245,6 +245,8 @@ class Deliveries(Part):
 
     def _has_records(self, until: Position) -> bool:
         """Return whether a record of a publish rule up to a position may still be sent."""
+        if self._journal.failure is not None:  # the backlog is sent again after the repair
+            return True
         every = self.every()
         cursors = [item.cursor for item in every if item.kept.rule is not None and item.outbox.waiting]
         orphans = (self._journal.saved_cursor(name, lane=lane) for lane, name in self._journal.orphans())
@@ -253,7 +255,7 @@ class Deliveries(Part):
 
     def _has_backlog(self, name: str, until: Position) -> bool:
         """Return whether a stream may have unacknowledged records up to a position."""
-        return any(
+        return self._journal.failure is not None or any(
             (name, lane) in self._draining or cursor.low < min(until, self._end(lane))
             for lane in (*LANES, Priority.SPILLED)
             if (cursor := self._journal.saved_cursor(name, lane=lane)) is not None

@@ -24,6 +24,7 @@ from gateway.core.batch import Batch
 from gateway.core.changes.outline import DeviceOutline, Outline, Succession
 from gateway.core.errors import StorageError
 from gateway.core.point import Layout
+from gateway.core.samples import UNSTORED_SEQ_MIN
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
 from gateway.pipeline.flow.renamed_layout import as_recorded, renamed_layout
@@ -79,6 +80,9 @@ class EarlierTags:
         self._site, self._stored = site, None
         self._is_used |= bool(site.publish)
         if stored is not None:
+            for index, period in enumerate(self._periods):
+                if period.until[1] >= UNSTORED_SEQ_MIN:  # a run on a failed disk may have had higher numbers
+                    self._periods[index] = msgspec.structs.replace(period, until=min(period.until, end))
             if stored.config_version == site.version:
                 return
             old, new = msgspec.msgpack.decode(zlib.decompress(stored.outline), type=Outline), outline_of(site)

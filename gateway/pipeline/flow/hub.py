@@ -57,8 +57,8 @@ class Hub:
         "_message_parts", "_overrides", "_reports", "_sequencer", "_set_alarm", "_spans", "_timed", "_urgent",
         "abandon_scans", "counters", "delivered_streams", "each_second", "image", "messages", "needs_scan",
         "offline_reason", "on_commit", "pace", "read_in_parts", "report_clock", "report_state", "resend",
-        "resettable_counters", "source_times", "staleness", "supplied", "take_throttled_count", "throttle",
-        "unsynchronised_ns", "virtual", "windows",
+        "resettable_counters", "run_id", "source_times", "staleness", "supplied", "take_throttled_count",
+        "throttle", "unsynchronised_ns", "virtual", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -71,6 +71,7 @@ class Hub:
         set_alarm: Callable[[int | None], None],
         busy_ns: Callable[[], int] = lambda: 0,
         marks_time: bool = True,
+        start_seq: int = 0,
     ) -> None:
         """Initialise the hub.
 
@@ -110,7 +111,8 @@ class Hub:
         self.supplied: Collection[Layout] = ()  # see `Compiled.supplied`; each batch is a fact of its own
         self.image = image
         self.counters: Final = Counters()
-        self._sequencer: Final = Sequencer(journal, epoch, self.counters)
+        self._sequencer: Final = Sequencer(journal, epoch, self.counters, start_seq)
+        self.run_id: Final = start_seq or epoch  # also differs between runs that share an epoch
         self._reports: Final = StreamReports(
             self,
             clock=clock,
@@ -233,6 +235,15 @@ class Hub:
                 self.image, self._clock.wall_ns(), self._clock.monotonic_ns()
             ):
                 self.put(derived)
+
+    def set_totals_unsaved(self, *, is_unsaved: bool) -> None:
+        """Make totals uncertain while they cannot be saved; call after `set_calculated_tags`."""
+        if self.virtual is not None and self.virtual.is_unsaved != is_unsaved:
+            clock = self._clock
+            for batch in self.virtual.set_unsaved(
+                clock.wall_ns(), clock.monotonic_ns(), is_unsaved=is_unsaved
+            ):
+                self.put(batch)
 
     def totals(self) -> list[Total]:
         """Return the state of the tags that use `prev`, for the other gateway of a pair."""

@@ -75,14 +75,14 @@ class Counters:
 class Sequencer:
     """Numbers batches before they fork to the live windows and the journal.
 
-    Numbers are never reused within an epoch, and the epoch is on disk before the first of them.
+    Numbers follow `start_seq`, and are never reused within an epoch.
     """
 
-    def __init__(self, journal: Journal, epoch: int, counters: Counters) -> None:
+    def __init__(self, journal: Journal, epoch: int, counters: Counters, start_seq: int = 0) -> None:
         self._journal = journal
         self._counters = counters
         self.epoch: Final = epoch
-        self.seq = 0
+        self.seq = start_seq
         self._receipts: dict[Priority, Receipt] = {}  # the latest receipt of each lane
         self.gathered: PendingReports | None = None  # set only during `Hub.put_all`
 

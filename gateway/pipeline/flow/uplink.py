@@ -230,6 +230,15 @@ class HasSession(Protocol):
 
 
 @runtime_checkable
+class ReportsFailedStart(Protocol):
+    """A `CompiledUplink` that can notify its receiver although the gateway cannot run."""
+
+    async def report_failed_start(self, reason: str, clock: Clock) -> bool:
+        """Send the reason, and nothing else. Return False if no status is configured."""
+        ...
+
+
+@runtime_checkable
 class TakesDocuments(Protocol):
     """An uplink that sends documents too, each as a message."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -17,6 +18,8 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import InvariantError, StorageError
 from gateway.core.point import Layout, Priority
+from gateway.core.samples import UNSTORED_SEQ_MIN
+from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.record import Damage, Position
@@ -95,6 +98,7 @@ class Journal:
         files that records refer to, which count towards that size.
         """
         self.epoch = 0
+        self.start_seq = 0  # this run's numbers follow it; 0 unless the run continues an earlier epoch
         self.is_new = False  # `open` found no earlier run
         self.missing_records = 0  # minimum number of once durable records that were missing at startup
         self._directory = directory
@@ -111,8 +115,9 @@ class Journal:
         self._jobs = Jobs(writing, notify)
         self._early_losses: list[Loss] = []  # until `report_losses` is called
         self._on_loss: Callable[[Loss], None] | None = None
-        self._lanes = {
-            priority: Lane(
+
+        def create_lane(priority: Priority) -> Lane:
+            lane = Lane(
                 priority,
                 directory / priority.name.lower(),
                 filesystem=filesystem,
@@ -127,12 +132,13 @@ class Journal:
                 report=partial(self._report, priority.name),
                 on_loss=self._report_loss,
             )
-            for priority in sorted(set(lanes))
-        }
-        self._each_lane = tuple(self._lanes.values())
-        for lane in self._each_lane:
             lane.log.writer.on_failure = on_failure
             lane.trimming.is_enabled = beside is None  # referenced files are released segment by segment
+            return lane
+
+        self._create_lane = create_lane
+        self._lanes = {priority: create_lane(priority) for priority in sorted(set(lanes))}
+        self._each_lane = tuple(self._lanes.values())
         self.retention: Retention | None = None
         self.compactor: Compactor | None = None
         self._referenced_files = beside
@@ -194,6 +200,56 @@ class Journal:
             reason = f"{path}: {describe_os_error(error, 'write')}; {hint}"
             raise StorageError(f"cannot open the journal in {self._directory}: {reason}") from error
         return recoveries, file_epoch, log_epoch
+
+    def open_failed(self, failure: StorageError) -> Recovery:
+        """Open the journal as it is after a write error: stored records can be read, and no more. Blocks.
+
+        It may follow an `open` that raised. Raises `StorageError` if the journal is locked or in a newer
+        format.
+        """
+        recoveries: tuple[LaneRecovery, ...] = ()
+        self._replace_with_failed_lanes(failure)
+        try:
+            self._lock_if_possible()
+            file_epoch = max(NumberFile(self._directory / "epoch", filesystem=self._filesystem).read())
+            recoveries = tuple(lane.startup.open(file_epoch) for lane in self._each_lane)
+            self.epoch = max([file_epoch, *(lane.startup.epoch_max for lane in self._each_lane)])
+            messages = [message for recovery in recoveries for message in _recovery_messages(recovery)]
+        except (OSError, StorageError) as error:
+            if isinstance(error, StorageError) and disk_errno(error) is None:
+                self._unlock()
+                raise
+            self._replace_with_failed_lanes(failure)
+            self.epoch, messages = 0, [f"{self._directory}: the stored records cannot be read: {error}"]
+        if not self.epoch:  # below the epoch of a journal that is created later
+            self.epoch = max(2, self._first_epoch - 1)
+            if self._epoch_parity is not None:
+                self.epoch -= (self.epoch + self._epoch_parity) % 2
+        # Random, because neither the disk nor the clock can tell this start from the previous one.
+        offset = int.from_bytes(current_environment().random_bytes(8)) % (UNSTORED_SEQ_MIN // 2)
+        self.start_seq = UNSTORED_SEQ_MIN + offset
+        elapsed_ns = max((lane.startup.elapsed_at_start_ns() for lane in self._each_lane), default=0)
+        for lane in self._each_lane:
+            lane.start_failed(elapsed_ns=elapsed_ns)
+        return Recovery(epoch=self.epoch, lanes=recoveries, messages=tuple(messages))
+
+    def _replace_with_failed_lanes(self, failure: StorageError) -> None:
+        """Discard the results of an interrupted recovery."""
+        for priority, lane in self._lanes.items():
+            with suppress(StorageError):  # it has no new records, and `failure` reports the disk
+                lane.log.close()
+            self._lanes[priority] = self._create_lane(priority)
+            self._lanes[priority].log.mark_failed(failure)
+        self._each_lane = tuple(self._lanes.values())
+        self._early_losses.clear()
+        self.compactor = None
+        if self.retention is not None:
+            self.retention.attach(self._each_lane)
+
+    def _lock_if_possible(self) -> None:
+        if self._lock_file is None:
+            with suppress(OSError):  # there is no lock file; a lock that is held raises `StorageError`
+                self._lock_file = self._filesystem.lock(self._directory / "lock")
 
     def _unlock(self) -> None:
         if self._lock_file is not None:

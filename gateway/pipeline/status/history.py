@@ -128,7 +128,8 @@ class HistoryService(Service[JournalSection]):
             return None
         self._journal.flush()
         started_ns = self._clock.monotonic_ns()
-        running = _RunningQuery(RunningEpoch(self._clock.wall_ns(), self._journal.epoch), done, failed)
+        epoch = self._journal.epoch if self._journal.failure is None else 0  # 0: nothing is being recorded
+        running = _RunningQuery(RunningEpoch(self._clock.wall_ns(), epoch), done, failed)
         running.deadline_ns = started_ns + PAGE_TIMEOUT_NS
         self._running.add(running)
         ends = {lane: self._journal.end(lane) for lane in LANES}

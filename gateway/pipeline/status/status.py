@@ -174,7 +174,7 @@ class Status:
 
         Changes are found by comparison with the last request, so there is no cost between requests.
         """
-        return self._board.points(since, self._hub.image.views(), epoch=self._hub.position[0])
+        return self._board.points(since, self._hub.image.views(), epoch=self._hub.run_id)
 
     def named_points(self) -> Callable[[Sequence[str]], list[api.PointView]]:
         """Return a function, callable from any thread, that returns the points with the given names."""

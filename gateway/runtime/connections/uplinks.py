@@ -23,6 +23,7 @@ from gateway.core.pair.duty import Output, OutputGate
 from gateway.core.pair.pair_identity import TakeoverSigns
 from gateway.core.point import Layout
 from gateway.core.probation import Probation
+from gateway.core.samples import UNSTORED_SEQ_MIN
 from gateway.core.service import ServiceHealth
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.topic_diverter import TopicDiverter
@@ -65,11 +66,17 @@ class Uplinks(FlowService[Compiled]):
     """Manages all uplinks of a running gateway."""
 
     def __init__(
-        self, ports: Ports, *, committed: Callable[[], Position], is_settled: Callable[[], bool]
+        self,
+        ports: Ports,
+        *,
+        committed: Callable[[], Position],
+        is_settled: Callable[[], bool],
+        stop_reason: Callable[[], str] = lambda: "",
     ) -> None:
         """`committed()` returns the journal position known to be on disk.
 
         `is_settled()` returns whether all commands and commits have completed during shutdown.
+        `stop_reason()` returns the failure because of which the gateway stops, or an empty string.
         """
         clock, filesystem, state = ports.clock, ports.filesystem, ports.state
         supervisor, run_in_thread = ports.supervisor, ports.run_in_thread
@@ -81,6 +88,7 @@ class Uplinks(FlowService[Compiled]):
         self._hub: Final = hub
         self._committed: Final = committed
         self._is_settled: Final = is_settled
+        self._stop_reason: Final = stop_reason
         self._is_stopping = False
         self._topic_errors: Sequence[str] = ()
         self._site: Site
@@ -347,7 +355,10 @@ class Uplinks(FlowService[Compiled]):
             delivered = min(delivered, (oldest[0], oldest[1] - 1))
         if self._site.pair is not None:
             delivered = (0, 0)  # receivers would apply it to the partner's lower epochs too
+        if delivered[1] >= UNSTORED_SEQ_MIN and self._committed() == (0, 0):
+            delivered = (0, 0)  # a journal that cannot be read may have a backlog
         return {
+            **({"reason": reason} if (reason := self._stop_reason()) else {}),
             "gateway": self._site.public_name,
             "site": self._site.site,
             "config": self._site.version,

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
 import msgspec
 
+from gateway.aio.endpoint import Opener
 from gateway.api.topics import FeatureTopics
 from gateway.config.site import Site, UplinkSpec
+from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.kit.mqtt import sas
 from gateway.kit.mqtt.credentials import Credentials, RereadingOpener
@@ -61,36 +63,10 @@ class CompiledMqtt:
         opener = RereadingOpener(
             access, lambda now: create_opener(model, model.url, now), ports.run_in_thread
         )
-        is_azure = model.cloud is PRESETS["azure-iot-hub"]
         client_id = model.own_client_id(*self._gateway)
         limits = model.limits
         status_topic = model.status_topic(*self._gateway)
-        offline_status = {"state": "offline", "reason": "connection lost", "gateway": self._gateway[0]}
-        will = Will(topic=status_topic, payload=msgspec.json.encode(offline_status), qos=1, retain=True)
-
-        def password() -> bytes | None:
-            key = opener.access.sas_key
-            if key is None:
-                return opener.access.password
-            now_s = ports.clock.wall_ns() // 1_000_000_000
-            return sas.token(key, host=model.url.address.host, client_id=client_id, now_s=now_s)
-
-        def connection(identifier: str, *, has_status: bool) -> dict[str, Any]:
-            username = sas.user_name(model.url.address.host, identifier) if is_azure else None
-            return {
-                "name": name,
-                "endpoint": create_endpoint(name, model, opener, ports.clock),
-                "session": create_session(
-                    model, access, client_id=identifier, will=will if has_status else None, username=username
-                ),
-                "is_v5": model.version == "5",
-                "clock": ports.clock,
-                "status_topic": status_topic.encode() if has_status else b"",
-                "status": ports.status,
-                "status_every_ns": model.status_every_ns,
-                "password": password,
-            }
-
+        connection = partial(self._connection, opener, lambda: opener.access, ports.clock, ports.status)
         create: Callable[..., MqttUplink] = MqttUplink
         if self._pair is not None and (gate := ports.gate) is not None and not self.is_exclusive():
             from gateway.uplink.mqtt.pair_status import PairedMqttUplink, StatusConnection
@@ -117,6 +93,60 @@ class CompiledMqtt:
             tell_again=ports.tell_again,
             announcing=lambda feed: build_discovery(feed.site, feed.layouts, name),
         )
+
+    async def report_failed_start(self, reason: str, clock: Clock) -> bool:
+        """Publish an offline status with the reason. See `ReportsFailedStart`."""
+        from gateway.uplink.mqtt.last_status import LastStatus
+
+        model, access = self._model, self._access
+        if access is None or not model.status_topic(*self._gateway):
+            return False
+        status = {"state": "offline", "reason": reason, "gateway": self._gateway[0], "site": self._gateway[1]}
+        opener, client_id = create_opener(model, model.url, access), model.own_client_id(*self._gateway)
+        settings = self._connection(opener, lambda: access, clock, lambda: status, client_id, has_status=True)
+        await LastStatus(**settings).publish()
+        return True
+
+    def _connection(
+        self,
+        opener: Opener,
+        credentials: Callable[[], Credentials],
+        clock: Clock,
+        status: Callable[[], Mapping[str, Any]],
+        client_id: str,
+        *,
+        has_status: bool,
+    ) -> dict[str, Any]:
+        """Return the arguments of `MqttUplink` that describe one connection."""
+        name, model, host = self._name, self._model, self._model.url.address.host
+        status_topic = model.status_topic(*self._gateway)
+        offline_status = {"state": "offline", "reason": "connection lost", "gateway": self._gateway[0]}
+        will = Will(topic=status_topic, payload=msgspec.json.encode(offline_status), qos=1, retain=True)
+        username = sas.user_name(host, client_id) if model.cloud is PRESETS["azure-iot-hub"] else None
+
+        def password() -> bytes | None:
+            key = credentials().sas_key
+            if key is None:
+                return credentials().password
+            return sas.token(key, host=host, client_id=client_id, now_s=clock.wall_ns() // 1_000_000_000)
+
+        return {
+            "name": name,
+            "endpoint": create_endpoint(name, model, opener, clock),
+            "session": create_session(
+                model,
+                credentials(),
+                client_id=client_id,
+                will=will if has_status else None,
+                username=username,
+            ),
+            "is_v5": model.version == "5",
+            "clock": clock,
+            "status_topic": status_topic.encode() if has_status else b"",
+            "status": status,
+            "status_every_ns": model.status_every_ns,
+            "password": password,
+        }
 
 
 def _subscriptions(filters: Sequence[tuple[str, int]]) -> list[Subscription]:

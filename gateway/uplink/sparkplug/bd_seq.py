@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.aio.endpoint import Opener
+from gateway.aio.environment import current_environment
 from gateway.aio.transport.pump import Pump
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
@@ -52,7 +53,8 @@ class BdSeqCounter:
             count = max(self._count, *file.read()) + 1
             file.write(count)
         except OSError as error:
-            count = self._count + 1
+            # The stored number would be the same at every start.
+            count = (self._count or current_environment().random_bytes(1)[0]) + 1
             if not self._has_logged:
                 self._has_logged = True
                 _log.error(

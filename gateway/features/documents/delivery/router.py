@@ -98,8 +98,14 @@ class DocumentService:
         self.relocating: Final = asyncio.Lock()  # held while a queue moves; see `missed.relocation`
         self.unrouted = 0  # documents that matched no route since the start
 
-    async def start(self, destinations: Iterable[Destination], routes: Iterable[Route]) -> None:
-        """Open the store and recover the documents on disk. Raises `ConfigError` or `StorageError`."""
+    async def start(
+        self,
+        destinations: Iterable[Destination],
+        routes: Iterable[Route],
+        *,
+        allows_failed_disk: bool = False,
+    ) -> None:
+        """Recover the documents on disk with `DocumentStore.open`. Raises `ConfigError` or `StorageError`."""
         configured = tuple(destinations)
         self._routes = Routes(routes, destinations=[destination.name for destination in configured])
         worker = Worker("documents")
@@ -114,7 +120,7 @@ class DocumentService:
         fatal = FatalAttempts(store.directory, boot_id=current_environment().boot_id(), worker=worker)
 
         def recover() -> tuple[str, ...]:
-            messages = store.open(configured)
+            messages = store.open(configured, allows_failed_disk=allows_failed_disk)
             fatal.open(store.journal.epoch)
             return messages
 
@@ -383,6 +389,8 @@ class DocumentService:
             responses=self.responses,
         )
         try:
+            if store.journal.failure is not None:  # every start would send the first document again
+                raise store.journal.failure
             await sender.run()
         except StorageError as error:
             sender.last_error = str(error)

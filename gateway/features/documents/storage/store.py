@@ -17,7 +17,8 @@ from gateway.core.clock import Clock
 from gateway.core.documents.document import Document
 from gateway.core.errors import ConfigError, GatewayError, InvariantError, StorageError, StorageFull
 from gateway.core.ports import Receipt
-from gateway.disk.filesystem import FileSystem
+from gateway.disk.failed_disk import disk_errno
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import DOCUMENTS
 from gateway.disk.writer import Notify
@@ -145,15 +146,27 @@ class DocumentStore:
 
     # Lifecycle.
 
-    def open(self, destinations: Iterable[Destination]) -> tuple[str, ...]:
+    def open(
+        self, destinations: Iterable[Destination], *, allows_failed_disk: bool = False
+    ) -> tuple[str, ...]:
         """Recover the store and return messages for the operator.
 
+        With `allows_failed_disk`, a store on a failed disk opens as it is after a write error.
         Blocks. Raises `StorageError` or `ConfigError`.
         """
         configured = tuple(destinations)
         for destination in configured:
             check_name(destination.name)
-        recovery = self.journal.open()
+        try:
+            recovery = self.journal.open()
+        except StorageError as error:
+            if not allows_failed_disk or disk_errno(error) in {None, *DISK_FULL_ERRNOS}:
+                raise
+            recovery = self.journal.open_failed(error)
+            if not recovery.lanes:  # unreadable queues must not look empty
+                with suppress(StorageError):
+                    self.journal.close()
+                raise
         try:
             messages = (
                 *(f"documents: {message}" for message in recovery.messages),

@@ -45,7 +45,9 @@ class StoreState(msgspec.Struct, frozen=True, kw_only=True):
     def recover(self, destinations: Iterable[Destination], end: Position) -> Iterator[str]:
         """Rebuild the state of a journal that ends at `end`, and yield messages for the operator. Blocks."""
         self.journal.register([LAYOUT])
-        self.spool.open()
+        is_writable = self.journal.failure is None
+        if is_writable:
+            self.spool.open()
         yield from self.queues.recover()
         self.configure(destinations)
         try:
@@ -61,6 +63,8 @@ class StoreState(msgspec.Struct, frozen=True, kw_only=True):
             self.unfinished.load()
         except StorageError as error:
             yield f"documents: {error}: repeat any `replay` that was interrupted"
+        if not is_writable:
+            return
         if lost := self.references.digests() - self.spool.present():
             yield f"documents: {len(lost)} objects are missing in {self.spool.directory}"
         self.spool.remove_all_but(self.references.digests())
@@ -80,6 +84,8 @@ class StoreState(msgspec.Struct, frozen=True, kw_only=True):
         save.
         """
         segments = self.journal.segments(LANE)
+        if not segments:  # the disk has failed
+            return
         upto = self.references.read(segments)
         sizes = accumulate(segment.size for segment in reversed(segments))
         count = sum(size <= (_RECENT_SEGMENTS - 1) * self.segment_bytes for size in sizes)

@@ -167,6 +167,8 @@ class EarlierEvents:
         return self._deliveries.consumers.assignment.successor(stream) or stream
 
     def _has_backlog(self, until: Position) -> bool:
+        if self._journal.failure is not None:  # the backlog is sent again after the repair
+            return True
         takers = {item.taker for item, _, _ in self._deliveries.backlogs()}
         running = [item for taker in takers for item in self._deliveries.for_consumer(taker)]
         cursors = [item.cursor for item in running if item.outbox.waiting]

@@ -10,6 +10,7 @@ import msgspec
 
 from gateway.core.point import Value
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.translate.stored_units import convert_stored, is_any_unit_changed
@@ -36,7 +37,16 @@ class CounterFile:
     """The file that stores the state of calculated tags. All methods block."""
 
     def __init__(self, filesystem: FileSystem, directory: Path, name: str = FILE) -> None:
+        self._filesystem = filesystem
         self._file = AtomicFile(filesystem, directory / name)
+
+    def is_disk_failed(self) -> bool:
+        """Return whether the disk is known to reject writes, without writing to it."""
+        try:
+            self._filesystem.open(self._file.path).close()
+        except OSError as error:
+            return disk_errno(error) is not None
+        return False
 
     def read(self) -> tuple[Count, ...]:
         """Return the stored values. Raises `StorageError` if the file is corrupt."""

@@ -134,6 +134,8 @@ class VirtualTags(RestorableEvaluator):
         value, quality = self._calculated.get(tag.place, (self._values[tag.place], self._quality[tag.place]))
         if not quality & BAD:
             quality = 0 if quality == _STALE else quality & ~STALE
+            if self.is_unsaved and tag.point.is_total:
+                quality = worst(quality, UNCERTAIN)
             for slot in tag.slots:
                 quality = worst(quality, self._quality[slot])
             self._store(tag, value, quality, changed)

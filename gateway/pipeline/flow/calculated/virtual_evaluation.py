@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Value
-from gateway.core.quality import BAD, INVALID, NOT_YET_READ, Quality, of_value, worst
+from gateway.core.quality import BAD, INVALID, NOT_YET_READ, UNCERTAIN, Quality, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.counters import Count, initial_value
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
@@ -38,6 +38,7 @@ class Evaluator:
         # entries without a slash do not belong to a tag
         self._counts = {count.tag: count for count in counts if "/" in count.tag}
         self.plan: Final = plan
+        self.is_unsaved = False  # totals cannot be saved, so a restart would set them back
         self._slot_of: dict[str, int] = {}
         names = [source.tag for point in plan.points for source in point.inputs]
         for name in (*names, *(point.shown.point.name for point in plan.points)):
@@ -291,6 +292,9 @@ class Evaluator:
             tag.memory = Memory(tag.point, initial_value(tag.point, self._counts), sample)
             if tag.point.needs_previous_sample:
                 return None, worst(quality, NEVER_READ)
+        if self.is_unsaved and tag.point.is_total:
+            value, quality = tag.memory.update(sample, quality)
+            return value, worst(quality, UNCERTAIN)
         return tag.memory.update(sample, quality)
 
     def _batch(self, block: ResultBlock, changed: set[int], context: UpdateContext) -> Batch | None:

@@ -60,6 +60,11 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
         return key.identity, key.signature, key.units, shown.point.unit
 
     @property
+    def is_total(self) -> bool:
+        """Whether the tag is a number that builds on its own previous result."""
+        return "prev" in self.names and not isinstance(self.start, bool | str)
+
+    @property
     def is_saved(self) -> bool:
         """Whether it has state that outlasts a restart."""
         return "prev" in self.names or self.detector is not None

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Value
-from gateway.core.quality import BAD, Quality, of_value
+from gateway.core.quality import BAD, GOOD, UNCERTAIN, Quality, of_value
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.counters import Count, count_of, initial_value
 from gateway.pipeline.flow.calculated.virtual_evaluation import Evaluator
@@ -73,6 +73,28 @@ class RestorableEvaluator(Evaluator):
                 batch for block in self._blocks if (batch := self._batch(block, changed, context)) is not None
             )
 
+    def set_unsaved(self, received_ns: int, monotonic_ns: int, *, is_unsaved: bool) -> Iterator[Batch]:
+        """Set `is_unsaved`, and yield the results whose quality this changes."""
+        self.is_unsaved = is_unsaved
+        context, changed = UpdateContext(received_ns, monotonic_ns, Cause.INTEGRITY, Kind.EVENT), set[int]()
+        for tag in self._tags:
+            value, quality = self._calculated.get(
+                tag.place, (self._values[tag.place], self._quality[tag.place])
+            )
+            has_changed_input = not changed.isdisjoint(tag.slots)
+            if tag.is_stateless and has_changed_input:
+                self._recalculate((tag,), changed, context)
+            elif (tag.point.is_total or has_changed_input) and quality in {GOOD, UNCERTAIN}:
+                quality = UNCERTAIN if is_unsaved else GOOD
+                for slot in tag.slots:
+                    if self._quality[slot]:
+                        quality = UNCERTAIN
+                self._store(tag, value, quality, changed)
+        for block in self._blocks if changed else ():
+            if (batch := self._batch(block, changed, context)) is not None:
+                batch.source_time_ns, batch.time_quality = None, 0
+                yield batch
+
     def adopt(self, other: RestorableEvaluator | None, image: Image) -> None:
         """After a reload, load the inputs from the image and copy the state of
         unchanged tags from `other`.
@@ -92,6 +114,7 @@ class RestorableEvaluator(Evaluator):
 
     def _copy_state(self, other: RestorableEvaluator) -> None:
         self._counts = {count.tag: count for count in other.counts()} | self._counts
+        self.is_unsaved = other.is_unsaved
         previous_tags = {tag.point.reload_key: tag for tag in other._tags}
         for tag in self._tags:
             before = previous_tags.get(tag.point.reload_key)

@@ -13,7 +13,7 @@ import msgspec
 from gateway.aio.environment import current_environment
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
-from gateway.core.errors import InvariantError, StorageFull
+from gateway.core.errors import InvariantError, StorageError, StorageFull
 from gateway.core.point import Layout, Priority
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.log import Log
@@ -171,6 +171,11 @@ class Lane:
             self._preamble((epoch, 0))
         self.limits.mark_due = self.offset + self._settings.mark_bytes
 
+    def start_failed(self, *, elapsed_ns: int) -> None:
+        """Start without an epoch, so that nothing is written and no limit is enforced."""
+        self._elapsed_base_ns = elapsed_ns - self._clock.monotonic_ns()
+        self.cursor_table.stored.set_start(elapsed_ns)
+
     # Data
 
     def append(self, batches: Sequence[StreamBatch]) -> Group:
@@ -178,6 +183,8 @@ class Lane:
 
         Return the commit group of the last batch; the earlier ones are on disk no later than it.
         """
+        if self.log.writer.failure is not None:
+            raise StorageError(str(self.log.writer.failure))
         rest, along_ms = batches, self._settings.cursor_with_values_ms
         while rest:
             if self.log.is_roll_due():
@@ -304,6 +311,8 @@ class Lane:
 
     def save(self) -> Group:
         """Queue a save of the cursors, and return its receipt. Does no I/O. Raises `StorageError`."""
+        if self.log.writer.failure is not None:
+            raise StorageError(str(self.log.writer.failure))
         if self.log.is_roll_due():
             self._roll(self.log.end)  # starting a segment also saves the cursors
         else:

@@ -1,0 +1,35 @@
+"""Notifies the brokers when a disk failure prevents the start."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from typing import Final
+
+from gateway.core.clock import Clock
+from gateway.core.errors import StorageError
+from gateway.pipeline.flow.uplink import ReportsFailedStart
+from gateway.pipeline.plan.compiled import Compiled
+
+_log = logging.getLogger("gateway")
+
+RESTART_DELAY_S: Final = 30.0  # a service manager restarts at once, and each attempt connects to the brokers
+
+
+def stop_reason(error: BaseException) -> str:
+    """Return the `reason` of the last status of a gateway that stops because of its disk."""
+    return f"disk failure: {error}"
+
+
+async def report_failed_start(compiled: Compiled, error: StorageError, clock: Clock) -> None:
+    """Publish the error on each status topic, unless that belongs to a pair: the partner may be online."""
+    if compiled.site.pair is not None:
+        return
+    uplinks = [uplink for uplink in compiled.uplinks.values() if isinstance(uplink, ReportsFailedStart)]
+    attempts = await asyncio.gather(
+        *[uplink.report_failed_start(stop_reason(error), clock) for uplink in uplinks]
+    )
+    if any(attempts) and "NOTIFY_SOCKET" in os.environ:
+        _log.critical("cannot start", extra={"reason": str(error), "exit_in_s": RESTART_DELAY_S})
+        await asyncio.sleep(RESTART_DELAY_S)
