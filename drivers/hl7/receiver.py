@@ -124,6 +124,7 @@ class Hl7Receiver:
             peer_connections_max=model.connections_per_peer or 0,
             full=EvictionPolicy.DROP_IDLE,
             idle_ns=model.idle_ns,
+            probes_idle=not model.idle_ns,
             allow=tuple(model.allow),
         )
         async with asyncio.TaskGroup() as tasks:

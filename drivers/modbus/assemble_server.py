@@ -171,6 +171,7 @@ def _listener(
         peer_connections_max=model.connections_per_peer or 0,
         full=EvictionPolicy.DROP_IDLE if over is Medium.UDP else EvictionPolicy(model.full),
         idle_ns=model.idle_ns,
+        probes_idle=not model.idle_ns,
         allow=tuple(model.allow),
     )
     return lambda accept: Listener(

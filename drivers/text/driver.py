@@ -110,6 +110,7 @@ class TextDriver:
             self._doubted.update(self._devices.keys() - kept)
         if self._lost_reason and not self._session.is_ready:
             self._on_lost(self._lost_reason)
+        self._endpoint.set_probing(is_enabled=len(parts.requests) < len(self._devices))
         self._adapted.set()
 
     async def run(self) -> None:

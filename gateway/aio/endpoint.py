@@ -106,6 +106,7 @@ class Endpoint:
         self._reopen: Reopen | None = None  # set from an expected close until the next connection
         self._opened_ns = 0
         self._futile = 0
+        self._is_probing = False
         self._demand: Final = asyncio.Event()
         self._skip_backoff: Final = asyncio.Event()
         self._task: asyncio.Task[object] | None = None
@@ -117,6 +118,12 @@ class Endpoint:
         With `RestoredWhen.OWNER`, call this once the peer has accepted the session.
         """
         self._log.up()
+
+    def set_probing(self, *, is_enabled: bool) -> None:
+        """Switch TCP keep-alive probes on or off. A link needs them if it has no requests or heartbeat."""
+        self._is_probing = is_enabled
+        if self._pump is not None:
+            self._pump.set_probing(is_enabled=is_enabled)
 
     def reset_backoff(self) -> None:
         """Reset the reconnect delay to its minimum. For an owner that knows why the link was lost."""
@@ -307,6 +314,7 @@ class Endpoint:
         self.close_cause = CloseCause.OTHER if self._pump is None else self._pump.close_cause
 
     def _adopt(self, pump: Pump) -> None:
+        pump.set_probing(is_enabled=self._is_probing)
         self._pump, self._opened_ns = pump, self._clock.monotonic_ns()
         self._reopen = None
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 import threading
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from queue import Empty, Full, Queue
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,6 +30,7 @@ from drivers.can.wire.frame import (
     STANDARD_MASK,
     Frame,
 )
+from gateway.aio.transport.keepalive import start_probing
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import LinkError
 
@@ -91,6 +93,13 @@ def _open(interface: str, channel: str, settings: Mapping[str, object]) -> can.B
     return can.Bus(interface=interface, channel=int(channel) if channel.isdecimal() else channel, **arguments)
 
 
+def _tcp_socket(bus: can.BusABC) -> socket.socket | None:
+    """Return the connection to a `socket://` or socketcand adapter. The libraries have no API for it."""
+    of_port = getattr(getattr(bus, "serialPortOrig", None), "_socket", None)
+    connection: socket.socket | None = of_port or getattr(bus, "_SocketCanDaemonBus__socket", None)
+    return connection
+
+
 def _close_late(opening: asyncio.Future[can.BusABC]) -> None:
     """Close an adapter that finished opening after the attempt was cancelled, so that the next attempt can
     use it.
@@ -107,6 +116,9 @@ class LibraryBus:
         self._bus: Final = bus
         self._interface: Final = interface
         self._loop: Final = asyncio.get_running_loop()
+        self._connection: Final = _tcp_socket(bus)
+        if self._connection is not None:
+            start_probing(self._connection)
         self._adapter: Final = select_reader(interface, bus)
         replies = self._adapter if isinstance(self._adapter, SerialReader) else None
         self.confirmations: Final = WriteConfirmations(replies)
@@ -187,15 +199,14 @@ class LibraryBus:
             if thread is not None:
                 thread.join(2 * READ_TIMEOUT_S)
         port = getattr(self._bus, "serialPortOrig", None)
-        connection = getattr(port, "_socket", None)  # only for socket:// URLs
         try:
             self._bus.shutdown()
         except Exception as error:  # noqa: BLE001 - the adapter may be unplugged
             _log.debug("adapter did not close cleanly", extra={"reason": _describe_error(error)})
             if port is not None:  # slcan leaves the port open in that case
                 port.close()
-        if connection is not None:  # pyserial does not close a socket that the peer has reset
-            connection.close()
+        if self._connection is not None:  # pyserial does not close a socket that the peer has reset
+            self._connection.close()
 
     # In the worker threads
 
@@ -217,6 +228,7 @@ class LibraryBus:
         while not self._is_closed:
             frames = self._adapter.read(READ_TIMEOUT_S)
             if not frames:
+                self._check_socketcand()
                 now = time.monotonic()
                 silent_since = silent_since or now
                 if self._arrivals and self._interface not in SOFTWARE and now - silent_since > IDLE_TIMEOUT_S:
@@ -229,6 +241,13 @@ class LibraryBus:
                 self._is_awaited = False
                 self._call(self._blocks.poll)
             time.sleep(self._gather_s)  # the adapter buffers frames, and waking for each one costs more
+
+    def _check_socketcand(self) -> None:
+        """Raise `LinkError` if socketcand has closed the connection, which python-can takes for silence."""
+        if self._connection is not None and self._interface == "socketcand":
+            with suppress(BlockingIOError):  # open and idle
+                if not self._connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT):
+                    raise LinkError("socketcand closed the connection")
 
     def _write(self) -> None:
         while (message := self._unsent.get()) is not None:

@@ -86,6 +86,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     full: EvictionPolicy = EvictionPolicy.REFUSE
     idle_ns: int = 0
     allow: tuple[Network, ...] = ()
+    probes_idle: bool = False  # send TCP keep-alive probes, for peers without a heartbeat or idle timeout
 
 
 Accept: TypeAlias = Callable[[Connection], Owner | str]
@@ -322,6 +323,7 @@ class Listener:
             self._reject(RejectionReason.OWNER, peer.host, owner)
             return None
         pump = connection.start(owner, self._clock)
+        pump.set_probing(is_enabled=self.limits.probes_idle)
         self.connections.add(connection)
         self._local_addresses[connection] = unmap_ipv4((transport.get_extra_info("sockname") or ("",))[0])
         self.accepted += 1

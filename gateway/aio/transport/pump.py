@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol
 
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.aio.tasks.pacing import SLICE_NS
+from gateway.aio.transport import keepalive
 from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.closing import wait_flushed
 from gateway.aio.transport.ip_bytes import ip_bytes
@@ -117,10 +118,10 @@ class Pump(Receiver):
     __slots__ = (
         "_acknowledged_bytes", "_backlog", "_clock", "_drain_poll_s",
         "_drain_wait_s", "_is_closed", "_is_datagram", "_is_drain_due", "_is_gathering", "_is_paused",
-        "_is_reading_paused", "_is_wake_due", "_loop", "_may_send", "_on_ending", "_on_first_data",
-        "_on_made", "_on_send_progress", "_owner", "_reason", "_received_before", "_reports_drain",
-        "_session", "_socket", "_spent_ns", "_timer", "_traffic", "_transport", "close_cause", "error",
-        "lost",
+        "_is_probing", "_is_reading_paused", "_is_wake_due", "_loop", "_may_send", "_on_ending",
+        "_on_first_data", "_on_made", "_on_send_progress", "_owner", "_reason", "_received_before",
+        "_reports_drain", "_session", "_socket", "_spent_ns", "_timer", "_traffic", "_transport",
+        "close_cause", "error", "lost",
     )  # fmt: skip
 
     def __init__(
@@ -170,6 +171,7 @@ class Pump(Receiver):
         self._socket: socket.socket | None = None  # a duplicate of the transport's socket, for socket options
         self._is_closed = False
         self._is_paused = False
+        self._is_probing = False
         self._is_wake_due = False
         self._is_drain_due = False
         self._drain_poll_s = _DRAIN_POLL_S
@@ -213,6 +215,23 @@ class Pump(Receiver):
             self._is_reading_paused = False
             if not self._is_gathering:
                 self._continue_reading()
+
+    def set_probing(self, *, is_enabled: bool) -> None:
+        """Switch TCP keep-alive probes on or off, before or after the connection is made."""
+        was_enabled, self._is_probing = self._is_probing, is_enabled
+        if is_enabled != was_enabled:
+            self._detect_dead_peer(was_probing=was_enabled)
+
+    def _detect_dead_peer(self, *, was_probing: bool = False) -> None:
+        if self._socket is None or not keepalive.is_tcp(self._socket):
+            return
+        timeout_ms = _UNACKNOWLEDGED_MS if self._on_send_progress is None else _SLOW_READER_TIMEOUT_MS
+        if self._is_probing:
+            keepalive.start_probing(self._socket)
+        elif was_probing:
+            keepalive.stop_probing(self._socket, timeout_ms)
+        else:
+            keepalive.limit_unacknowledged(self._socket, timeout_ms)
 
     def drop(self, reason: str, cause: CloseCause = CloseCause.OTHER) -> None:
         """Close the link at once because of `reason`."""
@@ -291,14 +310,12 @@ class Pump(Receiver):
             return
         self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
         self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]  # uvloop's transports only duck-type
-        _enable_dead_peer_detection(
-            transport, _UNACKNOWLEDGED_MS if self._on_send_progress is None else _SLOW_READER_TIMEOUT_MS
-        )
         if self._on_send_progress is not None:
             _limit_unsent(transport)
         transport_socket = transport.get_extra_info("socket")
         if transport_socket is not None:
             self._socket = socket.socket(fileno=os.dup(transport_socket.fileno()))
+            self._detect_dead_peer()
         self._is_datagram = bool(transport.get_extra_info("is_datagram"))
         self._drain_wait_s = transport.get_extra_info("drain_wait_s") or self._buffer_wait_s
         self._traffic.connects += 1
@@ -515,13 +532,6 @@ class Pump(Receiver):
             self._crash(error)
 
 
-def _enable_dead_peer_detection(transport: asyncio.BaseTransport, unacknowledged_ms: int) -> None:
-    peer = transport.get_extra_info("socket")
-    if peer is not None and peer.family in {socket.AF_INET, socket.AF_INET6}:
-        peer.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, unacknowledged_ms)
-
-
 def _limit_unsent(transport: asyncio.BaseTransport) -> None:
     """Limit unsent data in the kernel, so that on a slow link the owner sees the backlog and can
     reprioritise.
@@ -537,7 +547,7 @@ _ERRNO_MESSAGES: Final[dict[int, str]] = {
     errno.ENETUNREACH: "network unreachable",
     errno.ECONNRESET: "connection reset by peer",
     errno.EPIPE: "connection closed by peer",
-    errno.ETIMEDOUT: "connection timed out: the peer did not acknowledge sent data",
+    errno.ETIMEDOUT: "connection timed out: the peer did not acknowledge sent data or keep-alive probes",
 }
 
 
