@@ -24,7 +24,6 @@ from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import FrameDirection, FrameLog
 from gateway.core.health.admission import Phase
 from gateway.core.ordered_set import OrderedSet
-from gateway.core.role import Role
 from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.opcua")
@@ -72,7 +71,7 @@ class Server(Protocol):
 
     def check_timers(self) -> None: ...
 
-    async def authenticate(self, credentials: Password, host: str) -> Role: ...
+    async def authenticate(self, credentials: Password, host: str) -> Login: ...
 
 
 class ClientConnection:
@@ -132,6 +131,10 @@ class ClientConnection:
         if self.session.is_send_queue_full:
             self._connection.drop("the client sends requests but does not read responses")
         self._connection.wake()
+
+    def reject(self, status: StatusCode, reason: str) -> None:
+        """Send an error message to the client, and close the connection."""
+        self.link_events([self.session.fail(status, reason)])
 
     def _encode_response(self, call: Call, response: Structure) -> bytes:
         header = response.response_header  # type: ignore[attr-defined] # every response has one
@@ -338,7 +341,7 @@ class ClientConnection:
         """
         server = self._server
         try:
-            login = Login(credentials.user, await server.authenticate(credentials, self.host))
+            login = await server.authenticate(credentials, self.host)
             now_ns = server.clock.monotonic_ns()
             response = server.sessions.activate(self, session, login, request, now_ns)
         except ServiceError as error:

@@ -55,7 +55,7 @@ attribute services:
   Read of every attribute, with index ranges and the requested timestamps: {status: done, proof: *read}
   MaxAge after a write: {status: done, proof: [tests/drivers/opcua/server/test_opcua_read_after_write.py]}
   data types in the console's address table: {status: todo, why: "the table has the NodeId, unit and access; clients read the type from the server"}
-  closing open connections when trust is withdrawn: {status: todo, why: "only new connections are rejected"}
+  closing open connections when trust is withdrawn: {status: done, proof: [tests/drivers/opcua/security/test_opcua_withdrawn_trust.py, tests/drivers/opcua/client/test_opcua_client_trust.py]}
   variables that are only commands: {status: todo, why: "`command_only` is rejected; a declared method writes a tag without exposing it"}
   MaxAge of other reads: {status: exempt, why: "the last value is returned with its timestamp; most clients always send 0, and would otherwise dictate the polling rate of the devices"}
   conversion between quality and status codes in both directions: {status: done, proof: [tests/drivers/opcua/test_opcua_quality.py]}

@@ -20,17 +20,18 @@ from drivers.opcua.security.certificate_alarm import CHECK_INTERVAL_NS, Certific
 from drivers.opcua.security.certificates import FOLDER, CertificateFolder, Identity
 from drivers.opcua.security.endpoints import Endpoints, EndpointSettings
 from drivers.opcua.security.failed_logins import FailedLogins
-from drivers.opcua.security.logins import Password, Users
+from drivers.opcua.security.logins import Login, Password, Users
 from drivers.opcua.services import Service, ServiceError
 from drivers.opcua.sessions import SESSIONS_MAX, ServerSession, Sessions
 from drivers.opcua.structures import Structure
+from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from gateway.aio.environment import current_environment
 from gateway.aio.link_report import server_report
 from gateway.aio.server.listener import Connection, Listener
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.aio.tasks.threads import Worker
-from gateway.api.users.store import Role, UsersError, UserStore
+from gateway.api.users.store import UsersError, UserStore
 from gateway.core.alarms import Alarms, ReportedAlarms
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -148,7 +149,7 @@ class OpcUaServer:
         self._timer: DeadlineTimer | None = None
         self._certificate_alarm: Final = CertificateAlarm(name, "each client")
         self._certificate_ns = 0  # monotonic time of the next certificate expiry check
-        self._users_ns = 0  # when logged-in users are next checked against the user store
+        self._users_ns = 0  # when the users and certificates of sessions are next checked
         self._certificates: CertificateFolder  # this and `_users` are set by `set_state_dir`
         self._users: Users
         # Start at a random ID, so that a channel from the previous run is not mistaken for a new one (Part 6,
@@ -366,8 +367,8 @@ class OpcUaServer:
 
     # Sessions
 
-    async def authenticate(self, credentials: Password, host: str) -> Role:
-        """Check a password and return the user's role. Raises ServiceError."""
+    async def authenticate(self, credentials: Password, host: str) -> Login:
+        """Check a password and return the login. Raises ServiceError."""
         if self._logins >= LOGINS_MAX:
             raise ServiceError(
                 StatusCode.BadTcpServerTooBusy, f"too many pending logins: the limit is {LOGINS_MAX}"
@@ -376,21 +377,19 @@ class OpcUaServer:
         assert self._thread is not None  # clients connect only while the server runs
         self._logins += 1
         try:
-            role = await self._thread.run(
-                lambda: self._users.role_by_password(credentials.user, credentials.text)
-            )
+            account = await self._thread.run(lambda: self._users.log_in(credentials.user, credentials.text))
         except UsersError as error:
             raise ServiceError(StatusCode.BadUserAccessDenied, str(error)) from error
         finally:
             self._logins -= 1
         self._failed_logins.record(
-            host, credentials.user, self.clock.monotonic_ns(), is_right=role is not None
+            host, credentials.user, self.clock.monotonic_ns(), is_right=account is not None
         )
-        if role is None:
+        if account is None:
             raise ServiceError(
                 StatusCode.BadUserAccessDenied, f"user {credentials.user[:64]!r}: wrong name or password"
             )
-        return role
+        return Login(credentials.user, account.role, key=account.key)
 
     # a callback
     def _on_session_closed(self, session: ServerSession, delete_subscriptions: bool) -> None:  # noqa: FBT001
@@ -420,6 +419,7 @@ class OpcUaServer:
             if self._users_ns <= now_ns:
                 self._users_ns = now_ns + USER_CHECK_INTERVAL_NS
                 self._check_users()
+                self._check_trust()
             if self._certificate_ns <= now_ns:
                 self._certificate_ns = now_ns + CHECK_INTERVAL_NS
                 self._check_certificate_expiry()
@@ -436,11 +436,28 @@ class OpcUaServer:
             self.check_timers()
 
     def _check_users(self) -> None:
-        """Close the sessions of removed users and apply role changes to the others."""
+        """Close the sessions whose login is no longer valid, and apply role changes to the others."""
         try:
-            self.sessions.refresh_roles()
+            self.sessions.refresh_users()
         except UsersError as error:
             _log.error("cannot read the user store", extra={"link": self.name, "reason": str(error)})
+
+    def _check_trust(self) -> None:
+        """Close the sessions and connections of clients whose certificate is no longer trusted."""
+        peers: list[ServerSession | ClientConnection] = [*self.sessions, *self.clients]
+        for chain in dict.fromkeys(peer.certificate_chain or b"" for peer in peers if peer.certificate):
+            try:
+                self._certificates.recheck(chain)
+            except OSError as error:
+                facts = {"link": self.name, "reason": str(error)}
+                _log.error("cannot read the trusted certificates", extra=facts)
+                return
+            except ChannelError as error:
+                for peer in (peer for peer in peers if peer.certificate_chain == chain):
+                    if isinstance(peer, ServerSession):
+                        self.sessions.close(peer, delete_subscriptions=True)
+                    else:
+                        peer.reject(error.status, error.reason)
 
     def _check_certificate_expiry(self) -> None:
         """Warn well before the certificate expires, because every client must trust the new one."""

@@ -103,6 +103,8 @@ class ServerSession:
         self.link: Link | None = link
         self.client = link.name
         self.certificate: Final = link.certificate
+        self.certificate_chain = link.certificate_chain
+        self.login: Login | None = None
         self.nonce = nonce
         self.timeout_ns = 0
         self.size_max = 0  # maximum response size that the client requested; 0 for no limit
@@ -330,12 +332,12 @@ class Sessions:
         if session.link is not link:
             session.detach()
             session.link = link
-            session.client = link.name
+            session.client, session.certificate_chain = link.name, link.certificate_chain
         is_login = not session.is_activated or session.user != login.user
         if is_login and self._login_log.is_due(session.host, (login, link.mode), now_ns):
             facts = {"client": link.name, "user": login.user or "anonymous", "role": login.role.name.lower()}
             _log.info("OPC UA client logged in", extra=facts | {"security": link.mode.name.lower()})
-        session.user, session.role = login
+        session.login, session.user, session.role = login, login.user, login.role
         link.admit()
         session.locale_ids = tuple(locale for locale in request.locale_ids if locale)
         session.is_activated = True
@@ -360,20 +362,22 @@ class Sessions:
             self._closed(session, delete_subscriptions)
             session.detach()
 
-    def refresh_roles(self) -> None:
-        """Update each session's role from the user store, and close the sessions of removed users.
+    def refresh_users(self) -> None:
+        """Apply role changes, and close the sessions whose user, password or user certificate is gone.
 
         Raises UsersError.
         """
-        roles = self._users.roles()
+        accounts = self._users.accounts()
         for session in self:
-            if not session.user:
+            if session.login is None or not session.user:
                 continue
-            role = roles.get(session.user)
-            if role is None:
-                self.close(session, delete_subscriptions=True)
+            account = accounts.get(session.user)
+            if account is not None and session.login.is_still_valid(account, self._users):
+                session.role = account.role
             else:
-                session.role = role
+                facts = {"client": session.client, "user": session.user}
+                _log.info("OPC UA session closed: its login is no longer valid", extra=facts)
+                self.close(session, delete_subscriptions=True)
 
     # Disconnection and expiry
 

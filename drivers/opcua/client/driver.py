@@ -58,6 +58,7 @@ from gateway.kit.writes.commands import CommandExecutor, DeviceCommands, command
 from gateway.kit.writes.read_back import ReadBack
 
 COMMANDS, SELECTIONS = command_bounds("opcua_client", "servers")
+TRUST_CHECK_S: Final = 50.0
 
 
 class OpcUaClient(DeviceCommands[Item, None]):
@@ -268,6 +269,12 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self._certificate_alarm.check_expiry(self._trust.ends_ns, now_ns)
         self._expiry.check(self._trust.server_ends_ns, now_ns)
 
+    async def _watch_trust(self, url: str) -> None:
+        """Raise LinkError when the connected server's certificate is no longer trusted."""
+        while self._model.security != "none":
+            await asyncio.sleep(TRUST_CHECK_S)
+            await asyncio.to_thread(self._trust.recheck, url)
+
     async def _try_address(self, url: str) -> str:
         error = await try_address(url, self._model, self._trust)
         self._check_certificates()
@@ -300,6 +307,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(session.renew())
                 tasks.create_task(session.keep_open())
+                tasks.create_task(self._watch_trust(session.url))
                 for station in self._stations:
                     station.health.record_response()
                     station.update_status()

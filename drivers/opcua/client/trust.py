@@ -52,6 +52,7 @@ class ServerTrust:
         self.ends_ns: int | None = None  # expiry time of our certificate; None until it is loaded
         self.server_ends_ns: Mapping[str, int] = {}  # when the servers' certificates expire, by URL
         self._errors: Final[dict[str, str]] = {}  # why a server was last rejected, by URL
+        self._accepted: Final[dict[str, bytes]] = {}  # the last accepted certificate chain, by URL
         # on a slow machine, key generation outlasts the connect timeout
         self._identity_lock: Final = threading.Lock()
 
@@ -80,8 +81,24 @@ class ServerTrust:
                 _log.warning("server certificate rejected", extra=facts)
             raise
         self._errors.pop(url, None)
+        self._accepted[url] = sent or b""
         self._record_end(url, certificate)
         return certificate
+
+    def recheck(self, url: str) -> None:
+        """Raise LinkError if the certificate that `check` accepted for `url` is no longer trusted."""
+        try:
+            if not self._trusts_next_server():
+                self._certificates.recheck(self._accepted[url])
+        except OSError as error:
+            facts = {"link": self._folder.name, "reason": str(error)}
+            _log.error("cannot read the trusted certificates", extra=facts)
+        except ChannelError as error:
+            raise LinkError(f"the server's certificate is no longer trusted: {error.reason}") from error
+
+    def _trusts_next_server(self) -> bool:
+        trusted = self._folder / "trusted"
+        return not trusted.is_dir() or not any(trusted.iterdir())
 
     def _record_end(self, url: str, certificate: x509.Certificate) -> None:
         end_ns = int(certificate.not_valid_after_utc.timestamp()) * 1_000_000_000
@@ -92,7 +109,7 @@ class ServerTrust:
             raise LinkError("the server has no certificate: install one on the server, or set security: none")
         trusted = self._folder / "trusted"
         try:
-            is_first = not trusted.is_dir() or not any(trusted.iterdir())
+            is_first = self._trusts_next_server()
             if is_first and not self._pins:
                 with tempfile.TemporaryDirectory() as scratch:
                     return ServerTrust(Path(scratch), self._clock).check(sent, url, model)

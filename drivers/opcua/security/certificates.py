@@ -196,6 +196,13 @@ class CertificateFolder:
         _check_revocation(certificate, trust_list)
         return certificate
 
+    def recheck(self, sent: bytes) -> None:
+        """Raise ChannelError if an accepted certificate is no longer trusted, or was revoked.
+
+        Its dates are ignored, so that a step of the clock ends no session. Raises OSError.
+        """
+        self.check(sent, None, key_bits=range(KEY_BITS.stop))
+
     def _check_issuers(
         self,
         certificate: x509.Certificate,

@@ -16,7 +16,7 @@ from drivers.opcua.services import ServiceError
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.api.users.store import Role, normalise_name
+from gateway.api.users.store import Account, Role, normalise_name
 
 PASSWORD_SIZE_MAX: Final = 1024
 # maximum bytes of an encrypted password; decrypting takes a millisecond per block
@@ -26,9 +26,9 @@ SECRET_SIZE_MAX: Final = 4096
 class Users(Protocol):
     """The part of `gateway.api.users.store.UserStore` that is needed to authenticate users."""
 
-    def roles(self) -> Mapping[str, Role]: ...
+    def accounts(self) -> Mapping[str, Account]: ...
 
-    def role_by_password(self, name: str, password: str) -> Role | None: ...
+    def log_in(self, name: str, password: str) -> Account | None: ...
 
     def user_by_certificate(self, der: bytes) -> tuple[str, Role] | None: ...
 
@@ -45,6 +45,15 @@ class Login(NamedTuple):
 
     user: str
     role: Role
+    key: str | None = None  # for a login with a password: the account's key, which changes with the password
+    certificate: bytes | None = None  # for a login with a certificate
+
+    def is_still_valid(self, account: Account, users: Users) -> bool:
+        """Return whether the password or certificate still belongs to the user. Raises UsersError."""
+        if self.certificate is None:
+            return self.key == account.key
+        owner = users.user_by_certificate(self.certificate)
+        return owner is not None and owner[0] == self.user
 
 
 class TokenContext(NamedTuple):
@@ -156,7 +165,7 @@ def _login_by_certificate(
     user = users.user_by_certificate(token.certificate_data or b"")
     if user is None:
         raise ServiceError(StatusCode.BadIdentityTokenRejected, "the certificate does not belong to any user")
-    return Login(*user)
+    return Login(*user, certificate=token.certificate_data)
 
 
 def check_client(certificate: bytes | None, application_uri: str | None, endpoints: Endpoints) -> None:

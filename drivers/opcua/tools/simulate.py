@@ -23,7 +23,7 @@ from drivers.opcua.server import OpcUaServer
 from drivers.opcua.tools.simulated_nodes import SimulatedNodes
 from drivers.opcua.wire.security import SecurityMode
 from gateway.aio.server.listener import Limits
-from gateway.api.users.store import Role, normalise_name
+from gateway.api.users.store import Account, Role, normalise_name
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
@@ -58,19 +58,20 @@ class AllowAllUsers:
     """A `Users` implementation that lets any user log in with any password and write."""
 
     def __init__(self) -> None:
-        self._seen: Final[dict[str, Role]] = {}
+        self._seen: Final[dict[str, Account]] = {}
 
-    def roles(self) -> Mapping[str, Role]:
-        """Return the roles of the users who have logged in so far."""
+    def accounts(self) -> Mapping[str, Account]:
+        """Return the users who have logged in so far."""
         return self._seen
 
-    def role_by_password(self, name: str, password: str) -> Role:  # noqa: ARG002 - any
+    def log_in(self, name: str, password: str) -> Account:  # noqa: ARG002 - any
         """Accept any password as an operator: a simulated machine has nothing to protect."""
-        return self._seen.setdefault(normalise_name(name), Role.OPERATOR)
+        account = Account(name=normalise_name(name), role=Role.OPERATOR, key="", has_password=True)
+        return self._seen.setdefault(account.name, account)
 
     def user_by_certificate(self, der: bytes) -> tuple[str, Role]:  # noqa: ARG002 - any
         """Accept any certificate as an operator."""
-        return "certificate", self._seen.setdefault("certificate", Role.OPERATOR)
+        return "certificate", self.log_in("certificate", "").role
 
 
 def make(

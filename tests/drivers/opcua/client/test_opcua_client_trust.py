@@ -65,6 +65,24 @@ def test_standby_unavailable_for_failover_is_reported_in_advance(tmp_path, monke
     asyncio.run(scenario())
 
 
+def test_the_session_ends_when_its_server_is_no_longer_trusted(tmp_path, monkeypatch):
+    require("asyncua")
+    monkeypatch.setattr("drivers.opcua.client.driver.TRUST_CHECK_S", 0.02)
+
+    async def scenario() -> None:
+        async with live_plant(tmp_path) as server, reading(tmp_path, url_of(server), RAMP, SECURE) as client:
+            await trust_rejected(client, tmp_path / "pki")
+            await client.until(lambda: client.driver.report(0).is_up)
+            (client.trusted_dir / "other.der").write_bytes(der(certificate_of("other")))
+            (client.trusted_dir / "server.der").unlink()
+            await client.until(lambda: client.value("ramp") == (None, "bad/comm-lost"))
+            await client.until(lambda: "opcua trust --link press" in client.driver.report(0).reason)
+            await trust_rejected(client, client.trusted_dir.parent)
+            await client.until(lambda: client.driver.report(0).is_up)
+
+    asyncio.run(scenario())
+
+
 class ShiftedClock(SystemClock):
     shift_ns = 0
 
