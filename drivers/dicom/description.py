@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
 
 import msgspec
 
+from gateway.aio.host.child_jobs import ChildJobError, ChildTimeoutError, run_job_blocking
 from gateway.aio.host.children import python_command
 from gateway.core.documents.document import DocumentTooLargeError, ShownPart
 from gateway.core.documents.document_editing import Content
 from gateway.core.documents.document_outline import OutlineNode
 
 TIMEOUT_S: Final = 30
+OUTLINE_TIMEOUT_S: Final = 600  # includes reading an object of gigabytes from a slow disk
 
 
 def describe_attributes(data: bytes) -> Sequence[ShownPart]:
@@ -23,21 +23,18 @@ def describe_attributes(data: bytes) -> Sequence[ShownPart]:
     Blocks for about a second. Raises ValueError with a user-facing message.
     """
     try:
-        result = subprocess.run(  # noqa: S603 - our own module
+        return run_job_blocking(
             python_command("-m", "drivers.dicom.child.describing"),
-            input=data,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,  # error output may quote the file's content
-            timeout=TIMEOUT_S,
-            check=False,
+            [data],
+            decode=msgspec.msgpack.Decoder(tuple[ShownPart, ...]).decode,
+            timeout_s=TIMEOUT_S,
         )
-    except subprocess.TimeoutExpired:
+    except ChildTimeoutError:
         raise ValueError(
             f"found a file that cannot be parsed within {TIMEOUT_S} s, expected a DICOM file"
         ) from None
-    if result.returncode:
-        raise ValueError("found unreadable data, expected a DICOM file")
-    return msgspec.msgpack.decode(result.stdout, type=tuple[ShownPart, ...])
+    except ChildJobError:
+        raise ValueError("found unreadable data, expected a DICOM file") from None
 
 
 def outline_object(content: Content) -> tuple[OutlineNode, ...]:
@@ -45,19 +42,17 @@ def outline_object(content: Content) -> tuple[OutlineNode, ...]:
 
     The child limits its own CPU time and memory, and writes nothing until it has read its input.
     """
-    with subprocess.Popen(  # noqa: S603 - our own module
-        python_command("-m", "drivers.dicom.child.outlining"),
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,  # error output may quote the file's content
-    ) as child:
-        assert child.stdin is not None
-        with suppress(BrokenPipeError):  # the child has failed, or has found the object too large
-            child.stdin.writelines(content.chunks())
-        output, _ = child.communicate()
-    if child.returncode:
-        raise ValueError("found attributes that cannot be listed, expected a valid DICOM file")
-    result: tuple[OutlineNode, ...] | str = msgspec.msgpack.decode(output, type=tuple[OutlineNode, ...] | str)
+    try:
+        result: tuple[OutlineNode, ...] | str = run_job_blocking(
+            python_command("-m", "drivers.dicom.child.outlining"),
+            content.chunks(),
+            decode=msgspec.msgpack.Decoder(tuple[OutlineNode, ...] | str).decode,
+            timeout_s=OUTLINE_TIMEOUT_S,
+        )
+    except ChildTimeoutError as error:
+        raise ValueError(f"found an object whose listing {error}, expected a smaller one") from None
+    except ChildJobError:
+        raise ValueError("found attributes that cannot be listed, expected a valid DICOM file") from None
     if isinstance(result, str):
         raise DocumentTooLargeError(result)
     return result

@@ -6,13 +6,13 @@ hl7apy fails on many ordinary messages, so it runs in a subprocess and all its f
 from __future__ import annotations
 
 import importlib.util
-import subprocess
 from pathlib import Path
 from typing import Final
 
 from drivers.hl7.wire.batches import split
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import named_codec, prepare_for_sending
+from gateway.aio.host.child_jobs import ChildJobError, run_job_blocking
 from gateway.aio.host.children import python_command
 from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.errors import GatewayError
@@ -62,18 +62,12 @@ def _missing(message: bytes) -> list[str] | None:
     header = read_header(message)
     text = message.decode(named_codec(header.character_set, header.delimiters) or "latin-1", "replace")
     try:
-        done = subprocess.run(  # noqa: S603 - fixed script; the message is stdin
-            python_command("-c", _CHILD),
-            input=text.encode(),
-            capture_output=True,
-            timeout=TIMEOUT_S,
-            check=False,
+        output = run_job_blocking(
+            python_command("-c", _CHILD), [text.encode()], decode=bytes, timeout_s=TIMEOUT_S
         )
-    except subprocess.TimeoutExpired:
+    except ChildJobError:
         return None
-    if done.returncode:
-        return None
-    lines = done.stdout.decode(errors="replace").splitlines()
+    lines = output.decode(errors="replace").splitlines()
     paths = [line.removeprefix(_MISSING) for line in lines if line.startswith(_MISSING)]
     # For a choice, hl7apy reports all other alternatives as missing.
     return list(

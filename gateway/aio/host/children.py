@@ -1,6 +1,6 @@
 """Child processes: the command line of another Python interpreter, and children that end with their caller.
 
-Blocking code passes `python_command(…)` to `subprocess.run`, which kills the child on a timeout.
+For a short job with one request and one reply, use `gateway.aio.host.child_jobs`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import os
 import signal
 import sys
 from collections.abc import AsyncIterator, Mapping, Sequence
-from subprocess import DEVNULL, PIPE, CompletedProcess
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:  # a process that needs only `python_command` saves 1.5 MB without it
@@ -61,29 +60,3 @@ async def child_process(command: Sequence[str], **options: Any) -> AsyncIterator
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_REAP_S):
                     await process.communicate()  # `wait` would hang behind unread output
-
-
-async def run_child(
-    command: Sequence[str],
-    data: bytes = b"",
-    *,
-    timeout_s: float | None = None,
-    stderr: int | None = PIPE,
-    start_new_session: bool = False,
-) -> CompletedProcess[bytes]:
-    """Run a child with `data` as its input, and return its exit code and output.
-
-    With `stderr=None` its errors go to our log. It is killed on cancellation and after `timeout_s`.
-    Raises `TimeoutError`, or another `OSError` if it cannot be started.
-    """
-    import asyncio
-
-    stdin = PIPE if data else DEVNULL
-    async with (
-        child_process(
-            command, stdin=stdin, stdout=PIPE, stderr=stderr, start_new_session=start_new_session
-        ) as process,
-        asyncio.timeout(timeout_s),
-    ):
-        output, errors = await process.communicate(data or None)
-        return CompletedProcess(command, await process.wait(), output, errors)

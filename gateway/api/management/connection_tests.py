@@ -7,7 +7,8 @@ from typing import Annotated, Final
 
 import msgspec
 
-from gateway.aio.host.children import python_command, run_child
+from gateway.aio.host.child_jobs import ChildJobError, ChildTimeoutError, run_job
+from gateway.aio.host.children import python_command
 from gateway.api.connections.result import ConnectionTestResult, Order, Reply, summarise
 from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.management.editor.proposals import Proposals
@@ -42,17 +43,20 @@ async def run_in_child(order: Order) -> Reply:
     """Run a test in a child process, so that no plug-in or peer can block the gateway."""
     command = python_command("-m", "gateway.api.connections.runner")
     try:
-        child = await run_child(
-            command, msgspec.msgpack.encode(order), timeout_s=PROCESS_S_MAX, start_new_session=True
+        return await run_job(
+            command,
+            msgspec.msgpack.encode(order),
+            decode=msgspec.msgpack.Decoder(Reply).decode,
+            timeout_s=PROCESS_S_MAX,
+            start_new_session=True,
         )
-    except TimeoutError:
-        return _failure(f"timeout: the test did not end within {PROCESS_S_MAX:g} s")
+    except ChildTimeoutError as error:
+        return _failure(f"timeout: the test {error}")
+    except ChildJobError as error:
+        reason = f"the test process {error}: see the gateway's log"
+        return _failure(reason, crash=error.stderr[-2000:] or reason)
     except OSError as error:
         raise ApiError(503, f"cannot start the test: {error}", headers=(("Retry-After", "10"),)) from error
-    if child.returncode or not child.stdout:
-        reason = f"the test process ended with exit code {child.returncode}: see the gateway's log"
-        return _failure(reason, crash=child.stderr.decode(errors="replace")[-2000:] or reason)
-    return msgspec.msgpack.decode(child.stdout, type=Reply)
 
 
 def _failure(reason: str, crash: str = "") -> Reply:

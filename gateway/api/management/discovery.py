@@ -11,7 +11,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.host.children import python_command, run_child
+from gateway.aio.host.child_jobs import ChildJobError, run_job
+from gateway.aio.host.children import python_command
 from gateway.aio.tasks.threads import Worker
 from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.management.discovery_options import Discovery, Tool, ToolOption
@@ -28,6 +29,7 @@ from gateway.core.role import Role
 
 _UNSAFE_FILE_NAME_CHARACTERS: Final = re.compile(r"[^\w.-]+")
 _TEXT_MAX: Final = 500
+_LISTING_TIMEOUT_S: Final = 300.0
 _ADDRESS: Final = ".address"  # marks the folder of an import from a device; no upload has such a name
 SCAN, IMPORT = "scan", "import"
 
@@ -245,10 +247,13 @@ def file_stem(source: str, *, is_file: bool) -> str:
 
 async def _run_discovery() -> Discovery:
     command = python_command("-m", "gateway.cli.discovery_options", niceness=15)
-    child = await run_child(command, stderr=None)
-    if child.returncode:
-        raise ApiError(503, "cannot list the drivers' tools: see the gateway log for details")
-    return msgspec.json.decode(child.stdout, type=Discovery)
+    try:
+        return await run_job(
+            command, decode=msgspec.json.Decoder(Discovery).decode, timeout_s=_LISTING_TIMEOUT_S, stderr=None
+        )
+    except ChildJobError as error:
+        reason = f"cannot list the drivers' tools: the process {error}; see the gateway's log"
+        raise ApiError(503, reason) from error
 
 
 def _tool(tools: Iterable[Tool], name: str, field: str) -> Tool:

@@ -10,11 +10,13 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.host.children import python_command, run_child
+from gateway.aio.host.child_jobs import ChildJobError, run_job
+from gateway.aio.host.children import python_command
 from gateway.aio.server.renewable_context import RenewableContext
 from gateway.api.certificates import AUTHORITY, CertificateInfo
 from gateway.core.errors import GatewayError
 
+_HELPER_TIMEOUT_S: Final = 120.0
 _log = logging.getLogger("gateway.tls")
 
 
@@ -71,10 +73,15 @@ class ServerTls:
 
     async def _run_helper(self, action: str, data: bytes = b"") -> CertificateInfo:
         command = python_command("-m", "gateway.api.certificates", action, str(self._directory), *self._names)
-        child = await run_child(command, data)
-        if child.returncode:
-            raise NoCertificateError(child.stderr.decode(errors="replace").strip()[-500:])
-        return msgspec.json.decode(child.stdout, type=CertificateInfo)
+        try:
+            return await run_job(
+                command,
+                data,
+                decode=msgspec.json.Decoder(CertificateInfo).decode,
+                timeout_s=_HELPER_TIMEOUT_S,
+            )
+        except ChildJobError as error:
+            raise NoCertificateError(error.stderr[-500:] or f"the certificate process {error}") from error
 
     def _use(self, info: CertificateInfo) -> CertificateInfo:
         if info != self.info:

@@ -13,7 +13,8 @@ from typing import Any, Final
 import msgspec
 
 from gateway.aio.control_socket import SOCKET
-from gateway.aio.host.children import python_command, run_child
+from gateway.aio.host.child_jobs import ChildJobError, run_job
+from gateway.aio.host.children import python_command
 from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.config.secrets.hidden_secrets import hide_secrets
 from gateway.fleet.agent.gateway_client import GET_ERRORS, get
@@ -120,12 +121,9 @@ def _strip_values(data: bytes) -> bytes:
 async def _run(name: str, *command: str, data: bytes = b"") -> bytes:
     """Return the standard output of a command, which is killed on timeout or cancellation."""
     try:
-        child = await run_child(command, data, timeout_s=COLLECT_S_MAX)
-    except TimeoutError:
-        raise FleetError(f"{name} did not finish within {COLLECT_S_MAX:g} s") from None
+        return await run_job(command, data, decode=bytes, timeout_s=COLLECT_S_MAX)
+    except ChildJobError as error:
+        detail = error.last_line and f": {hide_secrets(error.last_line, lambda _: '***')}"
+        raise FleetError(f"{name} {error}{detail}") from None
     except OSError as error:
         raise FleetError(f"cannot start {name}: {error.strerror}") from error
-    if child.returncode:
-        last_line = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        raise FleetError(f"{name} exited with {child.returncode}: {hide_secrets(last_line, lambda _: '***')}")
-    return child.stdout

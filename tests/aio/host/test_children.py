@@ -9,10 +9,12 @@ import sys
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from gateway.aio.host import children
-from gateway.aio.host.children import child_process, python_command, run_child
+from gateway.aio.host.child_jobs import ChildJobError, ChildTimeoutError, run_job, run_job_blocking
+from gateway.aio.host.children import child_process, python_command
 
 
 @pytest.mark.parametrize("is_isolated", [False, True])
@@ -25,19 +27,39 @@ def test_child_interpreter_has_a_safe_path_and_inherits_isolation(
     assert subprocess.check_output(command, text=True) == f"True {is_isolated:d}\n"
 
 
-def test_run_child_passes_input_and_returns_output_and_exit_code() -> None:
-    child = asyncio.run(run_child(["sh", "-c", "cat; echo failed >&2; exit 3"], b"input"))
-    assert (child.returncode, child.stdout, child.stderr) == (3, b"input", b"failed\n")
+@pytest.fixture(params=["asynchronous", "blocking"])
+def job(request):
+    def run(command, data=b"", timeout_s=600):
+        options = {"decode": msgspec.json.Decoder(list[int]).decode, "timeout_s": timeout_s}
+        if request.param == "blocking":
+            return run_job_blocking(command, [data[:1], data[1:]], **options)
+        return asyncio.run(run_job(command, data, **options))
+
+    return run
 
 
-def test_slow_child_raises_timeout_error() -> None:
-    with pytest.raises(TimeoutError):
-        asyncio.run(run_child(["sleep", "60"], timeout_s=0.01))
+def test_a_job_returns_its_decoded_reply(job) -> None:
+    assert job(["cat"], b"[1, 2]") == [1, 2]
 
 
-def test_missing_program_raises_os_error(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("script", "reason"), [("echo []; exit 3", "with exit code 3"), ("echo text", "without a valid reply")]
+)
+def test_a_failed_job_says_why_without_quoting_its_output(job, script, reason, capfd) -> None:
+    with pytest.raises(ChildJobError, match=f"^ended {reason}$"):
+        job(["sh", "-c", f"echo private >&2; {script}"])
+    assert "private" not in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("size", [0, 1_000_000])
+def test_a_job_that_neither_reads_nor_ends_is_killed(job, size) -> None:
+    with pytest.raises(ChildTimeoutError, match=r"did not end within 0\.01 s"):
+        job(["sleep", "600"], bytes(size), timeout_s=0.01)
+
+
+def test_missing_program_raises_os_error(job, tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
-        asyncio.run(run_child([str(tmp_path / "missing")]))
+        job([str(tmp_path / "missing")])
 
 
 def test_cancellation_kills_a_child_whose_output_is_unread() -> None:

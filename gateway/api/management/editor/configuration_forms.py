@@ -8,7 +8,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.host.children import python_command, run_child
+from gateway.aio.host.child_jobs import ChildJobError, ChildTimeoutError, run_job
+from gateway.aio.host.children import python_command
 from gateway.api.management.wire import FORMS_TIMEOUT_S
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
@@ -47,12 +48,15 @@ class FormDescriptions:
 async def _describe() -> bytes:
     command = python_command("-m", "gateway.pipeline.plan.form_descriptions", niceness=5)
     try:
-        child = await run_child(command, timeout_s=FORMS_TIMEOUT_S, stderr=None)
+        return await run_job(command, decode=_log_missing_forms, timeout_s=FORMS_TIMEOUT_S, stderr=None)
     except OSError as error:
-        reason = str(error) or f"it took more than {FORMS_TIMEOUT_S:g} s"
-        raise ApiError(503, f"cannot describe the forms: {reason}") from error
-    if child.returncode:
-        raise ApiError(500, f"cannot describe the forms: exit code {child.returncode}; see the gateway's log")
-    for reason in msgspec.json.decode(child.stdout, type=_Errors).errors:
+        raise ApiError(503, f"cannot describe the forms: {error}") from error
+    except ChildJobError as error:
+        reason = f"cannot describe the forms: the process {error}; see the gateway's log"
+        raise ApiError(503 if isinstance(error, ChildTimeoutError) else 500, reason) from error
+
+
+def _log_missing_forms(descriptions: bytes) -> bytes:
+    for reason in msgspec.json.decode(descriptions, type=_Errors).errors:
         _log.warning("a plug-in has no form", extra={"reason": reason})
-    return child.stdout
+    return descriptions

@@ -7,12 +7,12 @@ too large kills only the child. The workbook library is imported only there.
 from __future__ import annotations
 
 import io
-import subprocess
 import zipfile
 from typing import Final
 
 import msgspec
 
+from gateway.aio.host.child_jobs import ChildJobError, run_job_blocking
 from gateway.aio.host.children import python_command
 from gateway.config.parsing.reader import FILE_BYTES_MAX
 from gateway.core.errors import ConfigError
@@ -80,13 +80,11 @@ def _check_unpacked_size(data: bytes, start: str) -> None:
 def _read_in_child(data: bytes, sheet_name: str | None, start: str, rows_max: int) -> WorkbookResult:
     command = python_command("-m", _CHILD, sheet_name or "", str(rows_max))
     try:
-        # our own module
-        done = subprocess.run(command, input=data, capture_output=True, check=False, timeout=_SECONDS_MAX)  # noqa: S603
-    except subprocess.TimeoutExpired:
-        done = None
-    if done is None or done.returncode:
+        return run_job_blocking(
+            command, [data], decode=msgspec.msgpack.Decoder(WorkbookResult).decode, timeout_s=_SECONDS_MAX
+        )
+    except ChildJobError:
         raise ConfigError(
             f"{start}: found a workbook that needs too much memory or time, expected at most {rows_max} "
             "rows: delete any cells far from the table, or save the sheet as CSV"
-        )
-    return msgspec.msgpack.decode(done.stdout, type=WorkbookResult)
+        ) from None

@@ -13,7 +13,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.host.children import python_command, run_child
+from gateway.aio.host.child_jobs import ChildJobError, run_job
+from gateway.aio.host.children import python_command
 from gateway.config.load import ConfigErrors, check
 from gateway.pipeline.plan.compiled import Link, compile_site, fingerprint
 from gateway.pipeline.plan.kinds import kinds
@@ -21,6 +22,7 @@ from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult, Runni
 
 TAGS_MIN: Final = 2_000  # minimum site size for a subprocess, which takes a second to start
 NICE: Final = 10
+TIMEOUT_S: Final = 600.0  # enough for the largest site, at low priority on a small computer
 
 
 class _Request(msgspec.Struct, frozen=True):
@@ -35,13 +37,17 @@ async def dry_run_in_subprocess(
     """Run `dry_run_config` in a subprocess."""
     request = _Request(str(path), str(state), {str(file): data for file, data in instead.items()})
     command = python_command("-m", "gateway.pipeline.plan.trial.trial_apart")
-    child = await run_child(command, msgspec.msgpack.encode(request), start_new_session=True)
-    if child.returncode:
-        lines = child.stderr.decode(errors="replace").strip().splitlines() or [
-            f"exit code {child.returncode}"
-        ]
-        return ConfigDryRunResult(errors=(f"cannot check the configuration: {lines[-1]}",))
-    return msgspec.msgpack.decode(child.stdout, type=ConfigDryRunResult)
+    try:
+        return await run_job(
+            command,
+            msgspec.msgpack.encode(request),
+            decode=msgspec.msgpack.Decoder(ConfigDryRunResult).decode,
+            timeout_s=TIMEOUT_S,
+            start_new_session=True,
+        )
+    except ChildJobError as error:
+        reason = error.last_line or f"the process {error}"
+        return ConfigDryRunResult(errors=(f"cannot check the configuration: {reason}",))
 
 
 def _running(path: Path, state: Path) -> RunningSite | None:
