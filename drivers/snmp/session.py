@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import socket
 from collections.abc import Mapping
 from secrets import choice
@@ -36,6 +37,25 @@ _REPORTS: Final = {  # by their usmStats counter, RFC 3414 §5
 _CHECK_LOGIN: Final = "check the login, its security level and the access list"
 
 
+def _share_port(connected: socket.socket) -> socket.socket:
+    """Return a socket that receives what other senders send to the port of a connected socket.
+
+    The connected socket is still needed, because Linux reports ICMP errors to it.
+    """
+    sock = socket.socket(connected.family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    try:
+        for each in (connected, sock):
+            each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.bind(connected.getsockname())
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+    except OSError:
+        sock.close()
+        raise
+    finally:
+        connected.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)  # no other program may join them
+    return sock
+
+
 class Session:
     """The socket and the security state for one agent. The caller sends one request at a time."""
 
@@ -56,6 +76,9 @@ class Session:
         community = secrets.get("community_file", "public").encode()
         self._security: Final = self._user or wire.Community(community, is_version_1=model.version == 1)
         self._socket: socket.socket | None = None
+        self._needs_any_sender = False  # from a timeout until the configured address and port respond
+        self._any_sender: socket.socket | None = None
+        self._other_host = ""  # another address that responded to this request
         self._loop: asyncio.AbstractEventLoop
         self._address_number = 0
         self._has_responded = False  # on this socket
@@ -69,10 +92,17 @@ class Session:
             self._loop.remove_reader(self._socket.fileno())
             self._socket.close()
         self._socket, self._has_responded = None, False
+        self._close_any_sender()
+
+    def _close_any_sender(self) -> None:
+        if self._any_sender is not None:
+            self._loop.remove_reader(self._any_sender.fileno())
+            self._any_sender.close()
+            self._any_sender = None
 
     async def request(self, kind: int, body: bytes, *, retries: int) -> Bindings | Failure:
         """Return the result of a request. Raises `LinkError` for a network error or a rejected login."""
-        self._discarded = ""
+        self._discarded = self._other_host = ""
         while True:
             try:
                 if self._user is None:
@@ -104,6 +134,7 @@ class Session:
 
     def _on_error(self, error: OSError) -> None:
         self.timeouts += isinstance(error, TimeoutError)
+        self._needs_any_sender |= isinstance(error, TimeoutError)
         if self._user is not None:
             self._user.is_discovered = False  # a replaced device may ignore the old engine ID
         if not self._has_responded:
@@ -111,6 +142,11 @@ class Session:
             self.close()
 
     def _describe_timeout(self) -> str:
+        if self._other_host:
+            return (
+                f"found a response from {self._other_host}, expected one from {self._model.host.host}: "
+                "if that is the same device, use its responding address as `host`"
+            )
         if self._discarded:
             return f"found a response that is not valid SNMP ({self._discarded}): check `host` and `version`"
         keys = "`privacy` and its password" if self._user else "the community, `version`"
@@ -132,6 +168,9 @@ class Session:
     async def _exchange(self, kind: int, body: bytes) -> Pdu:
         """Send one message and wait for its response. Each has a new ID, so a late response is ignored."""
         sock = self._socket or await self._open()
+        if self._needs_any_sender and self._any_sender is None:
+            self._any_sender = _share_port(sock)
+            self._loop.add_reader(self._any_sender.fileno(), self._on_other_sender)
         self._request_id += 1
         if self._request_id == wire.REQUEST_IDS.stop:
             self._request_id = wire.REQUEST_IDS.start
@@ -162,6 +201,7 @@ class Session:
 
     def _on_timeout(self) -> None:
         self._on_readable()  # after a stall of this process, the response may be waiting
+        self._on_other_sender()
         self._fail(TimeoutError())
 
     def _fail(self, error: OSError) -> None:
@@ -178,6 +218,36 @@ class Session:
         except OSError as error:
             self._fail(error)
             return
+        self._needs_any_sender = False
+        self._close_any_sender()
+        self._receive(data)
+
+    def _on_other_sender(self) -> None:
+        """Accept a response from another port of the agent. Only record one from another address."""
+        if self._socket is None or self._any_sender is None:
+            return
+        try:
+            data, sender = self._any_sender.recvfrom(DATAGRAM_BYTES_MAX)
+        except BlockingIOError:
+            return
+        if not self._is_response(data):
+            return
+        if sender[0] == self._socket.getpeername()[0]:
+            self._receive(data)
+        else:
+            self._other_host = sender[0]
+
+    def _is_response(self, data: bytes) -> bool:
+        """Return whether a message has the request's ID and credentials."""
+        security = copy.copy(self._security)  # unwrapping would store the sender's engine ID and time
+        try:
+            if isinstance(security, wire.Community) and not security.is_in(data):
+                return False
+            return security.unwrap(data, self._request_id) is not None
+        except ValueError:
+            return False
+
+    def _receive(self, data: bytes) -> None:
         self.traffic.bytes_received += len(data)
         if self._response is None or self._response.done():
             return

@@ -122,15 +122,23 @@ class Community:
         """Return the message that carries a request."""
         return encode(SEQUENCE, self._header + pdu)
 
+    def is_in(self, data: bytes) -> bool:
+        """Return whether a message has this community. Raises ValueError."""
+        _, position = read_unsigned(data, locate(data, 0, SEQUENCE)[0])
+        return read_octets(data, position)[0] == self._fields[1]
+
     def unwrap(self, data: bytes, request_id: int) -> Pdu | None:
-        """Return the response, or None if the message does not belong to the request. Raises ValueError."""
+        """Return the response, or None if the message does not belong to the request. Raises ValueError.
+
+        As in Net-SNMP, the response may have any community: some agents do not repeat that of the request.
+        """
         position, _ = locate(data, 0, SEQUENCE)
         if data.startswith(self._header, position):
             position += len(self._header)
         else:
             version, position = read_unsigned(data, position)
-            community, position = read_octets(data, position)
-            if (version, community) != self._fields:
-                raise ValueError("another version or community")
+            _, position = read_octets(data, position)
+            if version != self._fields[0]:
+                raise ValueError("another version")
         pdu = decode_pdu(data, position)
         return pdu if pdu.kind == RESPONSE and pdu.request_id == request_id else None
