@@ -36,6 +36,10 @@ MECHANISMS = {
         "gateway/pipeline/delivery/served/relay.py",  # copies it
         "gateway/pipeline/delivery/served/set_aside.py",  # stores it
     ),
+    r"csv\.(?:reader|DictReader)\(": (
+        "gateway/core/encoding/csv_reader.py",
+        "gateway/kit/messages/text_fields.py",  # one line of limited length
+    ),
     # portable builds of Python lack these three
     r"os\.posix_spawn": ("gateway/aio/host/children.py",),
     r"memfd_create": ("gateway/disk/memory_file.py",),

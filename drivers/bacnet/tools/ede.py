@@ -23,6 +23,7 @@ from gateway.config.draft import Draft
 from gateway.config.parsing.bounded_read import TABLE_BYTES_MAX, read_bounded
 from gateway.config.parsing.scalars import clip
 from gateway.config.parsing.tree import FilePosition
+from gateway.core.encoding.csv_reader import CsvReader
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.workbook import Row, is_workbook, read_sheets
@@ -152,7 +153,7 @@ def _detect_separator(text: str) -> str:
 
 def _parse_csv(text: str, file: str) -> list[Row]:
     separator = _detect_separator(text)
-    reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True)
+    reader = CsvReader(io.StringIO(text, newline=""), file, delimiter=separator, skipinitialspace=True)
     rows: list[Row] = []
     line = 1
     try:

@@ -15,6 +15,7 @@ from xml.parsers import expat
 import msgspec
 
 from gateway.config.parsing.scalars import clip
+from gateway.core.encoding.csv_reader import CsvReader
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
@@ -291,8 +292,8 @@ def _rows(data: bytes, file: str, export: Export) -> Iterator[tuple[int, list[st
         return
     text = _decode(data, file, export)
     header = re.search(r'(?im)^[^\n]{0,200}?\b(?:TYPE|SCOPE|NAME)\b"? ?([,;\t|])[^\n]*DATA.?TYPE', text)
-    reader = csv.reader(
-        io.StringIO(text), delimiter=header[1] if header else ",", skipinitialspace=True, strict=False
+    reader = CsvReader(
+        io.StringIO(text), file, delimiter=header[1] if header else ",", skipinitialspace=True, strict=False
     )
     line = 1
     try:

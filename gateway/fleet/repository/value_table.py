@@ -6,12 +6,14 @@ import csv
 import io
 import re
 import unicodedata
+from collections import Counter
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from gateway.config.parsing.bounded_read import read_bounded
+from gateway.core.encoding.csv_reader import CsvReader, TooManyColumnsError
 from gateway.core.encoding.text_files import decode_fixed
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN
@@ -59,7 +61,14 @@ def read_value_table(path: Path) -> ValueTable:
     lines = io.StringIO(_INVISIBLE.sub("", text).removesuffix("\x1a"), newline=None).readlines()
     header_line, separator, columns = _find_header(lines, path)
     rows: dict[str, Row] = {}
-    reader = csv.reader(lines[header_line:], delimiter=separator, skipinitialspace=True, strict=True)
+    reader = CsvReader(
+        lines[header_line:],
+        str(path),
+        first_line=header_line + 1,
+        delimiter=separator,
+        skipinitialspace=True,
+        strict=True,
+    )
     line = header_line + 1
     skipped: list[str] = []
     try:
@@ -71,6 +80,8 @@ def read_value_table(path: Path) -> ValueTable:
                     skipped.append(position)
             elif any(cells):
                 _add(rows, Row(position, _by_column(cells, columns, position), separator != ","))
+    except TooManyColumnsError as error:
+        raise FleetError(str(error)) from None
     except csv.Error as error:
         raise FleetError(f"{path}:{line}: found an unclosed quote or other invalid CSV ({error})") from None
     comments = (_describe_skipped(skipped),) if skipped else ()
@@ -112,8 +123,13 @@ def _find_header(lines: list[str], path: Path) -> tuple[int, str, list[str]]:
     headers = []
     for number, line in enumerate(lines[:_TITLE_ROWS_MAX], 1):
         for separator in _SEPARATORS:
+            reader = CsvReader(
+                [line], str(path), first_line=number, delimiter=separator, skipinitialspace=True
+            )
             try:
-                cells = next(csv.reader([line], delimiter=separator, skipinitialspace=True), [])
+                cells = next(reader, [])
+            except TooManyColumnsError as error:
+                raise FleetError(str(error)) from None
             except csv.Error:  # too long for a header
                 continue
             if GATEWAY in (columns := [column_name(cell) for cell in cells]):
@@ -123,7 +139,7 @@ def _find_header(lines: list[str], path: Path) -> tuple[int, str, list[str]]:
             f"{path}:1: found no column `{GATEWAY}`, expected a header such as gateway,address,site"
         )
     number, separator, columns = max(headers, key=lambda header: sum(map(bool, header[2])))
-    if twice := next((column for column in columns if column and columns.count(column) > 1), None):
+    if twice := next((column for column, count in Counter(columns).items() if column and count > 1), None):
         raise FleetError(f"{path}:{number}: found the column {twice!r} twice, expected it once")
     return number, separator, columns
 

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from xml.parsers import expat
 
 from gateway.config.parsing.tree import FilePosition
+from gateway.core.encoding.csv_reader import CsvReader
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.workbook import Row, read_sheets
 
@@ -89,7 +90,7 @@ def _escape_quotes(line: str) -> str:
 
 def _rows(text: str, separator: str, file: str, *, is_strict: bool) -> Iterator[Row]:
     lines = io.StringIO(text, newline="")
-    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True)
+    reader = CsvReader(lines, file, delimiter=separator, skipinitialspace=True)
     number = 1
     try:
         for cells in reader:

@@ -52,7 +52,7 @@ class DeviceColumns:
         for at, title in enumerate(header.cells):
             owner, *keys = title.split(".")
             if not keys or owner not in {DEVICE, _LINK}:
-                if TAG in header.cells or title in {DEVICE, ""}:
+                if title in {DEVICE, ""} or TAG in header.cells:
                     continue
                 owner, keys = DEVICE, title.split(".")
             if keys[0] in {UID, "tags"}:

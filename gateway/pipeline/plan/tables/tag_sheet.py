@@ -11,6 +11,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from gateway.core.encoding.csv_reader import CsvReader, TooManyColumnsError
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.tag_cells import clean_cell
@@ -21,6 +22,9 @@ TAG: Final = "tag"
 # Limit (Console): Rows below the header of an imported table of tags.
 # Beyond: The file is rejected.
 ROWS_MAX: Final = 100_000
+# Limit (Console): Columns with a title in an imported table of tags or devices.
+# Beyond: The file is rejected.
+TITLES_MAX: Final = 1000
 _TITLE_ROWS_MAX: Final = 20
 _SEPARATORS: Final = ",;\t|"
 _TAG_ALIASES: Final = {"name": TAG, "tag_name": TAG, "address": "at"}
@@ -69,6 +73,10 @@ def read_tag_sheet(data: bytes, file: str, encoding: str | None = None) -> TagSh
     if index is None:
         raise ConfigError(f"{file}: {_NO_HEADER}")
     header = Row(rows[index].number, _titles(rows[index]))
+    if sum(map(bool, header.cells)) > TITLES_MAX:
+        raise ConfigError(
+            f"{file}: found more than {TITLES_MAX} columns with a title, expected at most that many"
+        )
     body = [Row(row.number, [clean_cell(cell) for cell in row.cells]) for row in rows[index + 1 :]]
     first_title = clean_cell(rows[index].cells[0]).casefold()
     # joined tables repeat their header
@@ -95,8 +103,9 @@ def _title(cell: str) -> str:
 
 def _titles(row: Row) -> list[str]:
     titles = [_title(cell) for cell in row.cells]
-    aliases = _DEVICE_ALIASES if _lists_devices(set(titles)) else _TAG_ALIASES
-    return [title if aliases.get(title, title) in titles else aliases[title] for title in titles]
+    distinct = set(titles)
+    aliases = _DEVICE_ALIASES if _lists_devices(distinct) else _TAG_ALIASES
+    return [title if aliases.get(title, title) in distinct else aliases[title] for title in titles]
 
 
 def _lists_devices(titles: set[str]) -> bool:
@@ -130,6 +139,8 @@ def _text_rows(text: str, file: str) -> list[Row]:
     def columns(separator: str) -> int:
         try:
             rows = list(islice(csv_rows(text[:100_000], separator, file, is_strict=False), _TITLE_ROWS_MAX))
+        except TooManyColumnsError:
+            raise
         except ConfigError:
             return 0
         index = _header_index(rows)
@@ -143,8 +154,8 @@ def _text_rows(text: str, file: str) -> list[Row]:
 
 def csv_rows(text: str, separator: str, file: str, *, is_strict: bool) -> Iterator[Row]:
     """Yield the non-empty rows of a CSV text. Raises `ConfigError`."""
-    reader = csv.reader(
-        io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True, strict=is_strict
+    reader = CsvReader(
+        io.StringIO(text, newline=""), file, delimiter=separator, skipinitialspace=True, strict=is_strict
     )
     number = 0
     try:

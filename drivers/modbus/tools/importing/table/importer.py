@@ -32,6 +32,7 @@ from drivers.modbus.tools.importing.table.types import parse_type
 from gateway.config.draft import Draft
 from gateway.config.parsing.reader import FILE_BYTES_MAX
 from gateway.config.parsing.tree import FilePosition
+from gateway.core.encoding.csv_reader import CsvReader
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
@@ -129,9 +130,11 @@ def _score_separator(text: str, separator: str, file: str) -> tuple[int, int]:
 def _sheet(text: str, separator: str, file: str) -> Sheet:
     """Parse the text into a sheet of its non-empty rows."""
     rows: list[Row] = []
-    is_sloppy = not _is_strict(text, separator)
+    is_sloppy = not _is_strict(text, separator, file)
     try:
-        for number, cells in enumerate(csv.reader(io.StringIO(text, newline=""), delimiter=separator), 1):
+        for number, cells in enumerate(
+            CsvReader(io.StringIO(text, newline=""), file, delimiter=separator), 1
+        ):
             if number > ROWS_MAX:
                 raise ConfigError(f"{file}:1:1: found more than {ROWS_MAX} rows, expected at most that many")
             if is_sloppy and any(separator in line for cell in cells for line in cell.splitlines()[1:]):
@@ -145,10 +148,10 @@ def _sheet(text: str, separator: str, file: str) -> Sheet:
     return Sheet(file, rows, mark=decimal_mark(rows, usual))
 
 
-def _is_strict(text: str, separator: str) -> bool:
+def _is_strict(text: str, separator: str, file: str) -> bool:
     """Return whether the quoting is valid. An unclosed quote would swallow the following rows."""
     try:
-        for _ in csv.reader(io.StringIO(text, newline=""), delimiter=separator, strict=True):
+        for _ in CsvReader(io.StringIO(text, newline=""), file, delimiter=separator, strict=True):
             pass
     except csv.Error:
         return False
