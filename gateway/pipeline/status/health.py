@@ -20,6 +20,7 @@ _log = logging.getLogger("gateway")
 STEP_NS_MIN: Final = 2_000_000_000  # smaller clock changes count as corrections, not steps
 STEP_WARNING_NS: Final = 3600 * 1_000_000_000
 CERTIFICATES_EVERY_NS: Final = 6 * 3600 * 1_000_000_000
+UPLINK_CERTIFICATES_EVERY_NS: Final = 30 * 1_000_000_000  # while one of them causes a warning
 
 
 class ClockAndCertificates(Part):
@@ -39,6 +40,7 @@ class ClockAndCertificates(Part):
         self._step: tuple[int, int] | None = None  # size and monotonic time of the last clock step
         self._certificates: tuple[CertificateExpiry, ...] = ()
         self._next_check_ns = 0  # time of the next certificate check
+        self._next_uplink_check_ns = 0
 
     def each_second(self) -> None:
         """Check the clock, and the certificates if their check is due."""
@@ -46,10 +48,20 @@ class ClockAndCertificates(Part):
         self._check_clock(now_ns)
         if now_ns >= self._next_check_ns:
             self.check_certificates()
+        elif self._certificates and now_ns >= self._next_uplink_check_ns:
+            self._next_uplink_check_ns = now_ns + UPLINK_CERTIFICATES_EVERY_NS
+            # Uplinks read their files for each connection. Other parts may use the old ones until a reload.
+            uplinks = {f"uplink {name}" for name in self._site().uplinks}
+            if any(expiry.where in uplinks for expiry in self._certificates):
+                self._read_certificates(lambda expiry: expiry.where in uplinks)
 
     def check_certificates(self) -> None:
         """Check the certificates now, for example after a reload."""
         self._next_check_ns = self._clock.monotonic_ns() + CERTIFICATES_EVERY_NS
+        self._read_certificates(lambda _expiry: True)
+
+    def _read_certificates(self, may_end: Callable[[CertificateExpiry], bool]) -> None:
+        """Update the warnings. One whose file was replaced remains unless `may_end` accepts it."""
         site, now = self._site(), self._now()
 
         def read() -> None:
@@ -57,7 +69,8 @@ class ClockAndCertificates(Part):
             for expiry in expiring:
                 if expiry not in self._certificates:
                     _log.warning(expiry.warning(now))
-            self._certificates = expiring
+            remaining = (old for old in self._certificates if old not in expiring and not may_end(old))
+            self._certificates = (*expiring, *remaining)
 
         self._read_files(read)
 

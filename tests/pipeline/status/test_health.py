@@ -82,3 +82,9 @@ def test_certificate_is_reported_before_it_expires(tmp_path: Path, caplog: pytes
     assert der.startswith(f"link press: the certificate {tmp_path}/der.pem expires in 19 days")
     site.after(10)
     assert len(caplog.records) == 3, "once each"
+
+    for name in ("gone", "der"):
+        authority.issue(name, days=400)
+    assert site.after(30) == (soon, der), "a link may use its old certificate until a reload"
+    site.part.check_certificates()
+    assert site.after(1) == (soon,)
