@@ -149,7 +149,10 @@ class Topics:
         return topic
 
     def claim_status(self, uplink: UplinkSpec) -> None:
-        """Check and claim an uplink's own topics."""
+        """Check and claim an uplink's own topics, and warn about settings beyond its broker's limits."""
+        for problem in uplink.model.limit_warnings(self.names.get("gateway", ""), self.names.get("site", "")):
+            position = self._errors.position_of((*uplink.path, *problem.path))
+            self._errors.warn((position, problem.found, problem.expected))
         for key, text in uplink.model.topics():
             position = self._errors.position_of((*uplink.path, key))
             if self.check_fixed(text, position):

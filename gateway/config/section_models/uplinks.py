@@ -102,6 +102,10 @@ class Uplink(Model):
         """Return (found, expected) texts if the broker reserves a topic for another client."""
         return None
 
+    def limit_warnings(self, gateway: str, site: str) -> Iterable[Problem]:  # noqa: ARG002 - for subclasses
+        """Return warnings about settings that exceed the receiver's documented limits."""
+        return ()
+
     def is_inbox(self, topic: str) -> bool:  # noqa: ARG002 - used by subclasses
         """Return whether the broker takes all kinds of messages on this topic, and delivers none from it."""
         return False

@@ -274,6 +274,21 @@ class BrokerUplink(Uplink):
     def are_limits_sure(self) -> bool:
         return self.preset is not None or preset_of_host(self.url.address.host) is None
 
+    def limit_warnings(self, gateway: str, site: str) -> Iterable[Problem]:
+        if (cloud := self.cloud) is None:
+            return
+        if self.preset != "azure-event-grid":  # there it is an error
+            yield from self._keep_alive_problems(cloud)
+        size_bytes = len(self.own_client_id(gateway, site).encode())
+        if cloud.client_id_bytes_max is not None and size_bytes > cloud.client_id_bytes_max:
+            expected = f"at most {cloud.client_id_bytes_max} for {cloud.label}"
+            yield Problem(("client_id",), f"a client id of {size_bytes} bytes", expected)
+
+    def _keep_alive_problems(self, cloud: Preset) -> Iterable[Problem]:
+        if cloud.keep_alive_s_max is not None and self.keep_alive_ns > cloud.keep_alive_s_max * 10**9:
+            expected = f"at most {cloud.keep_alive_s_max}s for {cloud.label}"
+            yield Problem(("keep_alive",), duration_text(self.keep_alive_ns), expected)
+
     def _cloud_problems(self) -> Iterable[Problem]:
         if self.sas_key_file is not None and self.password_file is not None:
             yield Problem(("sas_key_file",), "both sas_key_file and password_file", "only one of them")
@@ -286,9 +301,8 @@ class BrokerUplink(Uplink):
         if cloud is PRESETS["aws-iot-core"] and self.url.is_websocket and self.cert and not self.username:
             found = f"WebSockets with a certificate, which {cloud.label} does not accept as a login"
             yield Problem(("url",), found, f"mqtts://{self.url.address.host}:443")
-        if cloud.keep_alive_s_max is not None and self.keep_alive_ns > cloud.keep_alive_s_max * 10**9:
-            expected = f"at most {cloud.keep_alive_s_max}s for {cloud.label}"
-            yield Problem(("keep_alive",), duration_text(self.keep_alive_ns), expected)
+        if cloud is PRESETS["azure-event-grid"]:  # the others accept the connection, so they get a warning
+            yield from self._keep_alive_problems(cloud)
         if cloud.needs_password and (self.username is None or self.password_file is None):
             found = f"{cloud.label} without username and password_file"
             yield Problem(("preset",), found, "both, as this broker requires a login")

@@ -36,6 +36,7 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True):
     topics_expected: str = ""
     websocket_path: str = ""  # if it is not /mqtt
     keep_alive_s_max: int | None = None
+    client_id_bytes_max: int | None = None
 
 
 PRESETS: Final[Mapping[str, Preset]] = {
@@ -54,6 +55,8 @@ PRESETS: Final[Mapping[str, Preset]] = {
                 "subscriptions": 50,
             },
         },
+        keep_alive_s_max=1200,
+        client_id_bytes_max=128,
     ),
     "azure-iot-hub": Preset(
         label="Azure IoT Hub",
@@ -67,6 +70,7 @@ PRESETS: Final[Mapping[str, Preset]] = {
         topics=r"devices/[^/]+/(modules/[^/]+/)?messages/events/.*|\$iothub/.*",
         topics_expected="devices/DEVICE/messages/events/, optionally followed by properties",
         websocket_path="/$iothub/websocket",
+        keep_alive_s_max=1177,  # 1.5 times this is its longest idle time
     ),
     "azure-event-grid": Preset(
         label="Azure Event Grid",

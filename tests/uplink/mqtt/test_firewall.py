@@ -258,3 +258,23 @@ def test_invalid_settings_are_rejected(tmp_path, settings, expected):
     [error] = check(tmp_path, kinds()).errors
     assert expected in str(error)
     assert "Classified" not in str(error)
+
+
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [
+        ("preset: aws-iot-core, url: 'mqtts://b', keep_alive: 1h", "at most 1200s for AWS IoT Core"),
+        ("preset: azure-iot-hub, url: 'mqtts://b', keep_alive: 1h", "at most 1177s for Azure IoT Hub"),
+        ("url: 'mqtts://p.ts.eventgrid.azure.net', keep_alive: 1h", "at most 1160s for Azure Event Grid"),
+        (f"url: 'mqtts://{AWS}', client_id: {'ä' * 65}", "a client id of 130 bytes, expected at most 128"),
+        (f"url: 'mqtts://{AWS}', keep_alive: 20m, client_id: {'a' * 128}", ""),
+        (f"preset: none, url: 'mqtts://{AWS}', keep_alive: 1h", ""),
+    ],
+    ids=lambda text: text[:40],
+)
+def test_settings_beyond_a_clouds_limits_only_warn(tmp_path, settings, expected):
+    text = f"version: 1\ngateway: {{name: g}}\nuplinks:\n  u: {{kind: mqtt, {settings}}}\n"
+    (tmp_path / "gateway.yaml").write_text(text)
+    result = check(tmp_path, kinds())
+    assert not result.errors
+    assert [expected in str(warning) for warning in result.warnings] == ([True] if expected else [])
