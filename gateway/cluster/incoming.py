@@ -140,6 +140,13 @@ class IncomingConnections:
         connection.adopt(pump)
         return pump
 
+    def disconnect(self, node: NodeId) -> None:
+        """Close the connections that were accepted with a member's certificate."""
+        name = member_dns_name(self.identity.cluster, node)
+        for connection in list(self.listener.connections):
+            if name in connection.peer.names:
+                connection.drop(f"member {node} is no longer in `members`")
+
     def flush(self) -> None:
         """Send the pending responses, in one frame per client."""
         for connection in self.unflushed:

@@ -370,6 +370,8 @@ class ClusterMember:
         """Apply the member addresses of a new configuration."""
         for node in [node for node, address in self._addresses.items() if addresses.get(node) != address]:
             self.incoming.known.discard(node)
+            if node not in addresses:
+                self.incoming.disconnect(node)
             if self._is_connected:
                 await self._supervisor.stop(self.peers.disconnect(node))
         self._addresses = dict(addresses)

@@ -13,6 +13,7 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.incoming import client_name_of, contexts, member_dns_name
+from gateway.cluster.remote.link import open_link
 from gateway.core.errors import GatewayError
 from tests.cluster.members import NAME, Members
 from tests.support.certificates import Authority
@@ -124,3 +125,34 @@ def test_a_cache_connects_with_renewed_files(start, tmp_path):
         until(lambda: outside.status()["services"]["cache"]["is_reached"], "a connection to the member")
     finally:
         outside.kill()
+
+
+@pytest.mark.parametrize("withdrawn", ["the CA", "the member"])
+def test_a_reload_that_withdraws_trust_closes_open_connections(start, tmp_path, withdrawn):
+    members = start(2)
+    gateway, other = members.gateways[1], Authority(tmp_path, "other")
+    cert, key = members.authority.issue("second", dns=member_dns_name(NAME, 2))
+    tls, _ = contexts(TlsFiles(ca=members.authority.file, cert=cert, key_file=key))
+
+    async def main():
+        link = await open_link(
+            NAME, 1, scaled_timeout(20), places=members.addresses, clock=SystemClock(), tls=tls
+        )
+        try:
+            (gateway.config_dir / "ca.pem").write_text(
+                members.authority.file.read_text() + other.file.read_text()
+            )
+            await asyncio.to_thread(gateway.reload)
+            assert not link.is_lost
+            if withdrawn == "the CA":
+                install(gateway, other, member_dns_name(NAME, 1))
+            else:
+                del members.addresses[2]
+                members.configure(1)
+            await asyncio.to_thread(gateway.reload)
+            await asyncio.wait([link.pump.lost], timeout=scaled_timeout(2))
+            assert link.is_lost
+        finally:
+            await link.pump.close("done", timeout_s=1)
+
+    asyncio.run(main())

@@ -322,6 +322,9 @@ class Pump(Receiver):
         try:
             self._on_made(self)
             self._owner.link_up()
+            # see `RenewableContext`
+            if track := getattr(transport.get_extra_info("sslcontext"), "track_connection", None):
+                track(self, transport.get_extra_info("ssl_object").context)
             self._flush()
         except Exception as error:  # noqa: BLE001 - re-raised by the task that awaits `lost`
             self._crash(error)

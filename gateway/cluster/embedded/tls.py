@@ -28,13 +28,15 @@ class MemberTls:
         self.client.current, self.server.current = contexts(files)
 
     def renew(self) -> None:
-        """Use changed files for new connections.
+        """Use changed files for new connections. If a CA was removed, close the open ones.
 
         Raises `TlsFileError`, and then keeps the old certificate.
         """
         digest = self.files.digest()
         if digest != self._digest:
-            self.client.current, self.server.current = contexts(self.files)
+            client, server = contexts(self.files)
+            self.client.renew(client)
+            self.server.renew(server)
             self._digest = digest
             _log.info("new connections use the renewed certificate", extra={"file": str(self.files.cert)})
 
