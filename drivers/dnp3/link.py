@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import Field
@@ -190,6 +190,16 @@ class Dnp3Link(Wiring, Link):
             yield Problem(("proven",), "proven without keys", "a key file in security")
         if len(set(self.unsolicited)) < len(self.unsolicited):
             yield Problem(("unsolicited",), "a duplicate class", "each class once")
+
+    def clock_effects(self, devices: Mapping[str, object]) -> Iterable[str]:
+        """Name the outstations whose clocks are set. Implements `LinkNeedsClock`."""
+        names = [
+            name
+            for name, device in devices.items()
+            if (getattr(device, "time_sync", None) or self.time_sync) != "never"
+        ]
+        if names:
+            yield f"the gateway sets the clock of {', '.join(names)}; `time_sync: never` prevents that"
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.BUS if self.transport == "serial" or self.shared_line else Output.SESSION

@@ -6,11 +6,12 @@ must agree on.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import Field, PlainValidator, ValidationInfo, WithJsonSchema
 
+from drivers.iec104.config import Iec104Device
 from drivers.iec104.timestamps import parse_zone
 from drivers.iec104.wire.asdu import Codec, Sizes
 from drivers.iec104.wire.settings import WINDOW_MAX, Acknowledgement, Settings
@@ -226,6 +227,14 @@ class Iec104Link(ProtocolParameters, Link):
                 yield Problem(("standby", index), f"{host} twice", "each address once")
             seen.add(host)
         yield from self.reconnect.problems()
+
+    def clock_effects(self, devices: Mapping[str, object]) -> Iterable[str]:
+        """Name the stations whose clocks are set. Implements `LinkNeedsClock`."""
+        names = [
+            name for name, device in devices.items() if isinstance(device, Iec104Device) and device.clock
+        ]
+        if names:
+            yield f"the gateway sets the clock of {', '.join(names)}; remove `clock` to prevent that"
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.SESSION

@@ -168,6 +168,11 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
     def wire(self) -> str | None:
         return f"listen tcp {self.listen}" if self.listen.port else None
 
+    def clock_effects(self, _devices: Mapping[str, object]) -> Iterable[str]:
+        """Describe what a synchronised clock allows. Implements `LinkNeedsClock`."""
+        if self.command_age_ns:
+            yield "time-tagged commands are executed"
+
     def wire_key(self) -> str:
         return "listen"
 

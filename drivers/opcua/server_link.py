@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
@@ -130,6 +130,10 @@ class OpcUaServerLink(ServerLink):
     def application_uri(self, gateway: str) -> str:
         """Return the configured application URI, or the default one for the gateway with this name."""
         return self.uri or f"urn:edge-gateway:{gateway}"
+
+    def clock_effects(self, _devices: Mapping[str, object]) -> Iterable[str]:
+        """Describe what a synchronised clock starts. Implements `LinkNeedsClock`."""
+        yield "the dates of the certificates of clients and users are checked"
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -56,6 +56,7 @@ FLEET_SERVER: Final = "fleet-server"
 FLEET_PROGRAMS: Final = "fleet-programs"  # used if the gateway is not the installed service
 FLEET_UPDATES: Final = "fleet-updates"  # used if the gateway is not the installed service
 FLEET_SETTINGS: Final = "settings.json"  # settings of the fleet agent and of the fleet server
+FLEET_CLOCK_GRACE: Final = "clock-grace"  # in the agent's folder: a copy of `ClockGrace.end_ns`
 FEATURES: Final = "features"  # contains a folder for each feature of an installed package
 VERSION_CONTROL: Final = frozenset({".git", ".hg", ".svn"})
 

@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.core.clock_grace import NOT_STARTED
 from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.health.components import ListenerLoad
@@ -249,6 +250,7 @@ class StorageSettings(msgspec.Struct, frozen=True, array_like=True, tag=10):
     nats: NatsSettings | None = None  # stores the keys instead of the cluster
     sites: SitesSettings | None = None
     is_on_probation: bool = False  # these settings may be rolled back, so they must not delete data
+    clock_grace_end_ns: int = NOT_STARTED  # during an upgrade, the gateway may be too old to send it
 
     @property
     def engine(self) -> str:

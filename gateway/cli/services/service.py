@@ -115,6 +115,32 @@ def reload(pid: int) -> None:
     reload_gateway(state_directory(), pid)
 
 
+@service.command("upgrade-notes", hidden=True)
+@click.argument("config", type=click.Path(path_type=Path), metavar="DIR")
+def upgrade_notes(config: Path) -> None:
+    """Show what an upgrade starts on the site in DIR.
+
+    The Debian package runs this command before it restarts the gateway.
+    """
+    from gateway.aio.clock import SystemClock
+    from gateway.config.load import load
+    from gateway.disk.gateway_user import GatewayUser
+    from gateway.disk.state_directory import default_state_dir
+    from gateway.pipeline.plan.kinds import kinds
+    from gateway.runtime.clock_notes import upcoming_clock_notes
+
+    state = default_state_dir(config)
+    if not state.is_dir():
+        return
+    site = load(config, kinds(state=state))
+    with GatewayUser.from_state_dir(state).acting():
+        notes = upcoming_clock_notes(site, state, SystemClock())
+    if notes:
+        echo("This gateway has never seen a synchronised clock. As soon as this version does:")
+        for note in notes:
+            echo(f"  - {note}")
+
+
 def _host() -> HostSystem:
     from gateway.cli.services.service_install import HostSystem
 

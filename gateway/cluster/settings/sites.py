@@ -412,6 +412,10 @@ class SitesSpec(ConnectedSites, frozen=True):
     section: SitesSection
     section_json: str
 
+    def expiring_keys(self) -> list[str]:
+        """Return the patterns of the rules with `delete_after`. Implements `SectionDeletesByClock`."""
+        return [rule.match for rule in self.section.rules if rule.delete_after_ns]
+
 
 def read_sites(reading: Reading) -> SitesSpec | None:
     """Return the section, checked from the point of view of this gateway's site."""

@@ -39,6 +39,7 @@ from gateway.cluster.storage.tag_feed import TagFeed
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Transaction
 from gateway.core.clock import Clock
+from gateway.core.clock_grace import ClockGrace
 from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation
 from gateway.disk.filesystem import RealFileSystem
@@ -64,6 +65,7 @@ class Platform(msgspec.Struct, frozen=True, kw_only=True):
     clock: Clock
     files: Path  # data directory of this process
     probation: Probation
+    grace: ClockGrace
     supervisor: Supervisor
     at_end: contextlib.AsyncExitStack  # cleanup that runs after those tasks have ended
 
@@ -179,6 +181,7 @@ def _sites(
         copies=copies,
         gateway=platform.gateway,
         probation=platform.probation,
+        grace=platform.grace,
         clock=platform.clock,
         member=str(platform.settings.member),
         files=platform.files,

@@ -40,6 +40,7 @@ from gateway.cluster.storage.server import STOP_S, RpcServer
 from gateway.cluster.storage.tag_feed import TagFeed
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
+from gateway.core.clock_grace import NO_GRACE, ClockGrace
 from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation
@@ -97,6 +98,7 @@ class StorageProcess:
         self._settings: StorageSettings | None = None
         self._changed: Final = asyncio.Event()
         self._probation: Final = Probation()
+        self._grace: Final = ClockGrace(clock)
         self._drain: Final = Drain()
         self._drain_timer: asyncio.TimerHandle | None = None  # ends the redirection period of a drain
         self._is_stopping = False
@@ -136,6 +138,7 @@ class StorageProcess:
 
     def _on_settings(self, settings: StorageSettings) -> None:
         before, self._settings = self._settings, settings
+        self._grace.end_ns = settings.clock_grace_end_ns
         if before is None or _needing_restart(before) != _needing_restart(settings):
             self._changed.set()
         if not self._changed.is_set():  # otherwise the services still use the previous settings
@@ -160,6 +163,7 @@ class StorageProcess:
                     supervisor=supervisor,
                     at_end=at_end,
                     probation=self._probation,
+                    grace=self._grace,
                 )
                 offer = create_services(platform)
                 self._gateway.answer = partial(self._handle_request, copy, self._gateway.answer)
@@ -349,4 +353,6 @@ class StorageProcess:
 
 def _needing_restart(settings: StorageSettings) -> StorageSettings:
     """Return only the settings whose change requires new listeners."""
-    return msgspec.structs.replace(settings, certificate=b"", certificate_key=b"", is_on_probation=False)
+    return msgspec.structs.replace(
+        settings, certificate=b"", certificate_key=b"", is_on_probation=False, clock_grace_end_ns=NO_GRACE
+    )

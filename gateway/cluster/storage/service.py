@@ -45,6 +45,7 @@ from gateway.cluster.storage.process_settings import load_settings
 from gateway.cluster.store_member import StoreMember
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.clock_grace import ClockGrace
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.health.components import Component, ComponentKind
 from gateway.core.health.metrics import Family, Sample
@@ -122,12 +123,14 @@ class StorageAccess(Service[StorageSetup]):
         launch: Launch,
         audit: AccessAudit,
         probation: Probation | None = None,
+        grace: ClockGrace | None = None,
     ) -> None:
         """Initialise the service.
 
         `socket` is where the store is offered. `member()` returns the `cluster` service.
         """
         self._probation: Final = probation or Probation()
+        self._grace: Final = grace or ClockGrace(clock)
         self._audit: Final = audit
         self._audit_error = ""  # why the audit log cannot be written
         self._socket: Final = socket
@@ -174,11 +177,18 @@ class StorageAccess(Service[StorageSetup]):
         await self._run_in_thread(lambda: loaded.append(load_settings(site, self._socket)))
         self._send(loaded[0])
 
+    def each_second(self) -> None:
+        """Send the end of the clock's grace period to the process once it is known."""
+        if self._server is not None and self._settings.clock_grace_end_ns != self._grace.end_ns:
+            self._send(self._settings)
+
     def _on_probation_end(self) -> None:
         self._send(self._settings)
 
     def _send(self, settings: StorageSettings) -> None:
-        settings = msgspec.structs.replace(settings, is_on_probation=self._probation.is_active)
+        settings = msgspec.structs.replace(
+            settings, is_on_probation=self._probation.is_active, clock_grace_end_ns=self._grace.end_ns
+        )
         if settings != self._settings:
             self._settings = settings
             for process in self._processes:

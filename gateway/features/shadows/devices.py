@@ -82,6 +82,7 @@ class DeviceShadows:
                     plan.device, side, plan.tags, is_sure=is_sure, meanings=replicas.meanings[plan.key]
                 )
                 side.on_connected()
+                self._writer.add(shadow)
             shadow.set_tags(plan.tags)
             self._shadows[topic] = shadow
         for shadow in previous.values():

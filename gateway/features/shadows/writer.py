@@ -9,6 +9,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from gateway.core.clock import Clock
+from gateway.core.clock_grace import grace_of
 from gateway.core.command import Arrival, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.crdt.conflict_resolution import is_gateway
 from gateway.core.formatting import duration
@@ -93,6 +94,14 @@ class DesiredWriter:
         self._changed: Final = changed
         self._attempts: Final[dict[Shadow, dict[str, _WriteAttempt]]] = {}  # write progress by shadow and tag
         self._running = 0
+        self._grace: Final = grace_of(clock)
+        self._restored: Final[set[tuple[str, str, int]]] = set()  # device, tag and timestamp
+
+    def add(self, shadow: Shadow) -> None:
+        """Note a new shadow's stored values during the grace period, as they may be dated in the future."""
+        for tag in shadow.tags if self._grace.is_active else ():
+            if (desired := shadow.desired_value(tag)) is not None:
+                self._restored.add((shadow.device, tag, desired.at_ms))
 
     def write_due(self, shadow: Shadow, issuer: str) -> dict[str, str]:
         """Start writing the desired values that are recent enough.
@@ -178,6 +187,9 @@ class DesiredWriter:
             age, within = duration(age_ns / 1e9), duration(within_ns / 1e9)
             old = f"set {age} ago, but only written automatically within {within}: confirm it"
             attempt.reason = f"{old} ({attempt.reason})" if attempt.reason else old
+        elif not attempt.is_over and self._may_predate_upgrade(shadow, pending):
+            attempt.is_over = True
+            attempt.reason = "it may have been waiting since before the clock was synchronised: confirm it"
         if attempt.is_over or now_ns < attempt.next_ns or self._running >= CONCURRENT_MAX:
             return attempt.reason
         attempt.is_running = True
@@ -185,6 +197,13 @@ class DesiredWriter:
         self._running += 1
         self._launch("desired value", self._write(shadow, pending, attempt, issuer, shadow.tags[pending.tag]))
         return attempt.reason
+
+    def _may_predate_upgrade(self, shadow: Shadow, pending: PendingDesired) -> bool:
+        """Return whether a value may have been left to an operator because the clock's state was unknown."""
+        if not self._grace.is_active or not self._clock.is_synchronised():
+            return False
+        is_restored = (shadow.device, pending.tag, pending.at_ms) in self._restored
+        return is_restored or self._grace.began_after(pending.at_ms * 1_000_000)
 
     def _check_after_write(self, device: str, pending: PendingDesired, attempt: _WriteAttempt) -> str:
         """Return the reason to report if a reading after a successful write differs from the desired value,

@@ -173,6 +173,7 @@ class Agent:
             view,
             report=view.report and replace(view.report, updates=self._updates or view.report.updates),
             contact_trouble=self._contact.last_error,
+            server_certificate_warning=self._contact.certificate_warning,
             next_question_s=self._contact.next_poll_s if self.gateway.identity.url else None,
             protocol=supply.protocol,
             certificate_expires_ms=self._certificate_end_ms,

@@ -68,6 +68,11 @@ class Poller:
         left_s = self._schedule.due_s - self._now_s()
         return round(left_s, 1) if 0 < left_s < float("inf") else 0.0
 
+    @property
+    def certificate_warning(self) -> str:
+        """The warning that the server's certificate has expired but is still accepted, or ""."""
+        return self._upstream.certificate_warning
+
     def on_change(self) -> None:
         """Schedule an early check-in, because the report has changed."""
         if self._gateway.identity.is_paired:

@@ -13,7 +13,12 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import Clock
+from gateway.core.clock_grace import NO_GRACE, ClockGrace
 from gateway.core.encoding.decoding import DECODE_ERRORS
+from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.state_directory import FLEET_CLOCK_GRACE
 from gateway.fleet.agent.transport.web import Downloader, Reply, Sink, WebClient
 from gateway.fleet.diagnostics import UPLOAD_PATH, Chunk
 from gateway.fleet.errors import FleetError, NotPublishedError, SourceUnavailableError
@@ -30,7 +35,8 @@ CHECK_IN_PATH: Final = "v1/check-in"
 ORDERS_BYTES_MAX: Final = 256_000
 # RFC 5280 §4.1.2.5: a sequence of two times, each a UTCTime or a GeneralizedTime.
 _VALIDITY: Final = re.compile(rb"\x30[\x1e\x20\x22](?:(?:\x17\x0d|\x18\x0f)(\d{12,14})Z){2}")
-_WRONG_DATES: Final = frozenset({9, 10})  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
+_NOT_YET_VALID: Final = 9  # X509_V_ERR_CERT_NOT_YET_VALID
+_EXPIRED: Final = 10  # X509_V_ERR_CERT_HAS_EXPIRED
 _SUCCESS: Final = frozenset({HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT})
 
 
@@ -51,8 +57,10 @@ class Upstream:
         self._web: WebClient | None = None
         self._curl: Downloader | None = None
         self._ignores_dates = False
+        self._grace_warning = ""  # set if the grace period is why dates are ignored
         self._earlier_bytes = 0  # bytes received on connections that are now closed
         self.protocol = ""
+        self.certificate_warning = ""  # set while only the grace period lets the server's certificate pass
 
     @property
     def received_bytes(self) -> int:
@@ -98,6 +106,7 @@ class Upstream:
             self.download(path, sink, offset=offset, bytes_max=bytes_max)
             return
         self.protocol = client.protocol
+        self.certificate_warning = self._grace_warning if self._ignores_dates else ""
         # Object stores return 403 for missing files.
         is_forbidden = reply.status == HTTPStatus.FORBIDDEN and not self._identity.is_paired
         if reply.status == HTTPStatus.NOT_FOUND or is_forbidden:
@@ -143,6 +152,7 @@ class Upstream:
             if client is not None:
                 client.close()
         self._web = self._curl = None
+        self._ignores_dates = self._ignores_dates and not self._clock.is_synchronised()
 
     def _renew(self) -> bool:
         """Request a new certificate and return whether one was issued.
@@ -169,17 +179,36 @@ class Upstream:
         """Switch to a fallback after this error, and return whether there is one.
 
         An unsynchronised clock cannot validate a certificate's dates, so they are then ignored. Its issuer
-        and name are still checked, and downloads are verified by their own signatures.
+        and name are still checked, and downloads are verified by their own signatures. The same applies to an
+        expired certificate during the grace period after an upgrade.
         """
         cause = error.__cause__
-        is_date_error = isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code in _WRONG_DATES
-        if is_date_error and not self._ignores_dates and not self._clock.is_synchronised():
+        code = cause.verify_code if isinstance(cause, ssl.SSLCertVerificationError) else None
+        if code in {_NOT_YET_VALID, _EXPIRED} and not self._ignores_dates:
+            if not self._clock.is_synchronised():
+                self._grace_warning = ""
+            elif code == _EXPIRED and (grace := self._read_grace()).is_active:
+                self._grace_warning = grace.describe_acceptance("the update server's certificate has expired")
+            else:
+                self.certificate_warning = ""
+                return False
+            self.close()
             self._ignores_dates = True
+            return True
         # fall back from libcurl only if it has never succeeded
-        elif self._curl is None or self._curl.protocol:
+        if self._curl is None or self._curl.protocol:
             return False
         self.close()
         return True
+
+    def _read_grace(self) -> ClockGrace:
+        """Return the grace period that the gateway has saved for the agent, if any."""
+        file = AtomicFile(RealFileSystem(), self._locations.agent / FLEET_CLOCK_GRACE)
+        try:
+            return ClockGrace(self._clock, file.read_json(int, default=NO_GRACE))
+        except StorageError as error:
+            _log.warning("cannot read the grace period", extra={"reason": str(error)})
+            return ClockGrace(self._clock)
 
 
 def certificate_end_ms(locations: Locations) -> int:

@@ -54,6 +54,7 @@ class AgentView(msgspec.Struct, frozen=True, kw_only=True):
     protocol: str = ""  # protocol of the last transfer, such as HTTP/2
     repository_expires_ms: int = 0
     certificate_expires_ms: int = 0
+    server_certificate_warning: str = ""  # it has expired, but is still accepted after an upgrade
     line_bytes_total: int = 0  # downloaded from the server since the agent started
     neighbour_bytes_total: int = 0  # downloaded from neighbours
     shared_bytes_total: int = 0  # sent to neighbours
@@ -101,10 +102,11 @@ class AgentView(msgspec.Struct, frozen=True, kw_only=True):
         return [*warnings, *self.certificate_warnings(now_ms)]
 
     def certificate_warnings(self, now_ms: int) -> tuple[str, ...]:
-        """Return those of `warnings` that are about the expiry of the gateway's certificate."""
+        """Return those of `warnings` that are about the expiry of a certificate."""
         expires_ms = 0 if self.report is None else self.certificate_expires_ms
         advice = "the fleet server has not renewed it"
-        return _expiry_warnings("the gateway's certificate", expires_ms, now_ms, advice)
+        warnings = _expiry_warnings("the gateway's certificate", expires_ms, now_ms, advice)
+        return (*warnings, self.server_certificate_warning) if self.server_certificate_warning else warnings
 
 
 def _expiry_warnings(subject: str, expires_ms: int, now_ms: int, advice: str) -> tuple[str, ...]:

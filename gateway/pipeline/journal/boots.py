@@ -6,17 +6,21 @@ and the boot is anchored to the wall clock once that is synchronised, so the rec
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import msgspec
 
 from gateway.core.batch import Batch
+from gateway.core.clock_grace import GRACE_NS, NO_GRACE, NOT_STARTED
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, SPAN_START, Quality
 
 # Limit (Journal): Boots for which the journal can correct timestamps.
 # Beyond: Values of older boots are no longer corrected.
 BOOTS_MAX: Final = 64  # records of older boots are no longer corrected
+# Suffixes of `Boot.boot_id`, which releases up to 0.3.0 do not write: see `Boots.entry_id`.
+_QUERIED: Final = "+"
+_UNDETERMINED: Final = "?"
 
 
 class Boot(msgspec.Struct, array_like=True, frozen=True):
@@ -50,6 +54,17 @@ class Boots:
                 last_epoch=max(boot.last_epoch, other.last_epoch),
             )
         self.known = tuple(sorted(boots.values(), key=lambda boot: boot.first_epoch))[-BOOTS_MAX:]
+
+    def entry_id(self, boot_id: str, *, can_query_clock: bool) -> str:
+        """Return the id under which a new run is recorded.
+
+        Runs that cannot query the clock's state, and those of earlier releases, do not share the anchor of
+        later runs. Their times were probably right, and any pause of the machine since then would move them.
+        """
+        if can_query_clock:
+            return boot_id + _QUERIED
+        # An old unit may outlast `BOOTS_MAX` boots, and the evidence of the upgrade must too.
+        return boot_id if grace_end_ns(self.known) == NOT_STARTED else boot_id + _UNDETERMINED
 
     def start_epoch(self, boot_id: str, epoch: int) -> None:
         """Record that an epoch starts in this boot."""
@@ -115,6 +130,21 @@ class Boots:
                     batch.source_time_ns = source + by_ns
                 else:
                     batch.source_time_ns = tuple([None if time is None else time + by_ns for time in source])
+
+
+def grace_end_ns(boots: Sequence[Boot]) -> int:
+    """Return `ClockGrace.end_ns` for a journal's boots, which are ordered oldest first.
+
+    A site has the period if it began with a release up to 0.3.0, which never saw a synchronised clock. The
+    period starts at the first anchor.
+    """
+    suffixes = (_QUERIED, _UNDETERMINED)
+    if not boots or boots[0].boot_id.endswith(suffixes):
+        return NO_GRACE
+    anchored = [boot for boot in boots if boot.wall_ns]
+    if not anchored:
+        return NOT_STARTED
+    return anchored[0].wall_ns + GRACE_NS if anchored[0].boot_id.endswith(suffixes) else NO_GRACE
 
 
 def corrected_quality(quality: Quality) -> Quality:

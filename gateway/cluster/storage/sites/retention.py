@@ -26,6 +26,7 @@ from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.cluster.write_rules import Changes, WriteRules, keep_lock
 from gateway.core.clock import Clock
+from gateway.core.clock_grace import ClockGrace
 from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation
@@ -96,7 +97,10 @@ class Retention:
         *,
         clock: Clock,
         probation: Probation | None = None,
+        grace: ClockGrace | None = None,
     ) -> None:
+        self._grace: Final = grace or ClockGrace(clock)
+        self._overdue: Final[set[bytes]] = set()  # keys that only the grace period keeps
         self._probation: Final = probation or Probation()
         self._store: Final = store
         self._lines: Final = lines
@@ -134,8 +138,15 @@ class Retention:
         return {"report": self._collect_reports}
 
     def warnings(self) -> Collection[str]:
-        """Return no warnings; this part has none."""
-        return ()
+        """Return a warning while the grace period after an upgrade keeps overdue keys."""
+        if not self._overdue:
+            return ()
+        warning = (
+            f"`delete_after` works since the upgrade, but the deletion of overdue keys waits "
+            f"{self._grace.describe_end()} ({len(self._overdue)} so far): "
+            "save what you need, or change the rule"
+        )
+        return (warning,)
 
     async def run(self) -> None:
         """Watch the store and enforce the retention rules until cancelled."""
@@ -183,6 +194,7 @@ class Retention:
 
     def _step(self, key: bytes, now_ms: int) -> tuple[list[Check], list[Put | Delete]] | None:
         """Return the checks and operations that one key needs now, or None if it needs none."""
+        self._overdue.discard(key)
         law = self._compliance.rule_for(key)
         if law is None or not (law.keep_s or law.delete_after_s):
             return None
@@ -211,7 +223,10 @@ class Retention:
         if guard is not None and is_ours and self._compliance.may_change(key, age_s):
             checks.append(Check(guard_key(key), revision=guard.changed))
             operations.append(Delete(guard_key(key)))
-        if self._compliance.is_expired(key, age_s) and (guard is None or operations):
+        is_due = self._compliance.is_expired(key, age_s) and (guard is None or bool(operations))
+        if is_due and self._grace.is_active:
+            self._overdue.add(key)
+        elif is_due:
             versions = versions_prefix(key)
             operations += [Delete(key), Delete(DETAILS + key), Delete(SINCE + key)]
             operations.append(Delete(versions, end_of(versions)))

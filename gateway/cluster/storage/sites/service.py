@@ -59,6 +59,7 @@ from gateway.cluster.storage.sites.verification.inventory import Inventory
 from gateway.cluster.storage.sites.verification.scope import SharedRules
 from gateway.cluster.storage.sites.verification.verifier import Verifier
 from gateway.core.clock import Clock
+from gateway.core.clock_grace import ClockGrace
 from gateway.core.contracts.abilities import implements
 from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import ConfigError, GatewayError
@@ -115,6 +116,7 @@ class SitesService:
         member: str,
         files: Path,
         probation: Probation,
+        grace: ClockGrace,
     ) -> None:
         """Create the service. `files` is the directory for this process's files."""
         self._settings: Final = settings
@@ -126,6 +128,7 @@ class SitesService:
         self._classifier: Final = partial(request_classes, gateway)
         self._clock: Final = clock
         self._probation: Final = probation
+        self._grace: Final = grace
         self._files: Final = files
         self._client: ssl.SSLContext | None = None
         self._error = ""  # error that prevents all connections to other sites
@@ -186,6 +189,7 @@ class SitesService:
         parts = build_parts(
             AgentPorts(section, lines, store, clock, self._objects, self._analyst, files, self._classifier),
             self._probation,
+            self._grace,
         )
         content = ContentCheck(self._objects.replicas, self._engine)
         parts = (*parts, *monitoring_parts(parts, section, lines, store.copy, content))
@@ -346,7 +350,9 @@ class AgentPorts(msgspec.Struct, frozen=True):
     classifier: RequestClasses | None = None
 
 
-def build_parts(ports: AgentPorts, probation: Probation | None = None) -> Sequence[Part]:
+def build_parts(
+    ports: AgentPorts, probation: Probation | None = None, grace: ClockGrace | None = None
+) -> Sequence[Part]:
     """Create the agent's components, in the order in which they start."""
     store, lines, rules, clock = ports.store, ports.lines, ports.section.rules, ports.clock
     policies = Policies(store, lines, ports.section, clock=clock, analyst=ports.analyst)
@@ -374,6 +380,6 @@ def build_parts(ports: AgentPorts, probation: Probation | None = None) -> Sequen
         changes,
         agreement,
         policies,
-        Retention(store, lines, rules, clock=clock, probation=probation),
+        Retention(store, lines, rules, clock=clock, probation=probation, grace=grace),
         PauseNotices(store, lines, rules, stream=changes.stream, policies=policies),
     )
