@@ -34,6 +34,7 @@ pytest_plugins = [
     "tests.harness.peer_count",
     "tests.harness.port_shares",
     "tests.harness.process_state",
+    "tests.harness.repeats",
     "tests.harness.reporting",
     "tests.harness.resuming",
     "tests.harness.rsa_keys",

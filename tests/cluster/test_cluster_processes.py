@@ -19,6 +19,7 @@ from tests.system.waiting import Background, until
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(240)]
 
 
+@pytest.mark.never_repeated
 def test_no_acknowledged_write_is_lost_under_kills_freezes_and_partitions(
     tmp_path: Path, background: Background
 ) -> None:
@@ -35,6 +36,7 @@ def test_no_acknowledged_write_is_lost_under_kills_freezes_and_partitions(
     no_tracebacks(site.members.gateways.values())
 
 
+@pytest.mark.never_repeated
 def test_five_members_survive_partitions_and_packet_loss(tmp_path: Path, background: Background) -> None:
     with network(range(1, 6)) as net:
         members = Members(
@@ -79,6 +81,7 @@ def new_leader(members: Members) -> int | None:
     return leader if leader and members.view(leader).get("state") == "leader" else None
 
 
+@pytest.mark.never_repeated
 def test_leader_with_a_full_disk_steps_down_and_later_catches_up(
     tmp_path: Path, background: Background, small_disk: Path
 ) -> None:

@@ -55,6 +55,7 @@ def test_four_members_survive_the_leader_and_clients_verify_responses(
 
 
 @pytest.mark.long
+@pytest.mark.never_repeated
 def test_seven_members_survive_two_failures_and_then_two_others(
     tmp_path: Path, background: Background
 ) -> None:

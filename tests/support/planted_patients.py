@@ -12,6 +12,8 @@ from typing import Final
 
 import pytest
 
+from tests.support.data_checks import data_check
+
 NUMBER: Final = "886420133"
 PATIENTS: Final = re.compile(
     rb"\b(?:DOE\b|JANE|Quimbleford|Ottoline|Larkspur|Muster|Beispiel|Neu\^Max|Smith\^)|%s" % NUMBER.encode(),
@@ -19,6 +21,7 @@ PATIENTS: Final = re.compile(
 )
 
 
+@data_check()
 def assert_no_patient_data(output: bytes, source: str) -> None:
     """Assert that no patient data appears in a gateway's logs, metrics or other unrestricted output."""
     match = PATIENTS.search(output)
@@ -54,4 +57,5 @@ def pytest_runtest_teardown() -> None:
     """Fail a test during which patient data was logged."""
     leaked = _SEARCH.found[:]
     _SEARCH.found.clear()
-    assert not leaked, f"the log has a patient: {leaked[0]!r}"
+    with data_check():
+        assert not leaked, f"the log has a patient: {leaked[0]!r}"

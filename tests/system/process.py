@@ -21,6 +21,7 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
+from tests.support.data_checks import data_check
 from tests.support.planted_patients import assert_no_patient_data
 from tests.support.timeouts import Deadline, scaled_timeout, slowness
 from tests.system.waiting import READY_S, ROOT, STOP_S, until
@@ -255,6 +256,7 @@ class Stored(NamedTuple):
     batch: Batch
 
 
+@data_check()
 def dump_journal(state: Path) -> list[Stored]:
     """Return all complete journal records in (epoch, seq) order, without modifying the journal.
 

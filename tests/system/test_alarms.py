@@ -37,6 +37,7 @@ def config(plant: Plant, port: int, **alarm: Any) -> dict[str, Any]:
     return site_config
 
 
+@pytest.mark.never_repeated
 def test_alarms_survive_kill_device_loss_and_reload(
     tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -378,6 +378,7 @@ def test_oversized_payload_is_rejected_without_disconnecting(own: Callable[..., 
     assert rig.gateway.log.count("link is up") <= 2, "one to the device and one to the broker"
 
 
+@pytest.mark.never_repeated
 def test_command_interrupted_by_kill_is_unknown_and_not_repeated(
     own: Callable[..., Rig],
 ) -> None:

@@ -50,6 +50,7 @@ def counts(rows: list[dict[str, Any]]) -> list[int]:
     return [row["value"] for row in rows if row["kind"] == "value"]
 
 
+@pytest.mark.never_repeated
 def test_history_survives_a_kill_and_shows_the_downtime_as_a_gap(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

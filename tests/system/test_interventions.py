@@ -37,6 +37,7 @@ def config(plant: Plant, port: int) -> dict[str, Any]:
     return site_config
 
 
+@pytest.mark.never_repeated
 def test_overrides_survive_a_kill_and_are_released_immediately(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -16,6 +16,7 @@ from tests.torture.kills import BROKER, Campaign, Point
 @pytest.mark.kills
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("kills", [5, pytest.param(15, marks=pytest.mark.long)])
+@pytest.mark.never_repeated
 def test_gateway_killed_under_load_loses_nothing_committed(tmp_path: Path, kills: int) -> None:
     require("paho")
     background = Background()

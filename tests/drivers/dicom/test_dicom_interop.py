@@ -70,6 +70,7 @@ def test_wireshark_reads_what_the_gateway_sends(tmp_path: Path) -> None:
     run_in_namespace(storage.wireshark_capture, tmp_path)
 
 
+@pytest.mark.never_repeated
 def test_acknowledged_objects_survive_kills(tmp_path: Path) -> None:
     run_in_namespace(storage.kills, tmp_path)
 

@@ -25,6 +25,7 @@ def start(directory: Path) -> subprocess.Popen[str]:
 
 
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_every_document_reaches_both_destinations_despite_repeated_kills(tmp_path: Path) -> None:
     chance = random.Random(7)
     offered: list[str] = []

@@ -70,6 +70,7 @@ def write_map(gateway: Gateway, *, more: str = "") -> None:
 
 
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_each_result_arrives_exactly_once_despite_kills(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

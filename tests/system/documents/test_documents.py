@@ -23,6 +23,7 @@ KILLS = 4
 
 
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_each_file_arrives_once_at_both_destinations_despite_kills(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

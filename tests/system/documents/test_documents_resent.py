@@ -45,6 +45,7 @@ def queue(gateway: Gateway, name: str) -> Any:
 
 @pytest.mark.interop
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_every_acknowledgement_is_audited_despite_kills(
     background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

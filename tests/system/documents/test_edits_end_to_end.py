@@ -112,6 +112,7 @@ def test_queued_documents_are_edited_after_a_kill_and_previews_are_audited(tmp_p
 
 
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_retry_replay_reload_and_kills_never_send_an_unedited_document(tmp_path, make_gateway):
     site = Site(tmp_path, make_gateway)
     gateway = site.gateway

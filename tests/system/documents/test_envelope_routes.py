@@ -44,6 +44,7 @@ def post(port: int, data: bytes, host: str) -> bytes:
 
 
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_addresses_of_hl7_over_http_survive_a_kill(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

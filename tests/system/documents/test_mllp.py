@@ -21,6 +21,7 @@ from tests.system.waiting import Background, until
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("kills", [2, pytest.param(4, marks=pytest.mark.long)])
+@pytest.mark.never_repeated
 def test_no_acknowledged_message_is_lost_despite_kills(
     kills: int, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

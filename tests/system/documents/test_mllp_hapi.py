@@ -44,6 +44,7 @@ def test_hapi_is_acknowledged_in_both_modes_and_receives_everything(
 
 
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_hapi_loses_nothing_despite_network_faults_and_kills(
     classes: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

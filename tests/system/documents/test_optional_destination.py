@@ -61,6 +61,7 @@ def result(number: int, order: int, status: str = "F", size: int = 400_000) -> b
 
 
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_misses_survive_a_kill_a_restore_and_a_rename(tmp_path: Path, make_gateway) -> None:
     config = optional_site(tmp_path)
     gateway = make_gateway(config)

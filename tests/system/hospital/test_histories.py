@@ -25,12 +25,14 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hospital]:
 
 
 @seeds(QUICK, of=60)
+@pytest.mark.never_repeated
 def test_the_server_agrees_with_the_model(site: Hospital, seed: int) -> None:
     mismatch = site.check(Generator(seed).history(STEPS))
     assert mismatch is None, str(mismatch)
 
 
 @seeds(QUICK, of=60)
+@pytest.mark.never_repeated
 def test_several_senders_with_colliding_numbers(site: Hospital, seed: int) -> None:
     mismatch = site.check(CollidingGenerator(seed).history(STEPS))
     assert mismatch is None, str(mismatch)
@@ -45,6 +47,7 @@ def test_the_quick_seeds_of_several_senders_have_every_kind_of_event() -> None:
 
 @pytest.mark.kills
 @seeds(1, of=10)
+@pytest.mark.never_repeated
 def test_restarts_and_lost_responses_change_nothing(site: Hospital, seed: int) -> None:
     mismatch = site.check(with_failures(1000 + seed))
     assert mismatch is None, str(mismatch)

@@ -17,6 +17,7 @@ SEEDS = 8
 @pytest.mark.interop
 @pytest.mark.long
 @pytest.mark.timeout(1200)
+@pytest.mark.never_repeated
 def test_hapi_agrees_with_the_model(tmp_path: Path) -> None:
     if missing():
         pytest.skip(missing())

@@ -27,6 +27,7 @@ cli.main()
     ("commit", "generator_type", "histories"),
     [("75a9017", Generator, 12), ("68d5e9b", CollidingGenerator, 6), ("76007e6", CollidingGenerator, 2)],
 )
+@pytest.mark.never_repeated
 def test_histories_continue_across_the_upgrade(
     tmp_path: Path, commit: str, generator_type: type[Generator], histories: int
 ) -> None:

@@ -325,6 +325,7 @@ def test_none_of_10_000_rapid_events_is_lost(plant: Plant, make_gateway: Callabl
 
 
 @pytest.mark.parametrize("kills", [1, pytest.param(3, marks=pytest.mark.long)])
+@pytest.mark.never_repeated
 def test_committed_events_reach_both_masters_despite_sigkill(
     kills: int, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

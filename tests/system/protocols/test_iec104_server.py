@@ -245,6 +245,7 @@ def test_none_of_20_000_rapid_values_is_lost(plant: Plant, make_gateway: Callabl
 
 
 @pytest.mark.parametrize("kills", [1, pytest.param(3, marks=pytest.mark.long)])
+@pytest.mark.never_repeated
 def test_committed_events_arrive_despite_sigkill_under_load(
     kills: int, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -87,6 +87,7 @@ def events(state: Path) -> list[int]:
     ]
 
 
+@pytest.mark.never_repeated
 def test_acknowledged_events_survive_a_kill(
     make_gateway: Callable[..., Gateway], background: Background
 ) -> None:

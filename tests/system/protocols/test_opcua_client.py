@@ -93,6 +93,7 @@ def ramp_in(state: Path) -> list[tuple[float, Cause]]:
     ]
 
 
+@pytest.mark.never_repeated
 def test_history_backfill_completes_despite_a_kill(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

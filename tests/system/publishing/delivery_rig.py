@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from tests.support.data_checks import data_check
 from tests.system.listeners import Listener
 from tests.system.plant import VALUES, Plant, counting_tags, wrong_values
 from tests.system.process import Stored
@@ -47,6 +48,7 @@ class Account(NamedTuple):
     heard: int
 
 
+@data_check()
 def account(listener: Listener, *, in_order: bool) -> Account:
     """Collect messages and count duplicates.
 
@@ -73,6 +75,7 @@ def account(listener: Listener, *, in_order: bool) -> Account:
     return Account(payloads, duplicates, received)
 
 
+@data_check()
 def check_against(records: list[Stored], delivered: Account, plant: Plant) -> int:
     """Check that every committed record arrived with the plant's values, and return their number."""
     missing = []
@@ -89,6 +92,7 @@ def check_against(records: list[Stored], delivered: Account, plant: Plant) -> in
     return len(records)
 
 
+@data_check()
 def check_values(delivered: Account, plant: Plant) -> None:
     """Check that each good row was served by the plant and that rows without values have bad quality."""
     for (topic, *_), payload in delivered.payloads.items():

@@ -233,6 +233,7 @@ def has_backlog_arrived(sender, collector):
 
 @pytest.mark.kills
 @pytest.mark.timeout(300)
+@pytest.mark.never_repeated
 def test_kills_of_both_gateways_lose_nothing_and_repeat_almost_nothing(broker, pair):
     sender, collector = pair
     total = 0

@@ -71,6 +71,7 @@ def kill_fairly(broker: Broker, wire: Wire, listener: Listener, number: int) -> 
         *(pytest.param(who, 10_000, 4, marks=pytest.mark.long) for who in ("wire", "paho")),
     ],
 )
+@pytest.mark.never_repeated
 def test_broker_killed_and_path_cut_lose_nothing(
     who: str,
     messages_min: int,

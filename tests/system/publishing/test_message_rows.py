@@ -47,6 +47,7 @@ def site(broker, uplink):
     }
 
 
+@pytest.mark.never_repeated
 def test_each_message_is_a_row_despite_kills(tmp_path, make_gateway):
     require("paho")
     with (

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.data_checks import data_check
 from tests.support.peers import Broker, mosquitto, require
 from tests.support.timeouts import scaled_timeout
 from tests.system.listeners import PahoListener
@@ -34,6 +35,7 @@ def rows(listener: PahoListener, topic: str) -> list[Any]:
     return list(by_position.values())
 
 
+@data_check()
 def check_rows(received: list[Any], *, unit: int, plant: Plant) -> None:
     """Check that the rows are correct, ordered and unique."""
     for row in received:

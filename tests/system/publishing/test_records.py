@@ -97,6 +97,7 @@ def test_each_cycle_is_one_message_and_an_audited_acknowledgement(press, tmp_pat
 
 
 @pytest.mark.kills
+@pytest.mark.never_repeated
 def test_every_acknowledged_part_is_a_row_in_postgresql_despite_kills(press, tmp_path, make_gateway):
     with postgres() as server:
         database = server.create_database()

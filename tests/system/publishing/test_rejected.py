@@ -35,6 +35,7 @@ def rejected_counts(gateway: Gateway) -> dict[str, int]:
 
 
 @pytest.mark.interop
+@pytest.mark.never_repeated
 def test_refused_messages_survive_a_kill_and_can_be_resent_or_discarded(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

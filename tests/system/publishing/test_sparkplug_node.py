@@ -111,6 +111,7 @@ def received_rows(host: Host, device: str) -> dict[int, dict[str, Any]]:
     return rows
 
 
+@pytest.mark.never_repeated
 def test_10_000_metrics_have_no_gap_across_rebirth_and_kill(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -148,6 +149,7 @@ def test_10_000_metrics_have_no_gap_across_rebirth_and_kill(
         assert names["Gateway/Name"] == "gw"
 
 
+@pytest.mark.never_repeated
 def test_cuts_and_kills_lose_nothing_that_was_committed(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

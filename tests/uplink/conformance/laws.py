@@ -7,6 +7,7 @@ from pathlib import Path
 
 import yaml
 
+from tests.support.data_checks import data_check
 from tests.system.process import counts_on_disk, dump_journal, no_tracebacks
 from tests.system.waiting import ROOT, Background, until
 from tests.uplink.conformance.rig import Rig
@@ -185,9 +186,10 @@ def full_buffer(trial: Trial) -> None:
     for device in DEVICES:
         trial.await_counts(device, range(last[device] - 20, last[device] + 1))
     missing = [set(range(1, last[device] + 1)).difference(trial.rig.received(device)) for device in DEVICES]
-    assert all(counts == set(range(1, len(counts) + 1)) for counts in missing), missing
-    assert 0 < sum(map(len, missing)) <= trial.status()["dropped_total"]
-    assert sum(map(len, missing)) <= trial.account()["dropped_by"]["buffer_full"]
+    with data_check():
+        assert all(counts == set(range(1, len(counts) + 1)) for counts in missing), missing
+        assert 0 < sum(map(len, missing)) <= trial.status()["dropped_total"]
+        assert sum(map(len, missing)) <= trial.account()["dropped_by"]["buffer_full"]
     assert [loss["reason"] for loss in trial.gateway.get("/v1/losses").json["losses"]] == ["buffer_full"]
     trial.check_received()
 
@@ -231,7 +233,8 @@ def check_law(name: str, rig: Rig, folder: Path) -> None:
         try:
             LAWS[name](trial)
             if trial.gateway.process is not None and name != "full_buffer":
-                assert trial.account()["dropped"] == 0
+                with data_check():
+                    assert trial.account()["dropped"] == 0
             assert trial.gateway.process is None or trial.gateway.stop()[0] == 0
         finally:
             trial.gateway.kill()

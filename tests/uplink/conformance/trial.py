@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from tests.support.data_checks import data_check
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
@@ -110,6 +111,7 @@ class Trial:
         target = self.read() + scans
         until(lambda: self.read() >= target, f"{scans} more scans", within_s=DELIVERY_S)
 
+    @data_check()
     def await_counts(self, device: str, counts: Iterable[int]) -> None:
         """Wait until the receiver has these counts of a device."""
         expected = set(counts)
@@ -135,6 +137,7 @@ class Trial:
             within_s=DELIVERY_S,
         )
 
+    @data_check()
     def check_received(self, *, in_order: bool = True, may_repeat: bool = True) -> None:
         """Check that no value was invented, and that the receiver's promises about repeats and order hold."""
         for device in DEVICES:

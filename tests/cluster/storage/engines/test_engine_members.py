@@ -76,6 +76,7 @@ async def follow(make: Make, stopped: asyncio.Event) -> tuple[dict[bytes, Any], 
     ],
     ids=["etcd", "nats"],
 )
+@pytest.mark.never_repeated
 def test_client_histories_are_linearizable(new_servers: Any, new_engine: Any, tmp_path: Path) -> None:
     background = Background()
     with new_servers(tmp_path, 3) as servers:
