@@ -235,6 +235,7 @@ class Iec104Link(ProtocolParameters, Link):
         ]
         if names:
             yield f"the gateway sets the clock of {', '.join(names)}; remove `clock` to prevent that"
+        yield "time-tagged commands, if any are configured, are sent"
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.SESSION

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final, Protocol, runtime_checkable
 
-from gateway.core.contracts.abilities import implements
-
 UNSYNCHRONISED: Final = (
     "the gateway's clock is not synchronised (without a time server, set `journal: {unsynchronised: trust}`)"
 )
@@ -46,7 +44,7 @@ class QueriedClock(Protocol):
 
 def undetermined_reason(clock: Clock) -> str:
     """Return why it is unknown whether a clock is synchronised, or "" if it is known."""
-    return clock.query_error() if implements(clock, QueriedClock) else ""
+    return clock.query_error() if isinstance(clock, QueriedClock) else ""
 
 
 def unsynchronised_reason(clock: Clock) -> str:
