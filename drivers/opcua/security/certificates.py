@@ -14,7 +14,7 @@ import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -40,6 +40,8 @@ FILES_MAX: Final = 1000  # maximum number of entries read from a folder
 CHAIN_MAX: Final = 8
 _PEM_CRL: Final = re.compile(rb"-----BEGIN X509 CRL-----[^-]*(?:-----END X509 CRL-----)?")
 _log = logging.getLogger("gateway.opcua")
+
+OnExpired: TypeAlias = Callable[[str], None]
 
 
 @functools.lru_cache(maxsize=16)
@@ -165,11 +167,18 @@ class CertificateFolder:
 
     # Peer certificates
 
-    def check(self, sent: bytes, now_ns: int | None, *, key_bits: range = KEY_BITS) -> x509.Certificate:
+    def check(
+        self,
+        sent: bytes,
+        now_ns: int | None,
+        *,
+        key_bits: range = KEY_BITS,
+        on_expired: OnExpired | None = None,
+    ) -> x509.Certificate:
         """Validate and return a peer's certificate. Raises ChannelError (Part 4, 6.1.3).
 
         `sent` is the certificate, optionally followed by its issuers. `now_ns` is None if the current time is
-        unknown.
+        unknown. For `on_expired`, see `check_time`.
         """
         try:
             chain = list(_split(sent))
@@ -185,14 +194,14 @@ class CertificateFolder:
             raise ChannelError(StatusCode.BadCertificatePolicyCheckFailed, reason)
         trust_list = self._load_trust_list()
         try:
-            check_time(certificate, now_ns, StatusCode.BadCertificateTimeInvalid)
+            check_time(certificate, now_ns, StatusCode.BadCertificateTimeInvalid, on_expired)
         except ChannelError:
             if certificate not in trust_list.trusted:
                 self._reject(certificate)  # so that the operator can see its dates
             raise
         _check_key_usage(certificate)
         if certificate not in trust_list.trusted and not self._trusts_all:
-            self._check_issuers(certificate, chain[1:], trust_list, now_ns)
+            self._check_issuers(certificate, chain[1:], trust_list, now_ns, on_expired)
         _check_revocation(certificate, trust_list)
         return certificate
 
@@ -209,13 +218,14 @@ class CertificateFolder:
         sent: Sequence[x509.Certificate],
         trust_list: _TrustList,
         now_ns: int | None,
+        on_expired: OnExpired | None,
     ) -> None:
         current = certificate
         for _ in range(CHAIN_MAX):
             issuer = next((ca for ca in (*trust_list.issuers, *sent) if _has_signed(ca, current)), None)
             if issuer is None or issuer == current:
                 break
-            check_time(issuer, now_ns, StatusCode.BadCertificateIssuerTimeInvalid)
+            check_time(issuer, now_ns, StatusCode.BadCertificateIssuerTimeInvalid, on_expired)
             _check_revocation(issuer, trust_list)
             if issuer in trust_list.trusted:
                 return
@@ -322,12 +332,19 @@ def _file_name(certificate: x509.Certificate) -> str:
     return f"{sanitised or 'client'}-{_thumbprint(certificate).hex()[:16]}"
 
 
-def check_time(certificate: x509.Certificate, now_ns: int | None, status: StatusCode) -> None:
-    """Raise ChannelError if the certificate is not valid at `now_ns`."""
+def check_time(
+    certificate: x509.Certificate, now_ns: int | None, status: StatusCode, on_expired: OnExpired | None = None
+) -> None:
+    """Raise ChannelError if the certificate is not valid at `now_ns`.
+
+    With `on_expired`, an expired certificate is accepted, and the callback gets its description.
+    """
     if now_ns is None:
         return
     start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    if not start.timestamp() <= now_ns / 1e9 <= end.timestamp():
+    if on_expired is not None and now_ns / 1e9 > end.timestamp():
+        on_expired(f"the OPC UA certificate {_name(certificate)} expired on {end:%Y-%m-%d}")
+    elif not start.timestamp() <= now_ns / 1e9 <= end.timestamp():
         reason = f"{_name(certificate)} is only valid from {start:%Y-%m-%d} to {end:%Y-%m-%d}"
         raise ChannelError(status, reason)
 

@@ -17,6 +17,7 @@ from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import LocalizedText
 from gateway.core.clock import Clock
+from gateway.core.clock_grace import grace_of
 from gateway.core.role import Role
 
 TRANSPORT: Final = "http://opcfoundation.org/UA-Profile/Transport/uatcp-uasc-uabinary"
@@ -51,6 +52,7 @@ class Endpoints:
         self.identity: Final = identity
         self._certificates: Final = certificates
         self._clock: Final = clock
+        self._grace: Final = grace_of(clock)
 
     # Channels
 
@@ -78,11 +80,24 @@ class Endpoints:
 
     def check(self, certificate: bytes) -> x509.Certificate:
         """Validate and return a client's application certificate. Raises ChannelError."""
-        return self._certificates.check(certificate, self._validation_time_ns())
+        expiries: list[str] = []
+        on_expired = expiries.append if self._grace.is_active else None
+        parsed = self._certificates.check(certificate, self._validation_time_ns(), on_expired=on_expired)
+        self._record_peer(parsed, expiries)
+        return parsed
 
     def check_time(self, certificate: x509.Certificate) -> None:
-        """Raise ChannelError if a user certificate is outside its validity period."""
-        check_time(certificate, self._validation_time_ns(), StatusCode.BadIdentityTokenRejected)
+        """Raise ChannelError if a known user's certificate is outside its validity period."""
+        expiries: list[str] = []
+        on_expired = expiries.append if self._grace.is_active else None
+        check_time(certificate, self._validation_time_ns(), StatusCode.BadIdentityTokenRejected, on_expired)
+        self._record_peer(certificate, expiries)
+
+    def _record_peer(self, certificate: x509.Certificate, expiries: Sequence[str]) -> None:
+        """Report an accepted peer under the names that a renewed certificate keeps."""
+        if self._grace.is_active:
+            names = [certificate.subject.rfc4514_string(), *application_uris(certificate)]
+            self._grace.record_peer(" ".join(names), expiries)
 
     def _validation_time_ns(self) -> int | None:
         """Return the time for validity checks, or None if the clock is not synchronised, so that it locks no

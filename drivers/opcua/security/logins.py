@@ -161,10 +161,10 @@ def _login_by_certificate(
         raise ServiceError(
             StatusCode.BadUserSignatureInvalid, "the signature does not match the user's certificate"
         )
-    endpoints.check_time(certificate)
     user = users.user_by_certificate(token.certificate_data or b"")
     if user is None:
         raise ServiceError(StatusCode.BadIdentityTokenRejected, "the certificate does not belong to any user")
+    endpoints.check_time(certificate)
     return Login(*user, certificate=token.certificate_data)
 
 
