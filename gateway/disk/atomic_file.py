@@ -56,14 +56,14 @@ class AtomicFile:
     """A checksummed file that is replaced atomically. Every method blocks and may raise `StorageError`."""
 
     def __init__(self, filesystem: FileSystem, path: Path) -> None:
-        self._filesystem = filesystem
+        self.filesystem: Final = filesystem
         self.path: Final = path
 
     def read(self) -> bytes | None:
         """Return the contents, or None if the file does not exist. A corrupt file raises `StorageError`."""
         check_file(self.path)
         try:
-            file = self._filesystem.open_read(self.path)
+            file = self.filesystem.open_read(self.path)
         except FileNotFoundError:
             return None
         except OSError as error:
@@ -90,7 +90,7 @@ class AtomicFile:
     def write(self, body: bytes) -> None:
         """Replace the contents atomically and durably."""
         try:
-            replace_file(self._filesystem, self.path, _check(body) + b"\n" + body)
+            replace_file(self.filesystem, self.path, _check(body) + b"\n" + body)
         except NewerFormatError:
             raise
         except OSError as error:

@@ -19,6 +19,7 @@ from gateway.config.parsing.sources import Sources
 from gateway.config.resolve.served_tables import served_version
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.errors import ConfigError
+from gateway.disk.unsaved_files import current_unsaved_files
 from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
 from gateway.pipeline.plan.compiled import Compiled, have_same_uplinks, is_unchanged_on_disk
 from gateway.pipeline.plan.trial.config_dry_run import sections_needing_restart, start_settings
@@ -81,12 +82,13 @@ class Reloader:
         self._started_with: Final = start_settings(active.site)
         self._waiters: list[asyncio.Future[None]] = []
         self._is_enabled = False
+        self._unsaved: Final = current_unsaved_files()
 
     def enable(self) -> None:
         """Allow reloads once the gateway has started, and run any that was requested before."""
         self._is_enabled = True
         if self.requested:
-            self._supervisor.launch("reload", self._run())
+            self._launch()
 
     async def reload(self, *, is_discovery: bool = False) -> Sequence[str]:
         """Request a reload and wait for it. Return the errors if the new configuration was rejected."""
@@ -101,6 +103,10 @@ class Reloader:
         self.requested += 1
         self.repeats_discovery |= not is_discovery
         if self._is_enabled and self.requested == 1:
+            self._launch()
+
+    def _launch(self) -> None:
+        with self._unsaved.collecting():  # a request from a thread's callback lacks the gateway's context
             self._supervisor.launch("reload", self._run())
 
     async def _run(self) -> None:

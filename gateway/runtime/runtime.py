@@ -29,6 +29,7 @@ from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.probation import Probation
 from gateway.core.service import KeepsBacklog, Part
 from gateway.core.values.written_values import WrittenValues
+from gateway.disk import unsaved_files
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.failed_disk import disk_errno
 from gateway.disk.ownerless import Ownerless
@@ -112,6 +113,8 @@ class Gateway:
         self._auditing = Worker("audit", environment)
         self._loading = Worker("config", environment)
         self._changing = Worker("change", environment)
+        self._retrying = Worker("state-files", environment)
+        self._unsaved = unsaved_files.UnsavedFiles()
         self._startup = startup
         self._restart_state = restart_state.RestartState(fallback="" if startup is None else startup.fallback)
         self.services = Services(service_kinds(), lambda: self._ports)
@@ -138,7 +141,7 @@ class Gateway:
 
         Raise `GatewayError` if the gateway cannot start.
         """
-        with self._environment.as_current():
+        with self._environment.as_current(), self._unsaved.collecting():
             running = self._run(site)
             del site  # a reload replaces it
             try:
@@ -437,6 +440,7 @@ class Gateway:
             Deliveries: core.deliveries,
             losses.LossRegister: self._losses,
             Probation: store.probation,
+            unsaved_files.UnsavedFiles: self._unsaved,
             Ownerless: store.ownerless,
             Journal: store.journal,
             HistoryService: history,
@@ -457,6 +461,8 @@ class Gateway:
             others[losses.NAME] = self._losses
         if self._store.ownerless.has_findings:
             others["ownerless"] = self._store.ownerless
+        if self._unsaved.has_findings:
+            others[unsaved_files.NAME] = self._unsaved
         if self._planner.has_findings:
             others["change plan"] = self._planner
         if self._tags_writer.failures:
@@ -530,6 +536,7 @@ class Gateway:
         self._core.maintain()
         self._losses.maintain()
         self._probation.maintain()
+        self._unsaved.maintain(self._supervisor.launch, self._retrying.run)
         if self._store.ownerless.is_due:
             self._supervisor.launch("ownerless state", self._store.ownerless.maintain(self._auditing.run))
         self.status.each_second()
@@ -551,6 +558,8 @@ class Gateway:
         self._loading.close()
         self._reading.close()
         self._auditing.close()
+        self._retrying.close()
+        self._unsaved.close()
         audit.close()
         try:
             self._store.close()

@@ -13,6 +13,7 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.contracts.abilities import implements
 from gateway.core.ports import LeaderElection
 from gateway.core.service import KeepsBacklog, Part, Service
+from gateway.disk.unsaved_files import UnsavedFiles
 from gateway.pipeline.flow.service import Subscription
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.runtime.attached_service import AttachedService, ServiceKind
@@ -144,7 +145,9 @@ class Services:
             if kind.leftovers and kind.section_of(compiled) is None:
                 try:
                     for name in kind.leftovers:
-                        (self._ports().state / name).unlink(missing_ok=True)
+                        path = self._ports().state / name
+                        self._ports().host(UnsavedFiles).discard(path)
+                        path.unlink(missing_ok=True)
                 except OSError as error:
                     facts = {"service": kind.name, "reason": str(error)}
                     _log.warning("cannot delete the files of a service that was removed", extra=facts)

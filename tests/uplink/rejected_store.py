@@ -17,7 +17,7 @@ async def rejected_store(path):
 
     async def run_in_thread(work):
         await asyncio.sleep(0.005)
-        work()
+        return work()
 
     async def tick():
         while True:

@@ -139,6 +139,14 @@ class Worker:
 
         self._pool.submit(execute)
 
+    def run_soon(self, work: Callable[[], object]) -> None:
+        """Like `submit`, for a job that handles its own errors. An exception is reported as a crash."""
+
+        def failed(error: BaseException) -> None:
+            raise error
+
+        self.submit(work, done=lambda _: None, failed=failed)
+
     def level(self, jobs_max: int) -> Level:
         """Return the depth of the job queue. `jobs_max` is the most that callers can have queued."""
         return JOBS.at(self._pool.waiting, jobs_max, 0, self._name)

@@ -98,9 +98,9 @@ class AlarmRig:
         self.rig.hub.connect(streams, Image(site.layouts))
         self.layouts = {point.name: layout for layout in site.layouts for point in layout.points}
 
-    async def _run(self, work: Callable[[], None]) -> None:
+    async def _run(self, work: Callable[[], object]) -> object:
         self.before_write()
-        work()
+        return work()
 
     def _launch(self, _name: str, work: Coroutine[Any, Any, None]) -> None:
         self.tasks.add(asyncio.get_running_loop().create_task(work))

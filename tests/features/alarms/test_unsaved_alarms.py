@@ -148,9 +148,9 @@ class SlowDiskRig(AlarmRig):
 
     delay_s = 0.0
 
-    async def _run(self, work) -> None:
+    async def _run(self, work) -> object:
         await asyncio.sleep(self.delay_s)
-        work()
+        return work()
 
 
 @pytest.mark.parametrize("codes", [["leak"], ["ü" * 80], [f"f{number}" for number in range(150)]])

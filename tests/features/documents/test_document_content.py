@@ -41,8 +41,8 @@ async def documents(
 ) -> AsyncIterator[tuple[DocumentService, DocumentRequests]]:
     clock = SystemClock()
 
-    async def run_in_thread(work) -> None:
-        await asyncio.to_thread(work)
+    async def run_in_thread(work) -> object:
+        return await asyncio.to_thread(work)
 
     audit = DocumentAudit(RealFileSystem(), folder, clock=clock, run_in_thread=run_in_thread)
     await audit.open()

@@ -65,8 +65,8 @@ class Rig:
             .errors
         )
 
-    async def _run(self, work: Callable[[], None]) -> None:
-        work()
+    async def _run(self, work: Callable[[], object]) -> object:
+        return work()
 
     async def set_desired(self, at_ms: int | None = None, **files: str) -> dict[str, str]:
         """Set the desired contents of files, and return the delta."""

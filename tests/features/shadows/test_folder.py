@@ -43,8 +43,8 @@ class Rig:
         self.now_ms += 1
         return self.now_ms
 
-    async def _run(self, work: Callable[[], None]) -> None:
-        work()
+    async def _run(self, work: Callable[[], object]) -> object:
+        return work()
 
     def put(self, name: str, value: Any) -> None:
         self.path.mkdir(exist_ok=True)

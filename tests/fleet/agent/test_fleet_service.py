@@ -117,8 +117,8 @@ def test_joined_gateway_warns_if_the_agent_is_not_running(tmp_path: Path) -> Non
     locations.updates.mkdir()
     locations.identity.touch()
 
-    async def at_once(work: Any) -> None:
-        work()
+    async def at_once(work: Any) -> object:
+        return work()
 
     async def main() -> None:
         async with Supervisor() as supervisor:

@@ -76,8 +76,8 @@ class Setup:
         await self.wait_for_tasks()
         return bool(self.setup.status())
 
-    async def _run(self, work: Callable[[], None]) -> None:
-        await asyncio.to_thread(work)
+    async def _run(self, work: Callable[[], object]) -> object:
+        return await asyncio.to_thread(work)
 
     def _launch(self, _name: str, work: Coroutine[Any, Any, None]) -> None:
         self.tasks.add(asyncio.get_running_loop().create_task(work))

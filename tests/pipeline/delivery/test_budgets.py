@@ -27,7 +27,7 @@ class Site:
 
     async def start(self):
         async def run_in_thread(work):
-            work()
+            return work()
 
         def report(device, faults):
             self.alarms[device] = [fault.code for fault in faults]

@@ -71,7 +71,7 @@ def test_messages_of_a_removed_uplink_are_kept_reported_and_can_be_discarded(
     is_reload, tmp_path, monkeypatch
 ):
     async def run_in_thread(work):
-        work()
+        return work()
 
     async def main():
         await reject_three(tmp_path / "refused")

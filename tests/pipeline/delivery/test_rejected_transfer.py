@@ -27,7 +27,7 @@ async def orphaned_store(state, **kinds):
     tasks = []
 
     async def run_in_thread(work):
-        work()
+        return work()
 
     async def resend(query):
         router = make_router(

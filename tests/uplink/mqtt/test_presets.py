@@ -263,7 +263,7 @@ def test_a_password_is_read_again_for_each_connection(tmp_path):
             raise OSError("away")
 
     async def at_once(work):
-        work()
+        return work()
 
     async def main():
         opener = RereadingOpener(access, lambda _access: Opener(), at_once)

@@ -12,8 +12,8 @@ from tests.support.virtual_time import run
 PATH = Path("/state/sparkplug/plant")
 
 
-async def at_once(work: Callable[[], None]) -> None:
-    work()
+async def at_once(work: Callable[[], object]) -> object:
+    return work()
 
 
 def number_on(disk: FaultyFileSystem) -> BdSeqCounter:

@@ -18,7 +18,7 @@ from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, Drop
 
 def checking_node(path, broker):
     async def run_in_thread(work):
-        work()
+        return work()
 
     history = EchoHistory(
         path / "u",

@@ -18,8 +18,8 @@ from tests.support.virtual_time import run
 from tests.uplink.sparkplug.uplink_rig import PUMP, UplinkRig, summarise
 
 
-async def run_inline(work: Callable[[], None]) -> None:
-    work()
+async def run_inline(work: Callable[[], object]) -> object:
+    return work()
 
 
 @contextlib.asynccontextmanager

@@ -23,10 +23,10 @@ async def request_patients(folder: Path) -> list[Response]:
     """
     has_failed = False
 
-    async def work_now(work) -> None:
+    async def work_now(work) -> object:
         if has_failed:
             raise StorageError("audit: Input/output error")
-        work()
+        return work()
 
     devices = AssignedDevices(
         filesystem=RealFileSystem(), state=folder, clock=ManualClock(), run_in_thread=work_now,

@@ -26,8 +26,8 @@ class Ward:
         self.register = self.open_register()
 
     def open_register(self) -> PatientRegister:
-        async def now(work) -> None:
-            work()
+        async def now(work) -> object:
+            return work()
 
         section = PatientsSection.model_validate({"adt": "his", "beds": BEDS, "assign": self.assign})
         return PatientRegister(
