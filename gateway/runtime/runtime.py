@@ -23,6 +23,7 @@ from gateway.config.site import Site
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
+from gateway.core.clock_grace import ClockGrace, GraceClock
 from gateway.core.contracts.pulses import SharedPulseStore
 from gateway.core.errors import GatewayError, InvariantError, StorageError
 from gateway.core.pair.duty import Duty, OutputGate
@@ -53,6 +54,7 @@ from gateway.pipeline.status.status import Status
 from gateway.runtime import orphaned_backlog
 from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.changes import Changes
+from gateway.runtime.clock_upgrade import ClockUpgrade
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.connections.uplinks import Uplinks
 from gateway.runtime.core import Core
@@ -296,6 +298,16 @@ class Gateway:
     # Wiring
 
     def _wire(self, compiled: Compiled, audit: Audit) -> None:
+        self._clock_upgrade = ClockUpgrade(
+            self._store.journal.clock_grace_end_ns,
+            site=lambda: self.site,
+            state=self._state,
+            clock=self._clock,
+            filesystem=self._store.filesystem,
+            worker=self._loading,
+        )
+        if self._clock_upgrade.grace.is_active and compiled.site.journal.unsynchronised != "trust":
+            self._site_clock = GraceClock(self._clock, self._clock_upgrade.grace)
         core = self._core = Core(
             compiled,
             store=self._store,
@@ -441,6 +453,7 @@ class Gateway:
             losses.LossRegister: self._losses,
             Probation: store.probation,
             unsaved_files.UnsavedFiles: self._unsaved,
+            ClockGrace: self._clock_upgrade.grace,
             Ownerless: store.ownerless,
             Journal: store.journal,
             HistoryService: history,
@@ -455,6 +468,8 @@ class Gateway:
             "surroundings": self._clock_and_certificates,
             "process": self._process,
         }
+        if self._clock_upgrade.grace.is_active:
+            others["clock upgrade"] = self._clock_upgrade
         if self._restart_state.has_findings:
             others[restart_state.NAME] = self._restart_state
         if self._losses.has_findings:

@@ -428,6 +428,7 @@ def create(ports: Ports) -> StorageAccess:
         launch=ports.supervisor.launch,
         audit=AccessAudit(ports.filesystem, ports.state / "audit", stem="applications"),
         probation=ports.host(Probation),
+        grace=ports.host(ClockGrace),
     )
 
 

@@ -15,7 +15,7 @@ import msgspec
 from gateway.aio.environment import current_environment
 from gateway.config.permissions import describe_os_error
 from gateway.core.batch import Batch
-from gateway.core.clock import Clock
+from gateway.core.clock import Clock, undetermined_reason
 from gateway.core.errors import InvariantError, StorageError
 from gateway.core.point import Layout, Priority
 from gateway.core.samples import UNSTORED_SEQ_MIN
@@ -25,7 +25,7 @@ from gateway.disk.number import NumberFile
 from gateway.disk.record import Damage, Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import Group, Notify, State
-from gateway.pipeline.journal.boots import Boots
+from gateway.pipeline.journal.boots import Boots, grace_end_ns
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
@@ -112,6 +112,7 @@ class Journal:
         self._settings = settings or JournalSettings()
         self._boot_id = current_environment().boot_id() if boot_id is None else boot_id
         self._boots = Boots()
+        self._boot_entry = ""  # the id of this run in `_boots`
         self._jobs = Jobs(writing, notify)
         self._early_losses: list[Loss] = []  # until `report_losses` is called
         self._on_loss: Callable[[Loss], None] | None = None
@@ -161,7 +162,10 @@ class Journal:
         except BaseException:
             self._unlock()
             raise
-        self._boots.start_epoch(self._boot_id, self.epoch)
+        self._boot_entry = self._boots.entry_id(
+            self._boot_id, can_query_clock=not undetermined_reason(self._clock)
+        )
+        self._boots.start_epoch(self._boot_entry, self.epoch)
         elapsed_ns = max((lane.startup.elapsed_at_start_ns() for lane in self._each_lane), default=0)
         for lane, recovery in zip(self._each_lane, recoveries, strict=True):
             for damage in recovery.damage:
@@ -513,12 +517,16 @@ class Journal:
         """Run a small file operation on the lane's writer thread. It must not raise."""
         self._lanes[lane].log.writer.run_soon(task)
 
+    def clock_grace_end_ns(self) -> int:
+        """Return `ClockGrace.end_ns` according to the recorded boots."""
+        return grace_end_ns(self._boots.known)
+
     def _anchor(self) -> None:
         """Anchor this boot once the clock is synchronised, so that its earlier records can be dated."""
-        if self._boots.is_anchored(self._boot_id) or not self._clock.is_synchronised():
+        if self._boots.is_anchored(self._boot_entry) or not self._clock.is_synchronised():
             return
         self._boots.anchor(
-            self._boot_id, monotonic_ns=self._clock.monotonic_ns(), wall_ns=self._clock.wall_ns()
+            self._boot_entry, monotonic_ns=self._clock.monotonic_ns(), wall_ns=self._clock.wall_ns()
         )
         for lane in self._each_lane:
             if lane.log.writer.failure is None:

@@ -13,7 +13,7 @@ from gateway.aio.host.logs import extra_fields
 from gateway.aio.host.software_version import software_version
 from gateway.aio.tasks.crashes import TaskProblem
 from gateway.config.site import Site
-from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.clock import NS_PER_S, Clock, undetermined_reason
 from gateway.core.formatting import rfc3339
 from gateway.core.frames import FrameLog, FrameSource
 from gateway.core.health.accounting import Account
@@ -153,6 +153,7 @@ class Status:
             seq=seq,
             time=rfc3339(now_ns),
             time_synchronised=self._clock.is_synchronised(),
+            time_undetermined=undetermined_reason(self._clock) or msgspec.UNSET,
             started=rfc3339(self._started_ns),
             uptime_s=round((self._clock.monotonic_ns() - self._started_monotonic_ns) / 1e9, 1),
             points=self._board.counts(self._hub.image.views()),
