@@ -28,6 +28,7 @@ pytest_plugins = [
     "tests.support.outside_data",
     "tests.support.planted_patients",
     "tests.harness.connections",
+    "tests.harness.costs",
     "tests.harness.forked_commands",
     "tests.harness.hangs",
     "tests.harness.own_process",

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.cost_table import read_costs
 from tests.support.source_files import ROOT
 
 X86_PACKAGES = {"libc6-i386", "lib32gcc-s1"}
@@ -39,13 +40,13 @@ def run(checkout: Path, command: str, **variables: str) -> tuple[int, str]:
     [
         ("", "--test --no-peers", "--tier=basic --examples-max=15\n"),
         ("quick script", "--test --no-peers", "tests/test_*.py script\n"),
-        ("drivers", "--test --no-peers", " tests/drivers\n"),
-        ("integration", "--test", "--tier=integration --examples-max=15 --fork-commands\n"),
-        ("kills", "--test", "--tier=integration --examples-max=15 --fork-commands -m kills\n"),
+        ("drivers", "--test --no-peers", " and not integration tests/drivers\n"),
+        ("integration", "--test", "--tier=integration --examples-max=15 --fork-commands --repeat-failures="),
+        ("kills", "--test", "/flaky -m kills\n"),
         ("long", "--test", "--tier=long\n"),
-        ("all tests", "--test", "--tier=basic --tier=integration --tier=long\n"),
+        ("all tests", "--test", "--tier=basic --tier=integration --tier=long "),
         ("all appliance", "--test --no-toolchains", "test-appliance --skip-code 77\n"),
-        ("all tests appliance", "--test", "--tier=long\n"),
+        ("all tests appliance", "--test", "--tier=long "),
     ],
 )
 def test_arguments_select_tests_and_peers(checkout: Path, arguments: str, setup: str, selection: str) -> None:
@@ -64,10 +65,39 @@ def test_failed_and_skipped_parts_are_reported_and_stop_no_other(checkout: Path)
 
 
 def test_ci_runs_both_tiers_and_fails_for_a_missing_tool(checkout: Path) -> None:
+    code, output = run(checkout, ".ci/run")
+    assert code == 1
+    assert output.startswith("test: the first tier takes about")
+    assert "parts: 7 passed, 0 failed" in output
+    assert "== proto FAILED" in output
+    assert "warning" not in output
+    assert read_costs(checkout / ".built/costs/integration").keys() == {"(set-up)", "(proto)", "(appliance)"}
+
+
+def test_ci_stops_if_the_first_tier_fails(checkout: Path) -> None:
     code, output = run(checkout, ".ci/run", FAILING="-m")
     assert code == 1
-    assert "parts: 6 passed, 1 failed" in output
-    assert "== proto FAILED" in output
+    assert output.endswith("parts: 6 passed, 1 failed, 0 skipped\n")
+
+
+def test_slow_ci_warns_and_passes(checkout: Path) -> None:
+    (checkout / "script/test").write_text("#!/bin/sh\necho 4000 >now\n")
+    (checkout / "now").write_text("0")
+    (checkout / "date").write_text("#!/bin/sh\ncat now\n")
+    (checkout / "date").chmod(0o755)
+    code, output = run(checkout, ".ci/run", PATH=f"{checkout}:{os.defpath}")
+    assert code == 0
+    assert "warning: CI took 66 minutes" in output
+    assert "cost_table grown" in output
+
+
+def test_saved_flaky_tests_are_listed(checkout: Path) -> None:
+    entry = checkout / "a cache/edge-gateway/flaky/1.txt"
+    entry.parent.mkdir(parents=True)
+    entry.write_text("FLAKY tests/test_a.py::test_b\nthe traceback\n")
+    code, output = run(checkout, "script/test ruff", XDG_CACHE_HOME=str(checkout / "a cache"))
+    assert code == 0
+    assert f"FLAKY tests/test_a.py::test_b\n      {entry}\n" in output
 
 
 def test_unknown_part_is_rejected(checkout: Path) -> None:

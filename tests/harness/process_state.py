@@ -16,11 +16,12 @@ from gateway.aio.host.log_writer import LineWriter
 
 @pytest.fixture(autouse=True)
 def _restore_environment() -> Iterator[None]:
-    before = dict(os.environ)
+    current = os.environb._data  # the public mapping converts each entry, which takes longer than many tests
+    before = dict(current)
     yield
-    for name in os.environ.keys() - before.keys():
-        del os.environ[name]
-    os.environ.update(before.items() - os.environ.items())
+    for name in current.keys() - before.keys():
+        del os.environb[name]
+    os.environb.update(before.items() - current.items())
 
 
 @pytest.fixture(autouse=True)

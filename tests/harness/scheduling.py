@@ -13,14 +13,20 @@ import pytest
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
+from tests.harness.cost_table import TABLE, read_costs
+
 # Its many short tests share no fixture. They are distributed singly at the end, so that no worker is idle.
 DIVIDED_FILE: Final = "tests/matrix/test_plant_matrix.py"
+# What a new user does first is tested first.
+WALK_THROUGHS: Final = ("tests/system/test_walkthroughs.py", "tests/system/test_tutorials.py")
+_SLOW_S: Final = 40.0
 
 
-def slow_files() -> list[str]:
-    """Return the test files that take longest, the slowest first."""
-    lines = Path(__file__).with_name("slow_files.txt").read_text().splitlines()
-    return [line for line in lines if not line.startswith("#")]
+def first_files() -> list[str]:
+    """Return the walk-throughs, and then the files that must not finish alone, the slowest first."""
+    elapsed_s = {name: cost.elapsed_s for name, cost in read_costs(TABLE).items()}
+    slow = [name for name in elapsed_s if elapsed_s[name] >= _SLOW_S and name not in WALK_THROUGHS]
+    return [*WALK_THROUGHS, *sorted(slow, key=elapsed_s.get, reverse=True)]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -37,7 +43,7 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, o
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Move the slow files to the front. The others keep their order, to share their packages' fixtures."""
     if hasattr(config, "workerinput"):
-        ranks = {name: rank for rank, name in enumerate(slow_files())}
+        ranks = {name: rank for rank, name in enumerate(first_files())}
         ranks[DIVIDED_FILE] = sys.maxsize
         items.sort(key=lambda item: ranks.get(item.nodeid.partition("::")[0], len(ranks)))
 
@@ -55,6 +61,12 @@ class FilesWithoutRetry(LoadFileScheduling):
     def _split_scope(self, nodeid: str) -> str:
         file = super()._split_scope(nodeid)
         return nodeid if file == DIVIDED_FILE else file
+
+    def _pending_of(self, workload: dict[str, dict[str, bool]]) -> int:
+        """Forget the completed files, whose tests would otherwise be counted again after every test."""
+        for scope in [scope for scope, tests in workload.items() if all(tests.values())]:
+            del workload[scope]
+        return super()._pending_of(workload)
 
     def remove_node(self, node: WorkerController) -> str | None:
         """Return the test that crashed the worker, if any, and give the tests after it to other workers."""

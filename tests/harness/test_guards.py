@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from tests.harness.connections import ConnectionGuard
-from tests.harness.scheduling import DIVIDED_FILE, slow_files
+from tests.harness.scheduling import DIVIDED_FILE, WALK_THROUGHS
 from tests.support.peers import require
 from tests.support.source_files import ROOT
 
@@ -23,8 +23,8 @@ def test_guard_accepts_only_loopback():
     assert len(guard.refused) == len(outside)
 
 
-def test_slow_files_exist():
-    assert [name for name in (*slow_files(), DIVIDED_FILE) if not (ROOT / name).is_file()] == []
+def test_the_files_that_the_scheduler_names_exist():
+    assert [name for name in (*WALK_THROUGHS, DIVIDED_FILE) if not (ROOT / name).is_file()] == []
 
 
 def test_basic_test_may_use_only_peers_from_pypi():

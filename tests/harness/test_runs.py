@@ -75,6 +75,18 @@ def test_command_line_selects_tiers(tmp_path, options, expected):
     assert re.findall(r"::test_(\S+)", output) == expected.split(), output
 
 
+@pytest.mark.parametrize(
+    ("marks", "importing", "forgetting"),
+    [
+        ("pytestmark = getattr(pytest.mark, 'slow')", "basic", "integration"),
+        ("pytestmark = pytest.mark.slow if False else []", "integration", "basic"),
+    ],
+)
+def test_a_test_that_neither_tier_would_run_is_an_error(tmp_path, marks, importing, forgetting):
+    code, output = run_pytest(tmp_path, f"import pytest\n{marks}\ndef test_a(): pass", f"--tier={importing}")
+    assert (code, f"the {forgetting} tier has tests in this file" in output) == (4, True), output
+
+
 HANGS = """
 import os, signal, threading, pytest
 

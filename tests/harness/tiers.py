@@ -21,8 +21,9 @@ class Tier(enum.IntEnum):
     LONG = 3  # also Java, Go, Rust and emulators
 
 
-INTEGRATION_MARKS: Final = ("integration", "interop", "kills")
+INTEGRATION_MARKS: Final = ("integration", "interop", "kills", "slow")
 _INTEGRATION_MARK: Final = re.compile(rf"pytest\.mark\.({'|'.join(INTEGRATION_MARKS)})\b")
+_MODULE_MARKS: Final = re.compile(r"(?m)^pytestmark = (?:\[\n(?: .*\n)*)?.*")
 _TOOLCHAINS: Final = re.compile(r"java|javac|mvn|go|cargo|rustc|qemu-.*|arm-none-eabi-.*")
 _SYSTEM_PROGRAMS: Final = re.compile(r"node|npm|gcc|cc|g\+\+|ip|openssl|curl|rsync|tshark|mosquitto.*")
 _ADVICE: Final = {
@@ -34,7 +35,10 @@ _running: Final[list[Tier]] = []  # the tier of the running test; empty for rigs
 
 def tier_of(item: pytest.Item) -> Tier:
     """Return the tier that the test's marks put it in."""
-    marks = {mark.name for mark in item.iter_markers()}
+    return _tier_of_marks({mark.name for mark in item.iter_markers()})
+
+
+def _tier_of_marks(marks: set[str]) -> Tier:
     if "long" in marks:
         return Tier.LONG
     return Tier.BASIC if marks.isdisjoint(INTEGRATION_MARKS) else Tier.INTEGRATION
@@ -85,14 +89,19 @@ def pytest_configure(config: pytest.Config) -> None:
     config.add_cleanup(patch.undo)
 
 
-def _has_integration_mark(path: Path) -> bool:
-    return _INTEGRATION_MARK.search(path.read_text()) is not None
+def importing_tiers(source: str) -> set[Tier]:
+    """Return the tiers that import a test file with this text, because it may have tests for them."""
+    if not _INTEGRATION_MARK.search(source):
+        return {Tier.BASIC, Tier.LONG}
+    if any(_INTEGRATION_MARK.search(marks) for marks in _MODULE_MARKS.findall(source)):
+        return {Tier.INTEGRATION, Tier.LONG}
+    return set(Tier)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Spare each worker of the integration tier the import of the many files that have no test for it."""
-    if collection_path.match("test_*.py") and selected_tiers(config) == {Tier.INTEGRATION}:
-        return None if _has_integration_mark(collection_path) else True
+    """Spare each worker the import of the many files that have no test for its tier."""
+    if collection_path.name.startswith("test_") and collection_path.suffix == ".py":
+        return selected_tiers(config).isdisjoint(importing_tiers(collection_path.read_text())) or None
     return None
 
 
@@ -103,9 +112,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if item.nodeid.startswith("tests/simulation/"):
             item.add_marker(pytest.mark.simulation)
     tiers = {item: tier_of(item) for item in items}
-    for path in {item.path for item in items if tiers[item] is Tier.INTEGRATION}:
-        if not _has_integration_mark(path):
-            raise pytest.UsageError(f"{path}: write `pytest.mark.integration` in this file, not in a rig")
+    # One of CI's two tiers imports each file, so this check finds every test that CI would not run.
+    for path, tier in {(item.path, tiers[item]) for item in items}:
+        if tier not in importing_tiers(path.read_text()):
+            raise pytest.UsageError(
+                f"{path}: the {tier.name.lower()} tier has tests in this file, but would not import it: "
+                "write their marks in the file itself, and unconditionally in `pytestmark`"
+            )
     selected = selected_tiers(config)
     config.hook.pytest_deselected(items=[item for item in items if tiers[item] not in selected])
     items[:] = [item for item in items if tiers[item] in selected]
@@ -113,8 +126,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    """Note the tier while a test and its fixtures run."""
-    _running.append(tier_of(item))
+    """Note what a test and its fixtures may use. The mark `slow` allows nothing more."""
+    _running.append(_tier_of_marks({mark.name for mark in item.iter_markers()} - {"slow"}))
     try:
         return (yield)
     finally:
