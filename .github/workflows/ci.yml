@@ -6,18 +6,20 @@ on:
     branches: [main]
   pull_request:
   workflow_dispatch:
+  schedule:
+    - cron: "17 2 * * 0" # the long tests, every Sunday
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 120 }}
     container:
       image: debian:12
       options: --init --privileged --shm-size=2g # the tests boot a machine and create network namespaces
@@ -42,12 +44,15 @@ jobs:
           repository: ${{ vars.TEST_DATA_REPOSITORY }}
           path: shared
           persist-credentials: false
+      - if: github.event_name == 'schedule'
+        uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - if: github.event_name == 'schedule'
+        uses: dtolnay/rust-toolchain@stable
+      - if: github.event_name == 'schedule'
+        uses: mamba-org/setup-micromamba@v2
       - name: Test
         working-directory: edge-gateway
-        run: |
-          if [ -d ../shared ]; then
-            .ci/run
-          else
-            echo "::warning::The integration tests did not run: set the variable TEST_DATA_REPOSITORY."
-            script/test
-          fi
+        run: ${{ github.event_name == 'schedule' && 'script/test long' || '.ci/run' }}
