@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -54,7 +53,8 @@ class ReadingClient:
         assert not compiled.links["press"].problems
         self.shown = RecordingSink()  # stays empty if the test passes its own sink
         self.parts: Any = compiled.links["press"]
-        self.driver: Any = self.parts.make_driver(sink=sink or self.shown, clock=clock or SystemClock())
+        self._clock = clock or SystemClock()
+        self.driver: Any = self.parts.make_driver(sink=sink or self.shown, clock=self._clock)
         self.driver.set_state_dir(self.folder)
 
     @property
@@ -85,7 +85,7 @@ class ReadingClient:
             value=value,
             issuer="test",
             received_ns=0,
-            deadline_monotonic_ns=time.monotonic_ns() + 10**10,
+            deadline_monotonic_ns=self._clock.monotonic_ns() + 10**10,
         )
         result: Awaitable[CommandResult] = self.driver.execute(command, lambda: None)
         return result
