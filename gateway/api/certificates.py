@@ -182,7 +182,11 @@ def _authority(directory: Path) -> tuple[x509.Certificate, EllipticCurvePrivateK
     try:
         key = load_pem_private_key((directory / AUTHORITY_KEY).read_bytes(), None)
         certificate = _read(directory / AUTHORITY)
-    except (OSError, ValueError):
+    except PermissionError as error:  # browsers that trust this authority would reject a new one
+        raise CertificateError(
+            f"cannot read {error.filename}: {error.strerror}: give it to the user that runs this service"
+        ) from error
+    except (FileNotFoundError, ValueError):
         pass
     else:
         if isinstance(key, ec.EllipticCurvePrivateKey):

@@ -24,6 +24,7 @@ from gateway.config.parsing.device_texts import DeviceTexts
 from gateway.config.parsing.scalars import format_value
 from gateway.config.parsing.sources import Sources
 from gateway.config.parsing.tree import Mapping, position_of, to_python, without
+from gateway.config.permissions import describe_denial
 from gateway.config.resolve.calculated import Calculated
 from gateway.config.resolve.callers import callers
 from gateway.config.resolve.device_cache import DeviceCache
@@ -103,6 +104,7 @@ def check(path: Path, kinds: Kinds, *, before: Site | None = None) -> Report:
     if collector.is_readable:
         maps.use(root, collector)
     if not collector.is_readable:
+        _report_denials(root, sources, collector)
         errors = _errors(collector, sources, kinds)
         return Report(errors, tuple(collector.warnings()), unreadable_files=collector.unreadable_files)
     state = None if kinds.state is None else kinds.state(file.parent)
@@ -120,6 +122,14 @@ def check(path: Path, kinds: Kinds, *, before: Site | None = None) -> Report:
         tuple(dict.fromkeys(collector.missing)),
         collector.unreadable_files,
     )
+
+
+def _report_denials(root: Mapping, sources: Sources, collector: Collector) -> None:
+    """Warn about each directory whose included files, maps or discovered tags could not be listed."""
+    for directory in sorted(sources.denied):
+        if directory.name not in {FOLDER, "lost+found"}:  # these belong to root, and hold no configuration
+            problem = f"{directory}, which cannot be read ({describe_denial(directory, 'read')})"
+            collector.leave_out((root.place, problem, "a readable directory: its files are skipped"))
 
 
 def _errors(collector: Collector, sources: Sources, kinds: Kinds) -> tuple[str, ...]:
@@ -254,6 +264,7 @@ def _assemble(
     sections, unusable = read_sections(host)
     commands = runnable_command_rules(host, sections, unusable)
     leave_out_tag_keys(specs, locator.root, collector)
+    _report_denials(root, sources, collector)
     if gateway is None or http is None or journal is None or console is None or collector:
         return None
     return Site(

@@ -43,7 +43,7 @@ def local_unit(tmp_path: Path, text: str) -> Path:
 @pytest.mark.interop
 def test_exposure_level_is_within_the_limit(tmp_path: Path) -> None:
     assert exposure(UNIT) <= EXPOSURE_MAX
-    weak = local_unit(tmp_path, UNIT.read_text().replace("ProtectSystem=strict", "ProtectSystem=no"))
+    weak = local_unit(tmp_path, UNIT.read_text().replace("\nUser=edge-gateway", "\nUser=root"))
     assert exposure(weak) > EXPOSURE_MAX, "weakening the unit file did not raise the exposure level"
 
 
@@ -119,6 +119,15 @@ def test_hardening_leaves_the_access_that_the_gateway_needs() -> None:
 @pytest.mark.parametrize("name", ["agent", "fleet-server", "installer", "rauc"])
 def test_the_units_of_the_fleet_are_hardened(name: str) -> None:
     assert exposure(SYSTEMD / f"edge-gateway-{name}.service") <= EXPOSURE_MAX
+
+
+@pytest.mark.parametrize("name", ["edge-gateway", "edge-gateway-agent", "edge-gateway-storage"])
+def test_units_that_need_the_state_of_the_clock_can_read_it_but_not_set_it(name: str) -> None:
+    text = (SYSTEMD / f"{name}.service").read_text()
+    assert "\nProtectClock=" not in text
+    # A later line overrides an earlier one, and @privileged contains both calls.
+    assert re.findall(r"(?m)^SystemCallFilter=(.*)", text)[-1] == "adjtimex clock_adjtime"
+    assert re.findall(r"(?m)^CapabilityBoundingSet=(.*)", text) == ["CAP_NET_BIND_SERVICE"]
 
 
 def test_fleet_path_units_watch_the_right_files() -> None:

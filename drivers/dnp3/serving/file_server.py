@@ -5,6 +5,7 @@ Each file is read into memory when it is opened.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Coroutine, Mapping
 from itertools import count
 from pathlib import Path
@@ -86,7 +87,7 @@ class FileServer:
         if isinstance(request, Entry) and function == Function.GET_FILE_INFO:
             entry = await self._read(lambda: self._entry(request.name))
             return (
-                _error_state(request, FileStatus.FILE_NOT_FOUND)
+                _error_state(request, await self._read(lambda: self._failure(request.name)))
                 if entry is None
                 else entry._replace(request=request.request)
             )
@@ -99,7 +100,7 @@ class FileServer:
             return _error_state(request, FileStatus.TOO_MANY_OPEN)
         data = await self._read(lambda: self._data(request.name))
         if data is None:
-            return _error_state(request, FileStatus.FILE_NOT_FOUND)
+            return _error_state(request, await self._read(lambda: self._failure(request.name)))
         handle = next(self._handles)
         block_size = max(1, min(request.block_size or self._block_size_max, self._block_size_max))
         self._open[handle] = _OpenFile(data, block_size)
@@ -124,6 +125,15 @@ class FileServer:
             return b"".join([files.encode(entry) for entry in entries if entry is not None])
         path = self._paths.get(name)
         return None if path is None else read_or_log(path, FILE_SIZE_MAX)
+
+    def _failure(self, name: str) -> FileStatus:
+        """Return the status for a file that is unavailable."""
+        try:
+            os.close(os.open(self._paths[name], os.O_RDONLY | os.O_NONBLOCK))
+        except (KeyError, OSError) as error:
+            if isinstance(error, PermissionError):
+                return FileStatus.PERMISSION_DENIED
+        return FileStatus.FILE_NOT_FOUND
 
     def _entry(self, name: str) -> Entry | None:
         if name in _DIRECTORIES:

@@ -236,6 +236,8 @@ def _errno_of(error: BaseException | None) -> int | None:
 def _describe_ports() -> str:
     try:
         ports = sorted(str(path) for path in BY_ID.iterdir())
+    except PermissionError:
+        return f"no permission to list the ports in {BY_ID}"
     except OSError:
         ports = []
     if not ports and is_container():

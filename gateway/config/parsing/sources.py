@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Final
 
 from gateway.config.parsing.bounded_read import read_bounded, read_regular
+from gateway.config.parsing.denials import denied_directories
 from gateway.config.parsing.device_texts import DeviceFile, device_file, lazy_tree
 from gateway.config.parsing.reuse import reuse_equal
 from gateway.config.parsing.tree import Mapping
@@ -35,6 +36,7 @@ class Sources:
         self.device_files: dict[Path, DeviceFile] = {}
         self._files: dict[Path, bytes | None] = {}  # path → digest, or None if the file could not be read
         self._patterns: dict[tuple[Path, str], list[Path] | None] = {}
+        self.denied: set[Path] = set()  # directories that a pattern could not search
 
     @property
     def digests(self) -> MappingOf[Path, bytes | None]:
@@ -75,6 +77,7 @@ class Sources:
         """
         self._patterns[directory, pattern] = None
         paths = _files(directory, pattern)
+        self.denied.update(denied_directories(directory, pattern))
         if self._overrides:
             pattern_parts = _parts(directory / pattern)
             paths = [path for path in paths if _normalise(path) not in self._overrides]
@@ -93,6 +96,7 @@ class Sources:
         sources._files = reuse_equal(self._files, before._files)
         sources._patterns = reuse_equal(self._patterns, before._patterns)
         sources.device_files = self.device_files
+        sources.denied = self.denied
         return sources
 
     def is_unchanged(self) -> bool:
@@ -101,6 +105,8 @@ class Sources:
         Return False if anything cannot be read.
         """
         try:
+            if self.denied != {path for search in self._patterns for path in denied_directories(*search)}:
+                return False
             return all(
                 paths is not None and _files(*search) == paths for search, paths in self._patterns.items()
             ) and all(
@@ -112,7 +118,12 @@ class Sources:
 
 
 def _files(directory: Path, pattern: str) -> list[Path]:
-    return sorted(path for path in directory.glob(pattern) if path.is_file())
+    try:
+        return sorted(path for path in directory.glob(pattern) if path.is_file())
+    except PermissionError:  # depends on the version of Python
+        if denied_directories(directory, pattern) != [directory]:
+            raise
+        return []  # `Sources.denied` reports it
 
 
 def _normalise(path: Path) -> str:

@@ -18,8 +18,15 @@ def series_files(directory: Path) -> dict[str, list[Path]]:
 
 
 def newest_contents(directory: Path, stem: str) -> Iterator[bytes]:
-    """Yield the contents of each file of a series, newest first. A last line may be torn."""
-    for path in sorted(directory.glob(f"{stem}-[0-9]*.jsonl"), reverse=True):
+    """Yield the contents of the files of a series, newest first. A last line may be torn.
+
+    Raises `OSError`.
+    """
+    try:
+        paths = series_files(directory).get(stem, [])
+    except FileNotFoundError:
+        return
+    for path in reversed(paths):
         try:
             yield path.read_bytes()
         except FileNotFoundError:  # the oldest file has just been deleted

@@ -7,7 +7,6 @@ replaces an intact one.
 from __future__ import annotations
 
 import hashlib
-import os
 import re
 import secrets
 from collections.abc import Iterator
@@ -16,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.parsing.denials import denied_directories
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup.archive import MEMBERS_MAX, ArchiveReader, ArchiveWriter, BackupError, Member
 from gateway.features.backup.root_writes import (
@@ -56,17 +56,24 @@ def chunk_files(storage_dir: Path) -> list[tuple[str, Path]]:
     return chunks
 
 
+def _denied(storage_dir: Path) -> list[Path]:
+    """Return the directories that may hold chunks, but cannot be read."""
+    patterns = ("objects/??/*", "*/objects/??/*")
+    paths = [path for pattern in patterns for path in denied_directories(storage_dir, pattern)]
+    return [path for path in paths if path.name != "lost+found"]
+
+
 def size_of(storage_dir: Path) -> int:
     """Return the total size of all chunks in bytes, or `UNKNOWN` if the directory is unreadable."""
-    if storage_dir.is_dir() and not os.access(storage_dir, os.R_OK | os.X_OK):
+    if _denied(storage_dir):
         return UNKNOWN
     return sum(path.stat().st_size for _, path in chunk_files(storage_dir) if path.exists())
 
 
 def copy_objects(archive: ArchiveWriter, storage_dir: Path) -> Copied:
     """Add all intact chunks to the archive. Raises `BackupError` and `OSError`."""
-    if storage_dir.is_dir() and not os.access(storage_dir, os.R_OK | os.X_OK):
-        raise BackupError(f"{storage_dir}: only root and the storage platform may read objects: use sudo")
+    if denied := _denied(storage_dir):
+        raise BackupError(f"{denied[0]}: only root and the storage platform may read objects: use sudo")
     files = chunk_files(storage_dir)
     if len(files) > FILES_MAX:
         raise BackupError(

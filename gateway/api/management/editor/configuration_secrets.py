@@ -105,8 +105,10 @@ class SecretsResource:
     def _views(self, folder: Path, source: Literal["console", "machine"]) -> list[SecretView]:
         try:
             files = sorted(path for path in folder.iterdir() if path.is_file() and path.suffix != UNFINISHED)
-        except OSError:  # the folder does not exist or is not readable
-            return []
+        except OSError as error:
+            if source == "machine" or isinstance(error, FileNotFoundError):  # root's folder may be closed
+                return []
+            raise ApiError(503, f"cannot list the secrets in {folder}: {error.strerror}") from error
         return [
             SecretView(
                 name=path.name.removeprefix(PREFIX),
