@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from gateway.aio.environment import current_environment
 from gateway.api.management.certificate_list import list_certificates, trust_store
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.clock_grace import NOT_STARTED, ClockGrace, LinkNeedsClock, SectionDeletesByClock
 from gateway.core.contracts.trust import CertificateUse
-from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import FLEET_AGENT, JOURNAL, journal_parent_dir
 from gateway.pipeline.journal.boots import Boots, grace_end_ns
 from gateway.pipeline.journal.inspection import inspect_journal
@@ -23,7 +23,7 @@ _PEER_USES: Final = frozenset({CertificateUse.TRUSTED, CertificateUse.ISSUER})
 def upcoming_clock_notes(site: Site, state: Path, clock: Clock) -> list[str]:
     """Return `clock_notes` if the site's grace period has yet to start. Blocks. Raises `StorageError`."""
     boots, journal = Boots(), journal_parent_dir(state, site.journal.directory) / JOURNAL
-    for lane in inspect_journal(journal, RealFileSystem()):
+    for lane in inspect_journal(journal, current_environment().filesystem):
         boots.merge(lane.boots)
     if grace_end_ns(boots.known) != NOT_STARTED:
         return []

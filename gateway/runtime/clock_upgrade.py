@@ -10,16 +10,15 @@ from typing import Final
 
 from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
-from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.clock import Clock
 from gateway.core.clock_grace import NOT_STARTED, ClockGrace
 from gateway.core.service import Part, ServiceHealth
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import FLEET_AGENT, FLEET_CLOCK_GRACE
+from gateway.disk.state_file import StateFile, as_json
 
 _log = logging.getLogger("gateway")
-
-_RETRY_NS: Final = 60 * NS_PER_S
 
 
 class ClockUpgrade(Part):
@@ -42,8 +41,12 @@ class ClockUpgrade(Part):
         self._state: Final = state
         self._clock: Final = clock
         self._worker: Final = worker
-        self._agent_file: Final = AtomicFile(filesystem, state / FLEET_AGENT / FLEET_CLOCK_GRACE)
-        self._share_ns: int | None = 0  # when to write `_agent_file`
+        self._agent_file: Final = StateFile(
+            AtomicFile(filesystem, state / FLEET_AGENT / FLEET_CLOCK_GRACE),
+            as_json(int),
+            consequence="the fleet agent rejects an update server whose certificate has expired",
+        )
+        self._is_shared = False
 
     def each_second(self) -> None:
         """Start the period once the journal has seen a synchronised clock, and pass it to the fleet agent."""
@@ -51,14 +54,10 @@ class ClockUpgrade(Part):
             self.grace.end_ns = self._end_ns()
             if self.grace.end_ns == NOT_STARTED:
                 return
-            self._worker.submit(
-                partial(self._announce, self._site(), self._clock.wall_ns()),
-                done=lambda _: None,
-                failed=lambda error: _log.error("cannot list what the upgrade starts", exc_info=error),
-            )
-        if self._share_ns is not None and self._clock.monotonic_ns() >= self._share_ns:
-            self._share_ns = None
-            self._worker.submit(self._share, done=lambda _: None, failed=self._on_share_failed)
+            self._submit(partial(self._announce, self._site(), self._clock.wall_ns()))
+        if not self._is_shared:
+            self._is_shared = True
+            self._submit(self._share)
 
     def health(self) -> ServiceHealth:
         """Warn of the expired certificates that peers use. They raise the alarm `certificate`."""
@@ -73,8 +72,10 @@ class ClockUpgrade(Part):
 
     def _share(self) -> None:
         if self._agent_file.path.parent.is_dir():
-            self._agent_file.write(b"%d" % self.grace.end_ns)
+            self._agent_file.save(self.grace.end_ns)
 
-    def _on_share_failed(self, error: BaseException) -> None:
-        self._share_ns = self._clock.monotonic_ns() + _RETRY_NS
-        _log.warning("cannot pass the grace period to the fleet agent", extra={"reason": str(error)})
+    def _submit(self, work: Callable[[], None]) -> None:
+        def failed(error: BaseException) -> None:
+            _log.error("cannot announce the clock's grace period", exc_info=error)
+
+        self._worker.submit(work, done=lambda _: None, failed=failed)

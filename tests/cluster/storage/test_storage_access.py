@@ -3,10 +3,14 @@
 import asyncio
 from types import SimpleNamespace
 
+import msgspec
+
 from gateway.aio.clock import SystemClock
-from gateway.api.management.wire import ObjectState, SitesState, StorageState
+from gateway.api.management.wire import ObjectState, SitesState, StorageSettings, StorageState
+from gateway.cluster.storage.process import StorageProcess
 from gateway.cluster.storage.service import StorageAccess
 from gateway.config.load import load
+from gateway.core.clock_grace import NOT_STARTED, ClockGrace
 from gateway.core.probation import Probation
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.model import HealthModel
@@ -25,7 +29,7 @@ class Process:
         self.settings = message
 
 
-def make_access(folder, clock, probation=None):
+def make_access(folder, clock, probation=None, grace=None):
     return StorageAccess(
         socket=folder / "store",
         member=lambda: None,
@@ -34,6 +38,7 @@ def make_access(folder, clock, probation=None):
         launch=None,
         audit=SimpleNamespace(close=lambda: None),
         probation=probation,
+        grace=grace,
     )
 
 
@@ -80,3 +85,27 @@ def test_problem_between_sites_is_an_alarm_until_it_is_resolved(tmp_path):
     assert gateway.after(120) == {"site north:# keys are in conflict"}
     access.on_state(process, StorageState(sites=SitesState(own="north")))
     assert not gateway.after(120)
+
+
+def test_process_follows_the_grace_period_and_waits_for_an_earlier_gateway(tmp_path):
+    (tmp_path / "gateway.yaml").write_text(SITE)
+    clock, connection = SystemClock(), Process()
+    grace = ClockGrace(clock, NOT_STARTED)
+
+    async def main():
+        access = make_access(tmp_path, clock, grace=grace)
+        access.on_state(connection, StorageState())
+        await access.start((load(tmp_path, kinds()), ()))
+        process = StorageProcess(tmp_path / "console", files=tmp_path, clock=clock)
+        released_fields = msgspec.to_builtins(connection.settings)[:20]
+        process._on_settings(msgspec.convert(released_fields, StorageSettings))
+        assert process._grace.is_active
+        process._changed.clear()
+        grace.end_ns = clock.wall_ns() - 1
+        access.each_second()
+        process._on_settings(connection.settings)
+        assert not process._grace.is_active
+        assert not process._changed.is_set(), "its listeners keep running"
+        await access.stop()
+
+    asyncio.run(main())

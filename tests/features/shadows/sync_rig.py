@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from gateway.config.load import load
+from gateway.core.clock import Clock
 from gateway.core.command import Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.errors import LinkError
 from gateway.core.snapshot import Reading
@@ -64,7 +65,7 @@ class SyncRig:
         self.thread_delay_s = 0.0  # how long blocking work takes
         self.ownerless = None
 
-    async def start(self) -> SyncRig:
+    async def start(self, clock: Clock | None = None) -> SyncRig:
         self.written = WriteTracker(
             image=lambda: self.rig.hub.image, encode=_encode, read_tags=lambda *_: None
         )
@@ -75,7 +76,7 @@ class SyncRig:
             written=self.written,
             publish=self._publish,
             connection=lambda _uplink: self.connection,
-            clock=self.rig.clock,
+            clock=clock or self.rig.clock,
             filesystem=self.disk,
             state=self.state,
             run_in_thread=self._run,

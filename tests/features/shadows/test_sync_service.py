@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from gateway.core.clock_grace import GRACE_NS, NOT_STARTED, ClockGrace, GraceClock
 from gateway.core.command import Outcome, RefusalCause
 from gateway.core.quality import BAD, COMM_LOST
 from tests.disk.faulty import FaultyFileSystem
@@ -369,5 +370,24 @@ def test_reached_value_does_not_undo_a_command_in_progress(tmp_path: Path) -> No
         await rig.seconds(2)
         await sending
         assert rig.writes == [("sp", 70)]
+
+    run(main())
+
+
+def test_value_that_waited_for_the_first_synchronisation_of_an_upgraded_site_keeps_waiting(
+    tmp_path: Path,
+) -> None:
+    async def main() -> None:
+        rig = SyncRig(compile_config(tmp_path))
+        clock = GraceClock(rig.rig.clock, ClockGrace(rig.rig.clock, NOT_STARTED))
+        clock.is_synchronised = lambda: rig.rejection is None
+        rig.rejection = (Outcome.REJECTED, RefusalCause.AGE, "our clock is not synchronised")
+        await rig.start(clock)
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 80}})
+        await rig.seconds(3)
+        rig.rejection, clock.grace.end_ns = None, clock.wall_ns() + GRACE_NS
+        await rig.seconds(10)
+        assert rig.writes == []
+        assert rig.view().delta.endswith("confirm it")
 
     run(main())

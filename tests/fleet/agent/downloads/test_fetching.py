@@ -17,7 +17,9 @@ import pytest
 from cryptography import x509
 
 from gateway.aio.transport import exchange
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.state_directory import FLEET_CLOCK_GRACE
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.transport import web
 from gateway.fleet.agent.transport.web import StallLimits, WebClient
@@ -29,6 +31,7 @@ from tests.fleet.agent import support
 from tests.fleet.agent.support import JoinedGateway, WebServer, cut_after, noise, respond
 from tests.fleet.repositories import SignedRepository
 from tests.support.certificates import Authority
+from tests.support.manual_clock import ManualClock
 
 TIMESTAMP = "metadata/timestamp.json"
 
@@ -280,3 +283,22 @@ def test_cleanup_keeps_needed_pieces_and_recent_ones_for_neighbours(tmp_path: Pa
     )
     assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()} == retained
     assert not (tmp_path / "targets").exists()
+
+
+def test_expired_certificate_passes_with_a_warning_until_the_grace_period_ends(
+    tmp_path: Path, repository: SignedRepository
+) -> None:
+    authority, clock = Authority(tmp_path, "plant"), ManualClock()
+    with WebServer(repository.folder, authority.issue("web", days=-1)) as server:
+        gateway = JoinedGateway(tmp_path / "a", repository, server.url, authority.file.read_bytes())
+        AtomicFile(RealFileSystem(), gateway.locations.agent / FLEET_CLOCK_GRACE).write(
+            b"%d" % (clock.wall_ns() + 1)
+        )
+        with gateway.upstream(clock) as upstream:
+            assert upstream.read(TIMESTAMP, 9999)
+            upstream.close()  # as after each poll
+            assert "has expired, and is accepted only until" in upstream.certificate_warning
+            clock.advance(1)
+            with pytest.raises(SourceUnavailableError, match="certificate has expired"):
+                upstream.read(TIMESTAMP, 9999)
+            assert not upstream.certificate_warning

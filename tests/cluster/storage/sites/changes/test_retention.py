@@ -168,3 +168,21 @@ def test_report_detects_each_broken_enforcement(law, monkeypatch) -> None:
 
     BREAKS[law](monkeypatch)
     assert bool(run(main())) == (law != "none")
+
+
+def test_overdue_keys_wait_with_a_warning_until_the_grace_period_ends() -> None:
+    async def main() -> None:
+        async with make_plant(RULES, has_grace=True) as plant:
+            north = plant["north"]
+            await north.engine.change(Put(b"logs/1", b"a"))
+            await asyncio.sleep(70)
+            retention = north.parts[2]
+            assert not retention.warnings()
+            await pass_time(plant, 7 * 24 - 1)
+            assert user_keys(north) == {b"logs/1": b"a"}
+            (warning,) = retention.warnings()
+            assert "the deletion of overdue keys waits until" in warning
+            await pass_time(plant, 1)
+            assert (user_keys(north), retention.warnings()) == ({}, ())
+
+    run(main())

@@ -12,10 +12,11 @@ from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.pause_notices import PauseNotices
 from gateway.cluster.storage.sites.policies import Policies
 from gateway.cluster.storage.sites.retention import Retention
+from gateway.core.clock_grace import GRACE_NS, ClockGrace
 from tests.cluster.storage.sites.plant import Plant
 
 
-def make_plant(rules, *, seed=1, lines=None, analyst=None, probation=None) -> Plant:
+def make_plant(rules, *, seed=1, lines=None, analyst=None, probation=None, has_grace=False) -> Plant:
     """Return such sites. `lines` configures the lines to each other site."""
 
     def make(site):
@@ -43,7 +44,10 @@ def make_plant(rules, *, seed=1, lines=None, analyst=None, probation=None) -> Pl
         )
         policies.backlogs = changes.backlogs
         policies.set_lead_port(agreement)
-        retention = Retention(site.store, site, section.rules, clock=site.clock, probation=probation)
+        grace = ClockGrace(site.clock, site.clock.wall_ns() + GRACE_NS) if has_grace else None
+        retention = Retention(
+            site.store, site, section.rules, clock=site.clock, probation=probation, grace=grace
+        )
         notices = PauseNotices(site.store, site, section.rules, stream=changes.stream, policies=policies)
         return [changes, policies, retention, agreement, notices]
 
