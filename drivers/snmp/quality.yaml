@@ -36,6 +36,7 @@ commissioning:
   probe, simulate and explain: {status: done, proof: *tools}
   maps for UPS-MIB and IF-MIB: {status: done, proof: [tests/pipeline/maps/test_device_maps.py]}
   the connection test: {status: done, proof: [tests/api/connections/test_links.py]}
+  responses from another address or port: {status: done, proof: [tests/drivers/snmp/test_snmp_other_sender.py]}
   frames: {status: todo, why: "the community would have to be masked"}
   walks, and browsing in the console: {status: done, proof: *agents}
   tables in probe: {status: done, proof: *snmpd}

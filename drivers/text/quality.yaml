@@ -16,6 +16,8 @@ reading:
   the echo of a request without a line end: {status: todo, why: "it becomes the start of the response"}
   a space after the sign, without columns or a pattern: {status: todo, why: "the tag is bad/invalid; name one column"}
   devices that connect to the gateway, UDP, TLS: {status: todo, why: "not implemented"}
+  detecting a dead connection within a minute: {status: done, proof: [tests/aio/test_dead_connections.py]}
+  fewer keep-alive probes on a metered line: {status: todo, why: "the interval is fixed at 30 s"}
   keeping the connection while a reload changes the link's devices:
     {status: done, proof: [tests/drivers/text/test_text_reload.py, tests/system/reloads/test_reload_message_links.py]}
   lines that wait for storage when the link stops: {status: todo, why: "they are lost, and their number is logged"}

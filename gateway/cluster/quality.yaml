@@ -44,6 +44,7 @@ rejected, and nothing changed:
   replayed and oversized frames, invalid data, corrupt and older snapshots: {status: done, proof: [tests/cluster/keyvalue/test_rejections.py, tests/cluster/test_cluster_frames.py]}
   another member's state: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}
   all other members reject a duplicate of a member: {status: todo, why: "a member that has not seen the state that the duplicate lacks may accept the duplicate, and then rejects the original"}
+  closing connections when a certificate that is not a CA leaves `ca`: {status: todo, why: "only CAs are compared; remove the member from `members`, or restart"}
   revoked certificates: {status: todo, why: "revocation lists are not read; remove the member from `members`"}
 
 in the gateway:
