@@ -8,13 +8,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from drivers.sparkplug.births import Birth
 from gateway.aio.environment import current_environment
 from gateway.core.errors import StorageError
 from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.flow.receipts import ManualReceipt
 
 _log = logging.getLogger("gateway.sparkplug")
@@ -28,8 +27,11 @@ class BirthStore:
     """
 
     def __init__(self, path: Path) -> None:
-        self.problem = ""
-        self._file: Final = AtomicFile(current_environment().filesystem, path)
+        self._file: Final = StateFile(
+            AtomicFile(current_environment().filesystem, path),
+            as_json(dict[str, Birth]),
+            consequence="data that the broker queues during a restart may be lost",
+        )
         self._births: dict[str, Birth] = {}
         self._earlier: list[Receipt] = []
         self._next = ManualReceipt()
@@ -38,7 +40,7 @@ class BirthStore:
     async def load(self, names: Sequence[str]) -> dict[str, Birth]:
         """Return the stored births of these sources. An unreadable file is logged and counts as empty."""
         try:
-            stored = await asyncio.to_thread(self._file.read_json, dict[str, Birth], default={})
+            stored = await asyncio.to_thread(self._file.load) or {}
         except StorageError as error:
             _log.error("cannot read the stored births: queued data may be lost", extra={"reason": str(error)})
             stored = {}
@@ -63,16 +65,5 @@ class BirthStore:
                 committed = asyncio.Event()
                 receipt.on_commit(committed.set)
                 await committed.wait()
-            try:
-                await asyncio.to_thread(self._write, births)
-                self.problem = ""
-            except (OSError, StorageError) as error:
-                self.problem = f"cannot save the births, so data queued during a restart may be lost: {error}"
+            await asyncio.to_thread(self._file.save, births)
             saved.commit()  # even after an error, because waiting would block all later messages
-            if self.problem:
-                await asyncio.sleep(5)
-                self._is_due.set()
-
-    def _write(self, births: dict[str, Birth]) -> None:
-        self._file.path.parent.mkdir(exist_ok=True)
-        self._file.write(msgspec.json.encode(births))

@@ -252,7 +252,7 @@ class SparkplugDriver:
             if not source.is_online:
                 state = "demoted" if source.deadline_ns is None else "unknown"
             devices.append(DeviceReport(name=name, state=state, reason=reason, scans=source.messages))
-        warnings = [self._store.problem, *self._held.warnings()] if self._store and self._held else []
+        warnings = list(self._held.warnings()) if self._held else []
         points_read = sum(reader.batcher.values_taken for _, reader in self._devices.values())
         report = self._subscriber.report(
             (),

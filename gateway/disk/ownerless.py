@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Iterable
-from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
@@ -18,13 +17,14 @@ from gateway.core.probation import Probation
 from gateway.core.service import Part, ServiceHealth
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_file import StateFile, as_json
 
 _log = logging.getLogger("gateway.configuration")
 
 KEEP_DAYS: Final = 30
 _DAY_S: Final = 86_400
 _SAVE_EVERY_S: Final = 3600
-_RETRY_S: Final = 60
+_CHECK_AFTER_S: Final = 60
 _VERSION: Final = 1
 
 Discard: TypeAlias = Callable[[frozenset[str]], None]
@@ -42,7 +42,9 @@ class Ownerless(Part):
     """
 
     def __init__(self, file: AtomicFile, *, clock: Clock, probation: Probation) -> None:
-        self._file: Final = file
+        self._file: Final = StateFile(
+            file, as_json(_Stored), consequence="a restart misjudges how long state has been without an owner"
+        )
         self._clock: Final = clock
         self._probation: Final = probation
         self._since_s: dict[str, dict[str, int]] = {}  # monotonic, by subject and identity
@@ -52,7 +54,7 @@ class Ownerless(Part):
     def open(self) -> None:
         """Read the ages that the previous run saved. Blocks."""
         try:
-            stored = self._file.read_json(_Stored, default=_Stored())
+            stored = self._file.load() or _Stored()
         except StorageError as error:
             _log.warning("cannot read the age of state without an owner", extra={"reason": str(error)})
             return
@@ -71,7 +73,7 @@ class Ownerless(Part):
         if current != known:
             self._due_s = now_s
         elif current:
-            self._due_s = min(self._due_s, now_s + _RETRY_S)
+            self._due_s = min(self._due_s, now_s + _CHECK_AFTER_S)
 
     def identities(self, subject: str) -> frozenset[str]:
         """Return the identities of one kind of state that have no owner."""
@@ -113,12 +115,8 @@ class Ownerless(Part):
             return
         if not self._since_s:
             self._due_s = math.inf
-        data = msgspec.json.encode(_Stored(ages_s=self._subtract_from_now(self._since_s)))
-        try:
-            await run_in_thread(partial(self._file.write, data))
-        except StorageError as error:
-            self._due_s = self._now_s() + _RETRY_S
-            _log.warning("cannot save the age of state without an owner", extra={"reason": str(error)})
+        self._file.stage(_Stored(ages_s=self._subtract_from_now(self._since_s)))
+        await run_in_thread(self._file.flush)
 
     def _discard_expired(self) -> None:
         limit_s = self._now_s() - KEEP_DAYS * _DAY_S

@@ -31,11 +31,6 @@ def as_json(kind: type[T]) -> FileCodec[T]:
     return FileCodec(msgspec.json.encode, lambda body: msgspec.json.decode(body, type=kind))
 
 
-def as_msgpack(kind: type[T]) -> FileCodec[T]:
-    """Return the codec that stores a type as MessagePack."""
-    return FileCodec(msgspec.msgpack.encode, lambda body: msgspec.msgpack.decode(body, type=kind))
-
-
 class StateFile(Generic[T]):
     """A file without which its owner can continue. Writing creates its directory and skips unchanged content.
 
@@ -78,9 +73,11 @@ class StateFile(Generic[T]):
         self.stage(value)
         return self.flush()
 
-    def stage(self, value: T) -> None:
-        """Set the value that the next `flush` writes, or else the gateway's stop. Does not block."""
-        self._writer.stage(self._content(value))
+    def stage(self, value: T) -> int:
+        """Set the value that `flush`, or else the gateway's stop, writes. Return its size. Does not block."""
+        content = self._content(value)
+        self._writer.stage(content)
+        return len(content.body)
 
     def flush(self) -> bool:
         """Like `save`, for the value that was staged last."""
@@ -89,6 +86,10 @@ class StateFile(Generic[T]):
     def save_or_raise(self, value: T) -> None:
         """Write a value on which an action depends. Raises `StorageError`, and never retries it. Blocks."""
         self._writer.write(self._content(value))
+
+    def discard_unsaved(self) -> None:
+        """Forget the unsaved value, so that it is not retried and `load` reads the disk. Blocks."""
+        self._writer.discard()
 
     def _content(self, value: T) -> Content:
         body = self._codec.encode(value)

@@ -22,6 +22,7 @@ from gateway.core.errors import StorageError
 from gateway.core.probation import Probation
 from gateway.core.service import Part, ServiceHealth
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_file import AS_BYTES, StateFile
 from gateway.pipeline.commands.interventions import Intervention, InterventionFile
 from gateway.pipeline.plan.changes.bridge_changes import stopped_consequences
 from gateway.pipeline.plan.changes.change_facts import describe
@@ -49,7 +50,9 @@ class ChangePlanner(Part):
         probation: Probation,
         worker: Worker,
     ) -> None:
-        self._file: Final = file
+        self._file: Final = StateFile(
+            file, AS_BYTES, consequence="a restart compares the configuration with an older one"
+        )
         self._compiled: Final = compiled
         self._ports: Final = ports
         self._worker: Final = worker
@@ -132,7 +135,7 @@ class ChangePlanner(Part):
         await self._worker.run(current_environment().trim_heap)
 
     def _read(self) -> tuple[bytes, Holds]:
-        stored = self._file.read() or b""
+        stored = self._file.load() or b""
         return stored, read_holds(stored)
 
     def _forget_rollbacks(self) -> None:
@@ -146,12 +149,8 @@ class ChangePlanner(Part):
         contents = description + msgspec.msgpack.encode(holds)
         if contents != self._stored:
             self._stored = contents
-            write = partial(self._file.write, contents)
-            self._worker.submit(write, done=lambda _: None, failed=self._on_write_failed)
-
-    def _on_write_failed(self, error: BaseException) -> None:
-        self._stored = b""
-        _log.warning("cannot save the outline of the configuration", extra={"reason": str(error)})
+            self._file.stage(contents)
+            self._worker.run_soon(self._file.flush)
 
     async def _plan(self, old: bytes, new: bytes, before: Holds, *, is_start: bool) -> tuple[Plan, Holds]:
         from gateway.runtime.change_owners import owners  # most runs see no change

@@ -13,6 +13,7 @@ from gateway.core.errors import StorageError
 from gateway.core.point import Priority
 from gateway.core.probation import Probation
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_file import StateFile, as_json
 from gateway.disk.written_formats import is_on_probation
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.journal import Journal
@@ -33,10 +34,14 @@ class ConfirmedLimits:
 
     def __init__(self, journal: Journal, site: Site, file: AtomicFile, probation: Probation) -> None:
         self._journal: Final = journal
-        self._file: Final = file
+        self._file: Final = StateFile(
+            file,
+            as_json(_Stored),
+            consequence="a start on probation may delete history that these limits keep",
+        )
         self._probation: Final = probation
         self._at_start: Final = history_limits(site)
-        self._configured = self._in_force = self._saved = self._at_start
+        self._configured = self._in_force = self._previous = self._at_start
         self._apply(self._at_start)
         if site.journal.history is not None and site.journal.history.compact:
             journal.compact_history(self._at_start, is_allowed=self._may_compact)
@@ -45,16 +50,16 @@ class ConfirmedLimits:
     def load(self) -> None:
         """Read the previous run's limits. Call it before the journal is opened. Blocks."""
         try:
-            self._saved = self._file.read_json(_Stored, default=_Stored()).limits
+            self._previous = (self._file.load() or _Stored()).limits
         except StorageError as error:
             _log.warning("cannot read the previous limits of the history", extra={"reason": str(error)})
-            self._saved = _UNLIMITED
+            self._previous = _UNLIMITED
         if self._probation.is_active:
-            self._apply(self._at_start.at_least(self._saved))
+            self._apply(self._at_start.at_least(self._previous))
 
     def save(self) -> None:
         """Store the limits in force. Call it once the journal is open. Blocks."""
-        if self._in_force != self._saved:
+        if self._in_force != self._previous:
             self._write(self._in_force)
 
     def reload(self, site: Site) -> None:
@@ -78,7 +83,4 @@ class ConfirmedLimits:
             self._journal.retention.keeps_aggregates = bool(limits.aggregates_keep_ns)
 
     def _write(self, limits: HistoryLimits) -> None:
-        try:
-            self._file.write(msgspec.json.encode(_Stored(limits=limits)))
-        except StorageError as error:
-            _log.warning("cannot save the limits of the history", extra={"reason": str(error)})
+        self._file.save(_Stored(limits=limits))

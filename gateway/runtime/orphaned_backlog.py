@@ -7,11 +7,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from gateway.core.errors import StorageError
 from gateway.core.service import KeepsBacklog, Part, ServiceHealth
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_file import StateFile, as_json
 
 _log = logging.getLogger("gateway.journal")
 
@@ -25,15 +24,20 @@ class AbandonedBacklog(Part):
 
     def __init__(self, file: AtomicFile, journal: Path, services: Sequence[KeepsBacklog]) -> None:
         """Read the file. Blocks. `services` have not started yet."""
-        self._file: Final = file
+        self._file: Final = StateFile(
+            file,
+            as_json(dict[str, str]),
+            consequence="a start with another journal directory may not report this backlog",
+            empty={},
+        )
         self._journal: Final = str(journal.resolve())
-        self._stored: dict[str, str] = {}  # description of the backlog, by directory
+        stored: dict[str, str] = {}  # description of the backlog, by directory
         try:
-            self._stored = msgspec.json.decode(file.read() or b"{}", type=dict[str, str])
-        except (StorageError, msgspec.DecodeError) as error:
+            stored = self._file.load() or {}
+        except StorageError as error:
             _log.error("cannot read the backlog recorded at the last shutdown", extra={"reason": str(error)})
         self.elsewhere: Final[dict[str, str]] = {}
-        for directory, waiting in self._stored.items():
+        for directory, waiting in stored.items():
             if directory != self._journal and Path(directory).is_dir():
                 backlog = waiting.split(", ")
                 moved = {
@@ -55,9 +59,4 @@ class AbandonedBacklog(Part):
     def record(self, waiting: Sequence[str]) -> None:
         """Save a description of the current journal's backlog. Blocks."""
         backlogs = self.elsewhere | ({self._journal: ", ".join(waiting)} if waiting else {})
-        if backlogs == self._stored:
-            return
-        try:
-            self._file.write(msgspec.json.encode(backlogs))
-        except StorageError as error:
-            _log.warning("cannot record the journal's backlog", extra={"reason": str(error)})
+        self._file.save(backlogs)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -20,6 +20,7 @@ from gateway.config.site import Site
 from gateway.core.changes.change_plan import Description
 from gateway.core.clock import NS_PER_S
 from gateway.core.pair.duty import Duty, OutputGate
+from gateway.core.tasks import RunInThread
 from gateway.pipeline.plan.changes.changed_names import uplink_entries
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.status.verdicts import Verdict
@@ -29,20 +30,13 @@ _RELOAD: Final = "service/reload"
 _UNKNOWN: Final = ComponentSettings("")
 
 
-T = TypeVar("T")
-
-
-class _RunInThread(Protocol):
-    def __call__(self, work: Callable[[], T], /) -> Awaitable[T]: ...
-
-
 class Snapshots:
     """Takes snapshots of the gateway's state.
 
     Work that grows with the number of tags runs in a worker thread.
     """
 
-    def __init__(self, ports: Ports, *, is_settled: Callable[[], bool], run_in_thread: _RunInThread) -> None:
+    def __init__(self, ports: Ports, *, is_settled: Callable[[], bool], run_in_thread: RunInThread) -> None:
         """`is_settled` returns False during the start and during a reload."""
         self._ports: Final = ports
         self._status: Final = ports.host(Status)

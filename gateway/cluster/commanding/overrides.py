@@ -16,7 +16,6 @@ import logging
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
-from functools import partial
 from itertools import islice
 from typing import Final, Literal
 
@@ -31,6 +30,7 @@ from gateway.core.errors import StorageError
 from gateway.core.formatting import first_few
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_directory import FEATURES
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.commands.override_requests import OverrideRejectedError
 from gateway.pipeline.commands.overrides import ManualOverrides
@@ -284,37 +284,25 @@ class PendingReleases:
 
     def __init__(self, ports: Ports) -> None:
         self._ports: Final = ports
-        self._file: Final = AtomicFile(ports.filesystem, ports.state / FEATURES / "cluster" / "releases")
+        self._file: Final = StateFile(
+            AtomicFile(ports.filesystem, ports.state / FEATURES / "cluster" / "releases"),
+            as_json(_Contents),
+            consequence="released overrides may return after a restart",
+        )
         self._lock: Final = asyncio.Lock()
-        self._has_failed = False
         self.by_id: Final[dict[str, Release]] = {}
         try:
-            self.by_id.update(self._file.read_json(_Contents, default=_Contents()).releases)
+            self.by_id.update((self._file.load() or _Contents()).releases)
         except StorageError as error:
             _log.warning("released overrides may return", extra={"reason": str(error)})
-        self._saved = dict(self.by_id)
+        self._latest = dict(self.by_id)
 
     async def save(self) -> None:
         """Store `by_id` if it has changed."""
         async with self._lock:
             for identity in list(self.by_id)[:-RELEASES_MAX]:
                 del self.by_id[identity]
-            if (releases := dict(self.by_id)) == self._saved:
-                return
-            try:
-                await self._ports.run_in_thread(partial(self._write, releases))
-            except (StorageError, OSError) as error:
-                if not self._has_failed:
-                    _log.warning(
-                        "released overrides may return after a restart", extra={"reason": str(error)}
-                    )
-                self._has_failed = True
-            else:
-                self._saved, self._has_failed = releases, False
-
-    def _write(self, releases: dict[str, Release]) -> None:
-        folder = self._file.path.parent
-        for directory in (folder.parent, folder):
-            self._ports.filesystem.make_directory(directory)
-            self._ports.filesystem.sync_directory(directory.parent)
-        self._file.write(msgspec.json.encode(_Contents(releases=releases)))
+            if self.by_id != self._latest:
+                self._latest = dict(self.by_id)
+                self._file.stage(_Contents(releases=self._latest))
+                await self._ports.run_in_thread(self._file.flush)

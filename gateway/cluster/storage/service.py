@@ -173,9 +173,7 @@ class StorageAccess(Service[StorageSetup]):
         await self._run_in_thread(self._audit.close)
 
     async def _apply_settings(self, site: Site) -> None:
-        loaded: list[StorageSettings] = []
-        await self._run_in_thread(lambda: loaded.append(load_settings(site, self._socket)))
-        self._send(loaded[0])
+        self._send(await self._run_in_thread(lambda: load_settings(site, self._socket)))
 
     def each_second(self) -> None:
         """Send the end of the clock's grace period to the process once it is known."""

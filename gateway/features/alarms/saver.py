@@ -138,11 +138,11 @@ class AlarmSaver:
     async def _save_locked(self) -> None:
         self.is_saved = True  # later changes are included in the next save
         self._marked.clear()
-        saved, size = self._to_save(), [0]
+        saved, size = self._to_save(), 0
         # Changes that a blocked journal has not written are lost at a stop.
         is_publishing = self._events.layout is not None and (not self.is_stopped or self._is_blocked())
         try:
-            await self._run_in_thread(lambda: size.append(self._write(saved, is_publishing=is_publishing)))
+            size = await self._run_in_thread(partial(self._write, saved, is_publishing=is_publishing))
             self.error = ""
         except StorageError as error:
             self.is_saved = False
@@ -152,5 +152,5 @@ class AlarmSaver:
                     extra={"reason": str(error)},
                 )
             self.error = f"cannot save the alarm list: {error}"
-        pause_ns = max(SAVE_NS_MIN, size[-1] * SAVE_NS_PER_BYTE)
+        pause_ns = max(SAVE_NS_MIN, size * SAVE_NS_PER_BYTE)
         self._save_ns = self._clock.monotonic_ns() + pause_ns

@@ -374,9 +374,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
 
     async def history_since(self, since_ms: int) -> Sequence[AlarmChange]:
         """Return the history of alarms being raised and clearing since `since_ms`, oldest first."""
-        changes: list[AlarmChange] = []
-        await self._run_in_thread(lambda: changes.extend(self._history.read(since_ms)))
-        return changes
+        return await self._run_in_thread(lambda: list(self._history.read(since_ms)))
 
     def _to_save(self, proposed: Iterable[AlarmState] = ()) -> SavedAlarms:
         alarms = tuple(self._register.persistent_states(proposed))

@@ -20,6 +20,7 @@ from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import DOCUMENT_ROUTING, DOCUMENTS
+from gateway.disk.state_file import StateFile, as_json
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE
@@ -68,14 +69,22 @@ class Routed(msgspec.Struct, frozen=True, kw_only=True):
 
 def journal_to_import(filesystem: FileSystem, state: Path, journal: str) -> str:
     """Return the journal directory whose waiting documents this start imports, or an empty string. Blocks."""
-    history = _read(AtomicFile(filesystem, state / DOCUMENT_ROUTING))
+    history = _read(_routing_file(filesystem, state))
     routing = history.routing_to_import(journal, read_known_changes(filesystem, state))
     return "" if routing is None else routing.journal
 
 
-def _read(file: AtomicFile) -> RoutingHistory:
+def _routing_file(filesystem: FileSystem, state: Path) -> StateFile[RoutingHistory]:
+    return StateFile(
+        AtomicFile(filesystem, state / DOCUMENT_ROUTING),
+        as_json(RoutingHistory),
+        consequence="a rollback after a restart may not reroute documents",
+    )
+
+
+def _read(file: StateFile[RoutingHistory]) -> RoutingHistory:
     try:
-        return file.read_json(RoutingHistory, default=RoutingHistory())
+        return file.load() or RoutingHistory()
     except StorageError as error:
         _log.error("cannot read the document routing history", extra={"reason": str(error)})
         return RoutingHistory()
@@ -90,10 +99,9 @@ class DocumentRollback:
     def __init__(self, *, journal: Path, state: Path, filesystem: FileSystem, clock: Clock) -> None:
         self._journal: Final = journal
         self._clock: Final = clock
-        self._file: Final = AtomicFile(filesystem, state / DOCUMENT_ROUTING)
+        self._file: Final = _routing_file(filesystem, state)
         self._read_trials: Final = partial(read_known_changes, filesystem, state)
         self._history = RoutingHistory()
-        self._stored = self._history
         self.warnings: Final[dict[str, str]] = {}  # by the step that failed
 
     async def start(self, service: DocumentService, routed: Routed) -> None:
@@ -102,7 +110,7 @@ class DocumentRollback:
         Call this before any source or sender runs.
         """
         store, worker = service.require_open()
-        history = self._stored = await worker.run(partial(_read, self._file))
+        history = await worker.run(partial(_read, self._file))
         journal = str(await worker.run(self._journal.resolve))
         trials = await worker.run(self._read_trials)
         current = history.current or Routing(journal=journal, routes=routed.digests())
@@ -214,14 +222,7 @@ class DocumentRollback:
 
     async def _save(self, worker: Worker, history: RoutingHistory) -> None:
         self._history = history
-        if history == self._stored:
-            return
-        try:
-            await worker.run(partial(self._file.write, msgspec.json.encode(history)))
-        except StorageError as error:
-            _log.error("cannot save the document routing history", extra={"reason": str(error)})
-        else:
-            self._stored = history
+        await worker.run(partial(self._file.save, history))
 
 
 async def _undo_renames(service: DocumentService, step: RoutingStep) -> None:

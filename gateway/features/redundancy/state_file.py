@@ -11,6 +11,7 @@ import msgspec
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_directory import FEATURES
+from gateway.disk.state_file import StateFile, as_json
 from gateway.features.redundancy.ports import Pair
 
 _log = logging.getLogger("gateway.redundancy")
@@ -25,26 +26,34 @@ class _Envelope(msgspec.Struct, frozen=True):
     content: msgspec.Raw = msgspec.Raw(b"null")
 
 
-class StateFile(Generic[T]):
-    """One file. Sharing continues without it, so a failure to write is only reported in `error`."""
+class PairFile(Generic[T]):
+    """A state file that is valid only for the member that wrote it."""
 
     def __init__(self, pair: Pair, name: str, kind: type[T]) -> None:
-        self._filesystem: Final = pair.ports.filesystem
         path = pair.ports.state / FEATURES / "redundancy" / f"shared-{name.replace(' ', '-')}"
-        self._file: Final = AtomicFile(self._filesystem, path)
+        self._file: Final = StateFile(
+            AtomicFile(pair.ports.filesystem, path),
+            as_json(_Envelope),
+            consequence=f"a restart forgets what the pair has shared of its {name}",
+        )
         self._member: Final = pair.spec.member
         self._kind: Final = kind
         self._lock: Final = asyncio.Lock()
-        self._is_newer = False
-        self.error = ""
+        self.format_error = ""  # set if a newer release has written the file, which is then left alone
+
+    @property
+    def error(self) -> str:
+        """Why the latest content is not on disk, or an empty string."""
+        return self.format_error or self._file.error
 
     def read(self) -> T:
         """Return the content, or the default if it is unusable or from another member's backup. Blocks."""
         try:
-            stored = self._file.read_json(_Envelope, default=_Envelope(VERSION))
+            stored = self._file.load() or _Envelope(VERSION)
             if stored.version != VERSION:
-                self._is_newer = True
-                self.error = f"{self._file.path}: found format version {stored.version}, expected {VERSION}"
+                self.format_error = (
+                    f"{self._file.path}: found format version {stored.version}, expected {VERSION}"
+                )
             elif stored.member == self._member:
                 return msgspec.json.decode(stored.content, type=self._kind)
         except (StorageError, msgspec.DecodeError) as error:
@@ -54,17 +63,10 @@ class StateFile(Generic[T]):
 
     async def write(self, content: T) -> bool:
         """Replace the content durably, and return whether that succeeded."""
-        if self._is_newer:
+        if self.format_error:
             return False
-        try:
-            async with self._lock:
-                await asyncio.to_thread(self._write, content)
-            self.error = ""
-        except (StorageError, OSError) as error:
-            self.error = str(error)
-        return not self.error
+        async with self._lock:
+            return await asyncio.to_thread(self._write, content)
 
-    def _write(self, content: T) -> None:
-        self._filesystem.make_directory(self._file.path.parent)
-        envelope = _Envelope(VERSION, self._member, msgspec.Raw(msgspec.json.encode(content)))
-        self._file.write(msgspec.json.encode(envelope))
+    def _write(self, content: T) -> bool:
+        return self._file.save(_Envelope(VERSION, self._member, msgspec.Raw(msgspec.json.encode(content))))

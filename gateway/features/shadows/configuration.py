@@ -119,8 +119,7 @@ class SharedConfiguration:
         if not self._received and self._now_ms() < self._next_ms:
             return False
         self._next_ms = self._now_ms() + POLL_INTERVAL_MS
-        files: dict[str, str] = {}
-        await self._run_in_thread(lambda: files.update(self._secrets.report(self._confirmed_texts())))
+        files = await self._run_in_thread(lambda: self._secrets.report(self._confirmed_texts()))
         self._record_local_edits(files)
         received, self._received = self._received, []
         earlier = dict(self._desired_texts()) if received else {}
@@ -130,8 +129,7 @@ class SharedConfiguration:
         for name, text in earlier.items():
             if name in files and desired.get(name, text) != text:
                 self._superseded.setdefault(name, deque(maxlen=_REMEMBERED_VERSIONS)).append(text)
-        changed: dict[str, str] = {}
-        await self._run_in_thread(lambda: changed.update(self._secrets.changed_files(desired)))
+        changed = await self._run_in_thread(lambda: self._secrets.changed_files(desired))
         if (files, changed) != self._checked:
             self.faults = await self._validate_and_stage(changed)
             self._checked = files, changed
@@ -232,7 +230,7 @@ class SharedConfiguration:
         """
         file_errors = {name: reason for name, text in desired.items() if (reason := _check_file(name, text))}
         restored: dict[str, str] = {}
-        await self._run_in_thread(lambda: file_errors.update(self._secrets.restore(desired, into=restored)))
+        file_errors |= await self._run_in_thread(lambda: self._secrets.restore(desired, into=restored))
         errors: Sequence[str] = ()
         if desired and not file_errors:
             errors = await self._check(restored)

@@ -127,8 +127,7 @@ class SharedFolder:
 
         Raises `StorageError`.
         """
-        scanned: dict[str, _File] = {}
-        await self._run_in_thread(lambda: scanned.update(self._scan()))
+        scanned = await self._run_in_thread(self._scan)
         before = self.faults
         is_changed = self._record_local_edits(scanned)
         received, self._received = self._received, []

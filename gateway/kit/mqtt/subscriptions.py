@@ -18,6 +18,7 @@ import msgspec
 from gateway.aio.environment import current_environment
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_file import StateFile, as_json
 from gateway.kit.mqtt.wire.events import Subscribed, Unsubscribed
 from gateway.kit.mqtt.wire.packets import Subscription
 from gateway.kit.mqtt.wire.reasons import FAILURE, describe
@@ -76,14 +77,13 @@ class Subscriptions:
         self._link: Final = link
         self._session: Final = session
         self._key: Final = f"{broker} {session.client_id}"
-        self._file: AtomicFile | None = None
+        self._file: StateFile[_Stored] | None = None
         self._stored = _Stored()
         self._changed: Final = asyncio.Event()
         self._removed: set[str] = set()
         self._unsent: Final[deque[tuple[bool, list[str]]]] = deque()  # is it a SUBSCRIBE, and its filters
         self._pending: Final[dict[int, list[str]]] = {}
         self._at_qos_0: Final[list[str]] = []
-        self._file_error = ""
 
     @property
     def is_complete(self) -> bool:
@@ -100,13 +100,13 @@ class Subscriptions:
                 f"the broker granted only QoS 0 for {_some(self._at_qos_0)}: "
                 "messages are lost while the gateway is disconnected"
             )
-        if self._file_error:
-            yield self._file_error
 
     def set_state_dir(self, state: Path) -> None:
         """Set the gateway's state directory."""
-        self._file = AtomicFile(
-            current_environment().filesystem, state / "mqtt-sessions" / f"{self._link}.json"
+        self._file = StateFile(
+            AtomicFile(current_environment().filesystem, state / "mqtt-sessions" / f"{self._link}.json"),
+            as_json(_Stored),
+            consequence="removed topics may stay subscribed after a restart",
         )
 
     async def load(self) -> None:
@@ -114,7 +114,7 @@ class Subscriptions:
         if self._file is None:
             return
         try:
-            self._stored = await asyncio.to_thread(self._file.read_json, _Stored, default=_Stored())
+            self._stored = await asyncio.to_thread(self._file.load) or _Stored()
         except StorageError as error:
             _log.warning(
                 "cannot read the earlier subscriptions; removed topics stay subscribed",
@@ -201,20 +201,14 @@ class Subscriptions:
         stored = _Stored(self._key, tuple(sorted({*self.filters, *self._removed})), self.had_session)
         if file is None or stored == self._stored:
             return
-
-        def write() -> None:
-            file.path.parent.mkdir(parents=True, exist_ok=True)
-            file.write(msgspec.json.encode(stored))
-
-        writing = asyncio.ensure_future(asyncio.to_thread(write))
+        self._stored = stored
+        file.stage(stored)
+        writing = asyncio.ensure_future(asyncio.to_thread(file.flush))
         try:
             await asyncio.wait([writing])
         finally:
             await asyncio.wait([writing])  # after a reload, the next subscriber writes the same file
-            if (error := writing.exception()) is None:
-                self._stored, self._file_error = stored, ""
-            else:
-                self._file_error = f"cannot record the subscriptions: {error}"
+            writing.result()
 
 
 def _some(filters: Sequence[str]) -> str:

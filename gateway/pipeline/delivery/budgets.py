@@ -1,19 +1,14 @@
 """The data budgets of all uplinks.
 
 Usage is counted every second, saved every minute, and alarmed before it runs out.
-
-`BudgetFile`: persists the uplinks' data budget usage across restarts.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final
-
-import msgspec
 
 from gateway.config.keys.zones import load_zone
 from gateway.config.site import Site
@@ -24,6 +19,7 @@ from gateway.core.formatting import rfc3339, size
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.delivery.budget import ALARM_AT, BudgetMeter, BudgetUse
 from gateway.pipeline.delivery.throttling import ThrottlingLevel
 from gateway.pipeline.flow.outbox import Outbox
@@ -54,7 +50,11 @@ class Budgets:
     ) -> None:
         """`alarms()` returns None for a site without alarms."""
         self._clock: Final = clock
-        self._file: Final = BudgetFile(filesystem, state)
+        self._file: Final = StateFile(
+            AtomicFile(filesystem, state / FILE),
+            as_json(dict[str, BudgetUse]),
+            consequence="an uplink may exceed its data budget after a restart",
+        )
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
         self._alarms: Final = alarms
@@ -87,7 +87,7 @@ class Budgets:
 
     def _read(self) -> None:
         try:
-            self._saved = self._file.read()
+            self._saved = self._file.load() or {}
         except StorageError as error:
             self._saved = {}
             _log.error(
@@ -156,14 +156,8 @@ class Budgets:
     async def save(self) -> None:
         """Save the usage of all budgets. Also called at shutdown."""
         if self._meters:
-            as_now = {name: msgspec.structs.replace(use) for name, use in self._uses().items()}
-            await self._run_in_thread(partial(self._write, as_now))
-
-    def _write(self, uses: Mapping[str, BudgetUse]) -> None:
-        try:
-            self._file.write(uses)
-        except StorageError as error:
-            _log.error("cannot save the uplinks' budget usage", extra={"reason": str(error)})
+            self._file.stage(self._uses())
+            await self._run_in_thread(self._file.flush)
 
     # Reporting
 
@@ -205,18 +199,3 @@ def _waiting_bytes(box: Outbox) -> float:
 def _describe_usage(meter: BudgetMeter) -> str:
     share = meter.use.used / meter.limit
     return f"{share:.0%} of its budget of {size(meter.limit)}, until {rfc3339(meter.use.end_ns)[:10]}"
-
-
-class BudgetFile:
-    """The file that stores budget usage. Every method blocks."""
-
-    def __init__(self, filesystem: FileSystem, state: Path) -> None:
-        self._file: Final = AtomicFile(filesystem, state / FILE)
-
-    def read(self) -> dict[str, BudgetUse]:
-        """Return the usage by uplink key. Raises `StorageError` if the file is corrupt."""
-        return self._file.read_json(dict[str, BudgetUse], default={})
-
-    def write(self, uses: Mapping[str, BudgetUse]) -> None:
-        """Store the usage durably. Raises `StorageError`."""
-        self._file.write(msgspec.json.encode(uses))

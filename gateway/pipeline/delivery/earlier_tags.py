@@ -27,6 +27,7 @@ from gateway.core.point import Layout
 from gateway.core.samples import UNSTORED_SEQ_MIN
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.flow.renamed_layout import as_recorded, renamed_layout
 
 _log = logging.getLogger("gateway.rules")
@@ -55,17 +56,20 @@ class EarlierTags:
 
     def __init__(self, file: AtomicFile, worker: Worker) -> None:
         """Read the file. Blocks."""
-        self._file: Final = file
+        self._file: Final = StateFile(
+            file,
+            as_json(_Contents),
+            consequence="a restart may send waiting values of renamed tags under wrong names",
+        )
         self._worker: Final = worker
         self._site: Site | None = None
         self._stored: _Contents | None = None  # until the first configuration is applied
         self._successions: Final[dict[int, Succession]] = {}
         self._layouts: Final[dict[tuple[int, Layout, frozenset[str] | None], Layout]] = {}
-        self._has_failed = False
         self._saves = 0
         self._writing: Final = threading.Lock()
         try:
-            self._stored = file.read_json(_Contents, default=None)
+            self._stored = self._file.load()
         except StorageError as error:
             _log.error("cannot read which tags were renamed", extra={"reason": str(error)})
         self._periods = [] if self._stored is None else self._stored.periods
@@ -106,9 +110,9 @@ class EarlierTags:
         self._save(at_once=not _keeps_addresses(old, new))
 
     def prune(self, has_records: Callable[[Position], bool]) -> bool:
-        """Forget the configurations without records, or retry a failed write. Return whether it did."""
+        """Forget the configurations without records, and return whether there were any."""
         periods = [period for period in self._periods if has_records(period.until)]
-        is_due = len(periods) < len(self._periods) or self._has_failed
+        is_due = len(periods) < len(self._periods)
         if is_due:
             self._periods = periods
             self._save()
@@ -163,27 +167,19 @@ class EarlierTags:
         assert self._site is not None
         self._successions.clear()
         self._layouts.clear()
-        self._has_failed = False
         self._saves += 1
         write = partial(self._write, self._site, tuple(self._periods), self._saves)
         if self._is_used and at_once:
-            try:
-                write()
-            except StorageError as error:
-                self._on_error(error)
+            write()
         elif self._is_used:
-            self._worker.submit(write, done=lambda _: None, failed=self._on_error)
+            self._worker.run_soon(write)
 
     def _write(self, site: Site, periods: Iterable[_Period], number: int) -> None:
         outline = zlib.compress(encoded_outline(site), 1)
-        contents = msgspec.json.encode(_Contents(_VERSION, site.version, outline, list(periods)))
+        contents = _Contents(_VERSION, site.version, outline, list(periods))
         with self._writing:
             if number == self._saves:  # otherwise a later save replaces it, or already has
-                self._file.write(contents)
-
-    def _on_error(self, error: BaseException) -> None:
-        self._has_failed = True
-        _log.error("cannot store which tags were renamed", extra={"reason": str(error)})
+                self._file.save(contents)
 
 
 def _before_renames(outline: Outline) -> Outline:

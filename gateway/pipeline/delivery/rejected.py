@@ -15,7 +15,7 @@ from copy import copy
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from gateway.aio.environment import current_environment
 from gateway.core.bounded import Bound, Level
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("gateway.uplink")
 
-T = TypeVar("T")
 
 # Limit (MQTT): Rejected messages of one uplink that are not on disk yet.
 # Beyond: The uplink pauses until they are; values wait in the journal.
@@ -191,7 +190,7 @@ class RejectedMessages:
                 self._retries.close(topic)
                 if to is not None:
                     self._retries.topic(to, f"moved from {topic.text}")
-                step, retained, deleted = await self._call(
+                step, retained, deleted = await self._run_in_thread(
                     partial(self._file.remove, name, total - removed, to=to)
                 )
                 self._records.on_removed(deleted)
@@ -213,7 +212,7 @@ class RejectedMessages:
             async with self._lock:
                 assert self._file is not None
                 self._retries.close(topic)
-                messages = await self._call(partial(self._file.oldest, name, total - moved))
+                messages = await self._run_in_thread(partial(self._file.oldest, name, total - moved))
                 if not messages:
                     break
                 await target.adopt(messages, to, f"moved from the uplink {self._uplink}")
@@ -240,7 +239,9 @@ class RejectedMessages:
     async def peek(self, name: bytes) -> RejectedMessage | None:
         """Return the oldest stored message of a topic. Raises `StorageError`."""
         async with self._lock:
-            messages = [] if self._file is None else await self._call(partial(self._file.oldest, name, 1))
+            messages = (
+                [] if self._file is None else await self._run_in_thread(partial(self._file.oldest, name, 1))
+            )
         return messages[0] if messages else None
 
     async def delete_damaged(self) -> None:
@@ -345,15 +346,12 @@ class RejectedMessages:
         finally:
             self._is_working = False
 
-    async def _call(self, work: Callable[[], T]) -> T:
-        results: list[T] = []
-        await self._run_in_thread(lambda: results.append(work()))
-        return results[0]
-
     async def _open(self) -> RejectedFile:
         is_expected, self._is_first_open = self._is_first_open, False
-        file, (saved, elapsed_ns) = await self._call(partial(_open_file, self.path, is_expected=is_expected))
-        self._records.on_opened(await self._call(file.count_records))
+        file, (saved, elapsed_ns) = await self._run_in_thread(
+            partial(_open_file, self.path, is_expected=is_expected)
+        )
+        self._records.on_opened(await self._run_in_thread(file.count_records))
         self._replacements = file.replacements
         if file.replacements:  # its rules are unknown
             self._counts(self._uplink).drop(DropReason.DAMAGED, 0)
@@ -394,7 +392,7 @@ class RejectedMessages:
         self._retries.changed.clear()
         before = self.contents
         try:
-            self.contents = await self._call(partial(self._file.apply, changes))
+            self.contents = await self._run_in_thread(partial(self._file.apply, changes))
         except StorageError:
             self._retries.changed.update(topic.topic for topic in changes.topics)
             await self._read_without_saving(
@@ -431,7 +429,7 @@ class RejectedMessages:
         skipped = self._retries.loaded | {message.id for message in self._delivered}
         results: list[tuple[list[RejectedMessage], bool]] = [([], True) for _ in reads]
         if self._file is not None:
-            results = await self._call(partial(self._file.read, reads, skipped))
+            results = await self._run_in_thread(partial(self._file.read, reads, skipped))
         for read, closing, (messages, is_all) in zip(reads, closings, results, strict=True):
             unsaved = [new for new, _ in self._unsaved if new.topic == read.topic and new.id not in skipped]
             if read.is_probe and not messages:

@@ -9,8 +9,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -19,6 +17,7 @@ from gateway.core.quality import SUBSTITUTED
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.resettable_counters import Count, CounterBlock, ResettableCounters
 
@@ -40,12 +39,16 @@ class ServerEventLog:
         run_in_thread: RunInThread,
         launch: Launch,
     ) -> None:
-        self._file: Final = AtomicFile(filesystem, state / FILE)
+        self._file: Final = StateFile(
+            AtomicFile(filesystem, state / FILE),
+            as_json(dict[str, Count]),
+            consequence="resettable counters may be wrong after a restart",
+        )
         self._hub: Final = hub
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
-        self._saved: Mapping[str, Count] | None = None  # None until the file has been read
+        self._latest: Mapping[str, Count] | None = None  # the file's latest value; None until it is read
         self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
         self._lock: Final = asyncio.Lock()
 
@@ -56,20 +59,19 @@ class ServerEventLog:
         If the saved state is unreadable, each counter shows its device's value and is flagged as
         discontinuous.
         """
-        if self._saved is not None:
+        if self._latest is not None:
             return ResettableCounters(blocks, self._hub.resettable_counters.to_save())
-        self._saved = {}
+        self._latest = {}
         try:
-            body = self._file.read()
-            self._saved = {} if body is None else msgspec.json.decode(body, type=dict[str, Count])
-        except (StorageError, msgspec.MsgspecError) as error:
+            self._latest = self._file.load() or {}
+        except StorageError as error:
             facts = {"file": str(self._file.path), "reason": str(error)}
             _log.error(
                 "cannot read the saved counter resets: resettable counters show the devices' values again",
                 extra=facts,
             )
             return ResettableCounters(blocks, {}, unknown=Count(has_jumped=True))
-        return ResettableCounters(blocks, self._saved)
+        return ResettableCounters(blocks, self._latest)
 
     # Interface for servers
 
@@ -89,8 +91,8 @@ class ServerEventLog:
             frozen = {point: self._frozen_now(point, at_ns) for point in points}
             counts = counters.to_save(counters.with_frozen(frozen, clear=clear))
             identities = {counters.identities[point] for point in points}
-            await self._run_in_thread(partial(self._write, counts))
-            self._saved = counts
+            await self._run_in_thread(partial(self._file.save_or_raise, dict(counts)))
+            self._latest = counts
             counters = (
                 self._hub.resettable_counters
             )  # a reload may have replaced the object; the counts carry over
@@ -109,23 +111,17 @@ class ServerEventLog:
         is_due = now_ns >= self._next_ns
         if is_due:
             self._next_ns = now_ns + SAVE_EVERY_NS
-        if not self._lock.locked() and (_bases(counts) != _bases(self._saved or {}) or is_due):
+        if not self._lock.locked() and (_bases(counts) != _bases(self._latest or {}) or is_due):
             self._launch("save resettable counters", self.save())
 
     async def save(self) -> None:
-        """Save the current counter values, and log an error if that fails."""
+        """Save the current counter values if they have changed."""
         async with self._lock:
             counts = self._hub.resettable_counters.to_save()
-            if counts == self._saved:
-                return
-            try:
-                await self._run_in_thread(partial(self._write, counts))
-            except StorageError as error:
-                _log.error("cannot save the resettable counters", extra={"reason": str(error)})
-            self._saved = counts
-
-    def _write(self, counts: Mapping[str, Count]) -> None:
-        self._file.write(msgspec.json.encode(counts))
+            if counts != self._latest:
+                self._latest = counts
+                self._file.stage(dict(counts))
+                await self._run_in_thread(self._file.flush)
 
     def _frozen_now(self, point: str, at_ns: int) -> FrozenCounter:
         device, _, tag = point.partition("/")

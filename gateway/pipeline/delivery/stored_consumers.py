@@ -15,6 +15,7 @@ from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_file import FileCodec, StateFile, as_json
 from gateway.pipeline.delivery.assignment import Assignment, Holder, assign, free_key
 from gateway.pipeline.delivery.stored_rules import StoredRules
 from gateway.pipeline.plan.consumers import Consumer, consumers_of
@@ -42,18 +43,24 @@ class _Contents(msgspec.Struct, frozen=True):
     assignment: Assignment | None = None
 
 
+_CODEC: Final = FileCodec[_Contents](
+    partial(msgspec.json.encode, order="deterministic"), as_json(_Contents).decode
+)
+
+
 class StoredConsumers:
     """The current `Assignment`, and its file."""
 
     def __init__(self, file: AtomicFile, worker: Worker) -> None:
         """Read the file. Blocks."""
-        self._file: Final = file
+        self._file: Final = StateFile(
+            file, _CODEC, consequence="a restart may not find the backlog of a renamed uplink"
+        )
         self._worker: Final = worker
         self._contents = _Contents()
-        self._has_failed = False
         self._labels: dict[str, str] = {}  # of the configured streams
         try:
-            self._contents = file.read_json(_Contents, default=self._contents)
+            self._contents = self._file.load() or self._contents
         except StorageError as error:
             _log.error("cannot read which uplinks were renamed", extra={"reason": str(error)})
         self.assignment = self._contents.assignment or Assignment()
@@ -113,14 +120,10 @@ class StoredConsumers:
                     },
                 )
         contents = replace(self._contents, senders=senders, assignment=assignment)
-        if assignment.holders and (contents != self._contents or self._has_failed):
-            self._contents, self._has_failed = contents, False
-            write = partial(self._file.write, msgspec.json.encode(contents, order="deterministic"))
-            self._worker.submit(write, done=lambda _: None, failed=self._on_error)
-
-    def _on_error(self, error: BaseException) -> None:
-        self._has_failed = True  # retry at the next reload
-        _log.error("cannot store which uplinks were renamed", extra={"reason": str(error)})
+        if assignment.holders and contents != self._contents:
+            self._contents = contents
+            self._file.stage(contents)
+            self._worker.run_soon(self._file.flush)
 
 
 def _derive(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
-from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -16,6 +15,7 @@ from gateway.config.site import PublishRule, Site
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.plan.subscriptions import batching_uplinks
 
 _log = logging.getLogger("gateway.rules")
@@ -49,15 +49,17 @@ class StoredRules:
 
     def __init__(self, file: AtomicFile, worker: Worker) -> None:
         """Read the file. Blocks."""
-        self._file: Final = file
+        self._file: Final = StateFile(
+            file,
+            as_json(dict[str, _StoredRule]),
+            consequence="the backlog of a removed rule may be undeliverable after a restart",
+            empty={},
+        )
         self._worker: Final = worker
         self._rules: dict[str, _StoredRule] = {}
-        self._written = b"{}"
         try:
-            self._written = file.read() or self._written
-            self._rules = msgspec.json.decode(self._written, type=dict[str, _StoredRule])
-        except (StorageError, msgspec.DecodeError) as error:
-            self._written = b""
+            self._rules = self._file.load() or {}
+        except StorageError as error:
             _log.error("cannot read the previous publish rules", extra={"reason": str(error)})
 
     def update(
@@ -80,9 +82,8 @@ class StoredRules:
                 successor = successors.get(name, "")
                 rules[name] = msgspec.structs.replace(stored, until=until, successor=successor)
         self._rules = rules
-        if (data := msgspec.json.encode(rules)) != self._written:
-            self._written = data
-            self._worker.submit(partial(self._file.write, data), done=lambda _: None, failed=self._on_error)
+        self._file.stage(rules)
+        self._worker.run_soon(self._file.flush)
 
     def configured(self) -> set[str]:
         """Return the streams of the configuration that was stored last."""
@@ -113,10 +114,6 @@ class StoredRules:
         buffer = _with_values(model.buffer, stored.buffer)
         model = model.model_copy(update={"buffer": buffer, "on_slow_line": "wait" if stored.waits else None})
         return PublishRule(index=stored.index, uplink=uplink, model=model, qos=stored.qos, path=("publish",))
-
-    def _on_error(self, error: BaseException) -> None:
-        self._written = b""  # retry at the next reload
-        _log.error("cannot store the publish rules", extra={"reason": str(error)})
 
 
 def _values_of(model: Model) -> dict[str, Any]:

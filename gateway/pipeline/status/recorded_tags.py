@@ -25,6 +25,7 @@ from gateway.core.point import Layout, Point
 from gateway.core.values.scale import Scale
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.plan.calculated.signatures import Signatures, digest
 from gateway.pipeline.translate.stored_units import convert_stored
 from gateway.pipeline.views.history_names import HistoryNames
@@ -291,13 +292,16 @@ class RecordedTags:
     """The file with the tags. Every method blocks."""
 
     def __init__(self, filesystem: FileSystem, journal: Path) -> None:
-        self._file: Final = AtomicFile(filesystem, journal / FILE)
-        self._unsaved: _Stored | None = None
+        self._file: Final = StateFile(
+            AtomicFile(filesystem, journal / FILE),
+            as_json(_Stored),
+            consequence="a restart may misdate the renames and changed units in the history",
+        )
         self._previous: ConfiguredTags | None = None
 
     def names(self) -> HistoryNames | None:
         """Return the names of the last active configuration, if they are stored. Raises `StorageError`."""
-        stored = self._file.read_json(_Stored, default=_Stored())
+        stored = self._file.load() or _Stored()
         if not stored.digest:
             return None
         devices = stored.decoded_tags().outline().devices
@@ -310,7 +314,7 @@ class RecordedTags:
     def update(self, tags: ConfiguredTags, now_ns: int, *, may_create: bool) -> Lineage:
         """Record the active configuration, and return the lineage. Disk errors are logged."""
         try:
-            stored = self._unsaved or self._file.read_json(_Stored, default=_Stored())
+            stored = self._file.load() or _Stored()
         except StorageError as error:
             _log.warning("cannot read the earlier names of recorded tags", extra={"reason": str(error)})
             stored, may_create = _Stored(), True
@@ -322,11 +326,6 @@ class RecordedTags:
             encoded = msgspec.Raw(msgspec.json.encode(new))
             if stored.digest and encoded != stored.tags:
                 lineage = _lineage_after(lineage, old, new, calculations, now_ns)
-            stored = self._unsaved = _Stored(digest=tags.digest, tags=encoded, lineage=lineage)
-        if self._unsaved is not None:
-            try:
-                self._file.write(msgspec.json.encode(stored))
-                self._unsaved = None
-            except StorageError as error:
-                _log.warning("cannot save the names of recorded tags", extra={"reason": str(error)})
+            stored = _Stored(digest=tags.digest, tags=encoded, lineage=lineage)
+            self._file.save(stored)
         return stored.lineage

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -25,7 +25,7 @@ from gateway.config.site import Site
 from gateway.core.driver import DiscoveredDevice, DiscoveryDeferredError
 from gateway.core.errors import ConfigError
 from gateway.core.formatting import first_few
-from gateway.core.tasks import Launch
+from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
 
@@ -46,7 +46,7 @@ class DiscoveryPorts(msgspec.Struct, frozen=True, kw_only=True):
     filesystem: FileSystem
     launch: Launch
     lock: asyncio.Lock
-    run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]]
+    run_in_thread: RunInThread
     site: Callable[[], Site]
     is_as_loaded: Callable[[], bool]
     try_out: Callable[[Mapping[str, bytes]], Site]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Final, Protocol, TypeVar
 from urllib.parse import urlsplit
 
@@ -137,16 +138,8 @@ class PostingSink(Sink[T]):
         return NotReadyError(f"{reason}: {_ADVICE[status]}" if status in _ADVICE else reason)
 
     async def _compress(self, body: bytes) -> bytes:
-        results: list[bytes] = []
-
-        def compress() -> None:
-            results.append(zlib.compress(body, level=4, wbits=_GZIP_WINDOW_BITS))
-
-        if len(body) <= _INLINE_GZIP_BYTES_MAX:
-            compress()
-        else:
-            await self._run_in_thread(compress)
-        return results[0]
+        compress = partial(zlib.compress, body, level=4, wbits=_GZIP_WINDOW_BITS)
+        return compress() if len(body) <= _INLINE_GZIP_BYTES_MAX else await self._run_in_thread(compress)
 
 
 def _redirect_origin(response: HttpResponse) -> str:

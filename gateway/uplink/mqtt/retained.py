@@ -15,6 +15,7 @@ from gateway.core.errors import LinkError, StorageError
 from gateway.core.point import Layout
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_directory import RETAINED
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.flow.uplink import Routes, UplinkFeed, UplinkPorts
 from gateway.pipeline.plan.receivers import receiver_of
 from gateway.pipeline.plan.rules import RuleCompiler
@@ -40,7 +41,11 @@ class RetainedTopics:
         self.since = (0, 0)  # the records up to this position may have topics of an earlier configuration
         self._uplink: Final = uplink
         self._ports: Final = ports
-        self._file: Final = AtomicFile(ports.filesystem, ports.state / RETAINED / (ports.key or uplink))
+        self._file: Final = StateFile(
+            AtomicFile(ports.filesystem, ports.state / RETAINED / (ports.key or uplink)),
+            as_json(_Contents),
+            consequence="topics of removed tags may stay retained after a restart",
+        )
         self._feed: UplinkFeed
         self._current: set[bytes] | None = None  # built on demand
         self._stale: set[bytes] | None = None  # None until the file was compared with the configuration
@@ -92,11 +97,11 @@ class RetainedTopics:
 
     async def _synchronise(self, cleared: set[bytes]) -> None:
         """Update the file, and find the stale topics in it."""
-        feed, stale = self._feed, set[bytes]()
+        feed = self._feed
         brokers = {name: receiver_of(spec.model).digest for name, spec in feed.site.uplinks.items()}
         broker = brokers.pop(self._uplink)
-        await self._ports.run_in_thread(
-            partial(self._update_file, broker, self._configured(), cleared, stale)
+        stale = await self._ports.run_in_thread(
+            partial(self._update_file, broker, self._configured(), cleared)
         )
         if feed is not self._feed:
             return
@@ -105,28 +110,22 @@ class RetainedTopics:
                 stale -= retained_topics(feed.site, feed.layouts, name)
         self._stale = stale
 
-    def _update_file(self, broker: str, current: set[bytes], cleared: set[bytes], stale: set[bytes]) -> None:
-        """Add `current` to the file and remove `cleared`. Put its other topics into `stale`. Blocks."""
+    def _update_file(self, broker: str, current: set[bytes], cleared: set[bytes]) -> set[bytes]:
+        """Add `current` to the file and remove `cleared`. Return its other topics. Blocks."""
         contents = _Contents()
         try:
-            contents = self._file.read_json(_Contents, default=contents)
+            contents = self._file.load() or contents
         except StorageError as error:
             _log.error(
                 "cannot read the retained topics", extra={"uplink": self._uplink, "reason": str(error)}
             )
         packed = contents.topics.get(broker)
         stored = set(zlib.decompress(packed).split(_SEPARATOR)) - {b""} if packed else set()
-        stale.update(stored - current - cleared)
-        if (topics := current | stale) == stored:
-            return
-        contents.topics[broker] = zlib.compress(_SEPARATOR.join(sorted(topics)), 1)
-        try:
-            self._ports.filesystem.make_directory(self._file.path.parent)
-            self._file.write(msgspec.json.encode(contents))
-        except (OSError, StorageError) as error:
-            _log.error(
-                "cannot store the retained topics", extra={"uplink": self._uplink, "reason": str(error)}
-            )
+        stale = stored - current - cleared
+        if (topics := current | stale) != stored:
+            contents.topics[broker] = zlib.compress(_SEPARATOR.join(sorted(topics)), 1)
+            self._file.save(contents)
+        return stale
 
     def _configured(self) -> set[bytes]:
         feed = self._feed

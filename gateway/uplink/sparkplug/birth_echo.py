@@ -11,13 +11,12 @@ import logging
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_file import StateFile, as_json
 from gateway.kit.sparkplug.wire.topics import Address, MessageType
 from gateway.uplink.sparkplug.echo import NO_ECHO, TIMEOUT_NS, Echoes
 
@@ -33,50 +32,37 @@ class EchoHistory:
     def __init__(
         self, path: Path, *, filesystem: FileSystem, run_in_thread: RunInThread, launch: Launch
     ) -> None:
-        self._file: Final = AtomicFile(filesystem, path.with_name(f"{path.name}.echoed"))
-        self._filesystem: Final = filesystem
+        self._file: Final = StateFile(
+            AtomicFile(filesystem, path.with_name(f"{path.name}.echoed")),
+            as_json(list[str]),
+            consequence="a restart forgets which brokers echo Sparkplug births",
+        )
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
         self._brokers: frozenset[str] = frozenset()
-        self._saved: frozenset[str] = frozenset()
-        self._is_saving = False
 
     def __contains__(self, broker: str) -> bool:
         return broker in self._brokers
 
     async def load(self) -> None:
         """Load the history from its file. A corrupt file counts as empty."""
-
-        def read() -> None:
-            self._saved = frozenset(self._file.read_json(list[str], default=[]))
-
         try:
-            await self._run_in_thread(read)
+            stored = await self._run_in_thread(self._file.load)
         except StorageError as error:
             _log.error("cannot read which brokers echo Sparkplug births", extra={"reason": str(error)})
-        self._brokers |= self._saved
+        else:
+            self._brokers |= frozenset(stored or ())
 
     def record(self, broker: str, *, has_echoed: bool) -> None:
-        """Record the behaviour of a broker. A failed write is retried at the next call."""
-        self._brokers = self._brokers | {broker} if has_echoed else self._brokers - {broker}
-        if self._brokers != self._saved and not self._is_saving:
-            self._is_saving = True
-            self._launch("sparkplug-save-echoes", self._save())
+        """Record the behaviour of a broker."""
+        brokers = self._brokers | {broker} if has_echoed else self._brokers - {broker}
+        if brokers != self._brokers:
+            self._brokers = brokers
+            self._file.stage(sorted(brokers))
+            self._launch("sparkplug-save-echoes", self._flush())
 
-    async def _save(self) -> None:
-        def write() -> None:
-            brokers = self._brokers
-            self._filesystem.make_directory(self._file.path.parent)
-            self._file.write(msgspec.json.encode(sorted(brokers)))
-            self._saved = brokers
-
-        try:
-            while self._brokers != self._saved:
-                await self._run_in_thread(write)
-        except (StorageError, OSError) as error:
-            _log.error("cannot save which brokers echo Sparkplug births", extra={"reason": str(error)})
-        finally:
-            self._is_saving = False
+    async def _flush(self) -> None:
+        await self._run_in_thread(self._file.flush)
 
 
 class BirthEchoes(Echoes):

@@ -17,6 +17,7 @@ from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Entry as DiskRecord
+from gateway.disk.state_file import AS_BYTES, StateFile, as_json
 from gateway.pipeline.flow.outbox import Position
 from gateway.pipeline.flow.renamed_layout import as_recorded
 from gateway.pipeline.journal.codec import LAYOUT_ID_BYTES, decode_batch, encode_batch
@@ -54,17 +55,23 @@ class DeadDeviceStore:
     ) -> None:
         """`on_lost()` is called if the saved records cannot be read."""
         self._on_lost = on_lost
-        self._filesystem = filesystem
         self._run_in_thread = run_in_thread
         self._launch = launch
-        self._deaths_file = AtomicFile(filesystem, path.with_name(f"{path.name}.dead"))
-        self._records_file = AtomicFile(filesystem, path.with_name(f"{path.name}.deferred"))
-        self._deaths: Deaths = {}  # last saved state
+        self._deaths_file = StateFile(
+            AtomicFile(filesystem, path.with_name(f"{path.name}.dead")),
+            as_json(dict[str, Position]),
+            consequence="a restart forgets which Sparkplug devices are dead",
+        )
+        self._records_file = StateFile(
+            AtomicFile(filesystem, path.with_name(f"{path.name}.deferred")),
+            AS_BYTES,
+            consequence="the journal keeps the deferred values of dead Sparkplug devices",
+        )
+        self._deaths: Deaths = {}  # the file's latest value
         self._version = 0  # version of the saved records
         self._due_ns = 0  # earliest time to write the records again
         self._is_loaded = False
         self._is_saving = False
-        self._has_failed = False
 
     async def load(self) -> tuple[Deaths, list[tuple[Key, Batch]]]:
         """Return what was saved before the start. Later calls return nothing."""
@@ -76,15 +83,16 @@ class DeadDeviceStore:
 
         def read() -> None:
             nonlocal is_lost
+            self._records_file.discard_unsaved()  # the journal releases whatever is loaded here
             try:
-                records.extend(decode_records(self._records_file.read()))
+                records.extend(decode_records(self._records_file.load()))
             except (StorageError, msgspec.MsgspecError, ValueError) as error:
                 is_lost = True
                 _log.error(
                     "the deferred values of dead Sparkplug devices are lost", extra=_log_context(error)
                 )
             try:
-                self._deaths = self._deaths_file.read_json(dict[str, Position], default={})
+                self._deaths = self._deaths_file.load() or {}
             except StorageError as error:
                 _log.error("cannot read which Sparkplug devices are dead", extra=_log_context(error))
 
@@ -107,27 +115,20 @@ class DeadDeviceStore:
             (self._version, None) if deferred is None else (deferred.version, deferred.records())
         )
 
-        def write() -> None:
-            self._filesystem.make_directory(self._deaths_file.path.parent)
-            if deaths != self._deaths:
-                self._deaths_file.write(msgspec.json.encode(deaths))
-                self._deaths = deaths
-            if records is not None:
-                body = encode_records(records)
-                self._due_ns = now_ns + min(len(body) // WRITE_BYTES_PER_S, WRITE_PAUSE_MAX_S) * NS_PER_S
-                self._records_file.write(body)
+        def write() -> bool:
+            if not self._deaths_file.flush() or records is None:
+                return False
+            body = encode_records(records)
+            self._due_ns = now_ns + min(len(body) // WRITE_BYTES_PER_S, WRITE_PAUSE_MAX_S) * NS_PER_S
+            return self._records_file.save(body)
 
         try:
-            await self._run_in_thread(write)
-        except (StorageError, OSError) as error:
-            if not self._has_failed:
-                _log.error(
-                    "cannot save the state of dead Sparkplug devices; retrying", extra=_log_context(error)
-                )
-            self._has_failed = True
-        else:
-            self._version, self._has_failed = version, False
-            if deferred is not None and records is not None:
+            if deaths != self._deaths:
+                self._deaths = deaths
+                self._deaths_file.stage(deaths)
+            are_records_saved = await self._run_in_thread(write)
+            if are_records_saved and deferred is not None and records is not None:
+                self._version = version
                 deferred.on_saved(records)
         finally:
             self._is_saving = False

@@ -131,10 +131,11 @@ class SyncRig:
         self.sent.append(msgspec.json.decode(payload))
         return None
 
-    async def _run(self, work: Callable[[], None]) -> None:
-        work()
+    async def _run(self, work: Callable[[], object]) -> object:
+        result = work()
         if self.thread_delay_s:
             await asyncio.sleep(self.thread_delay_s)
+        return result
 
     def _launch(self, _name: str, work: Coroutine[Any, Any, None]) -> None:
         self.tasks.add(asyncio.get_running_loop().create_task(work))

@@ -254,11 +254,11 @@ async def test_reports_what_the_broker_does_not_grant(keys, warning, caplog):
 
 
 @virtual
-async def test_unusable_state_directory_is_reported_and_does_not_stop_the_link(tmp_path):
+async def test_unusable_state_directory_is_reported_and_does_not_stop_the_link(tmp_path, caplog):
     (tmp_path / "mqtt-sessions").write_text("not a directory")
     async with ScriptedBroker() as broker, Driver(broker.port, state=tmp_path) as driver:
         assert driver.report().is_up
-        assert "cannot record the subscriptions" in driver.report().warning
+        assert "cannot save a state file" in caplog.text
 
 
 LEVELS = st.lists(st.sampled_from(["a", "$b", "+", ""]), min_size=1, max_size=3)

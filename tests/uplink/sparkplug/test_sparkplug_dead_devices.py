@@ -11,6 +11,7 @@ import pytest
 
 from gateway.core.quality import BAD, PARTIAL, STALE, UNCERTAIN
 from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.unsaved_files import UnsavedFiles
 from gateway.kit.mqtt.wire.packets import Pingresp
 from gateway.uplink.sparkplug import deferred
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
@@ -144,6 +145,24 @@ def test_the_journal_keeps_values_that_cannot_be_saved(
 
     run(main())
     assert caplog.text.count("cannot save") == 1
+
+
+def test_a_reload_does_not_take_unsaved_values_for_saved(tmp_path: Path) -> None:
+    async def main() -> None:
+        (tmp_path / "sparkplug" / "u.deferred.new").mkdir(parents=True)
+        async with running_uplink(tmp_path) as stage:
+            await kill_pump(stage)
+            await after(stage, 10)
+        async with running_uplink(tmp_path) as stage:
+            stage.plant.gone.add("pump")
+            stage.connect()
+            stage.outbox.put(1, text="stale", quality=UNCERTAIN | STALE)
+            stage.send()
+            await after(stage, 10)
+            assert stage.outbox.acknowledged == []
+
+    with UnsavedFiles().collecting():
+        run(main())
 
 
 def test_a_connection_that_opens_without_a_response_causes_no_birth(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from gateway.config.site import Site
 from gateway.config.values import duration_text
 from gateway.core.alarms import AlarmPriority, Alarms, AlarmState, Fault, FaultSources, ReportedAlarms
 from gateway.core.bounded import Bound, Level
-from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, GatewayError, StorageError
 from gateway.core.health.components import Component
 from gateway.core.pair.duty import Duty, Output, OutputGate
@@ -27,6 +27,7 @@ from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_file import StateFile, as_json
 from gateway.features.alarms.notifications.config import NotifySpec
 from gateway.features.alarms.notifications.coverage import Coverage, coverage_of
 from gateway.features.alarms.notifications.delivery import Courier, Message, describe_subscription
@@ -74,7 +75,11 @@ class Notifications(Service[Site]):
         self._alarms: Final = alarms
         self._clock: Final = clock
         self._launch: Final = launch
-        self._file: Final = AtomicFile(filesystem, state / FILE)
+        self._file: Final = StateFile(
+            AtomicFile(filesystem, state / FILE),
+            as_json(dict[str, SavedLedger]),
+            consequence="a restart may lose or repeat notifications",
+        )
         self._worker: Final = Worker("notify")
         self._recipients: dict[str, RecipientState] = {}
         self._unsubscribe: Callable[[], None] = lambda: None
@@ -84,7 +89,6 @@ class Notifications(Service[Site]):
         self._reported: dict[str, str] = {}  # the text of each recipient's `failing` alarm
         self._is_saving = False
         self._save_ns = 0  # earliest time of the next save
-        self._save_error = ""
 
     # Life cycle
 
@@ -141,7 +145,7 @@ class Notifications(Service[Site]):
 
     def _read(self) -> dict[str, SavedLedger]:
         try:
-            return self._file.read_json(dict[str, SavedLedger], default={})
+            return self._file.load() or {}
         except StorageError as error:
             _log.error(
                 "cannot load saved notifications: undelivered ones are lost", extra={"reason": str(error)}
@@ -150,25 +154,19 @@ class Notifications(Service[Site]):
 
     def _is_unsaved(self) -> bool:
         ledgers = (ledger for recipient in self._recipients.values() for ledger in recipient.ledgers)
-        return bool(self._save_error) or any(ledger.has_changed for ledger in ledgers)
+        return any(ledger.has_changed for ledger in ledgers)
 
     async def _save(self) -> None:
         now = self._now()
-        data = msgspec.json.encode(
+        size = self._file.stage(
             {name: recipient.to_saved(now) for name, recipient in self._recipients.items()}
         )
         for recipient in self._recipients.values():
             for ledger in recipient.ledgers:
                 ledger.has_changed = False
-        self._save_ns = now.monotonic_ns + len(data) * SAVE_NS_PER_BYTE
+        self._save_ns = now.monotonic_ns + size * SAVE_NS_PER_BYTE
         try:
-            await self._worker.run(lambda: self._file.write(data))
-            self._save_error = ""
-        except StorageError as error:
-            if not self._save_error:
-                _log.error("cannot save notifications", extra={"reason": str(error)})
-            self._save_error = f"cannot save undelivered notifications: {error}"
-            self._save_ns += 10 * NS_PER_S
+            await self._worker.run(self._file.flush)
         finally:
             self._is_saving = False
 
@@ -341,8 +339,8 @@ class Notifications(Service[Site]):
             yield msgspec.structs.replace(component, pending=0) if self._is_standby else component
 
     def health(self) -> ServiceHealth:
-        """Warn about recipients that cannot be reached, and about a failure to save."""
-        texts = (*(recipient.failure_text for recipient in self._recipients.values()), self._save_error)
+        """Warn about recipients that cannot be reached."""
+        texts = (recipient.failure_text for recipient in self._recipients.values())
         return ServiceHealth(warnings=tuple(filter(None, texts)))
 
 

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 from functools import partial
 from typing import Final
 
 from gateway.core.clock import Clock
-from gateway.core.errors import StorageError
 from gateway.disk.record import Position
 from gateway.features.documents.records import LANE
 from gateway.features.documents.storage.references import References
@@ -102,7 +100,7 @@ class SpoolCleaner:
         """Delete objects once the cursors are durable: after a power cut, an older cursor would still need
         them.
         """
-        self._journal.run_soon(LANE, partial(try_to_write, partial(self._references.write, data)))
+        self._journal.run_soon(LANE, partial(self._references.write, data))
         for digest in due:
             self._journal.run_soon(LANE, partial(self._remove, digest))
 
@@ -121,12 +119,4 @@ class SpoolCleaner:
         Call this just before the journal is closed.
         """
         write = partial(self._references.write, self._references.save(self._journal.end(LANE)))
-        self._journal.save_cursors(LANE).on_commit(partial(try_to_write, write))
-
-
-def try_to_write(write: Callable[[], None]) -> None:
-    """Write a small file that can be rebuilt from the journal. A failure is only logged."""
-    try:
-        write()
-    except StorageError as error:
-        _log.warning("cannot write a document list", extra={"reason": str(error)})
+        self._journal.save_cursors(LANE).on_commit(write)

@@ -12,7 +12,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import DOCUMENTS
 from gateway.features.documents.records import StoredDocument, from_record
-from gateway.features.documents.storage.hold_reasons import read_hold_reasons
+from gateway.features.documents.storage.hold_reasons import hold_reasons_file
 from gateway.features.documents.storage.queue_set import HELD
 from gateway.features.documents.storage.spool import Spool
 from gateway.features.documents.storage.store import SPOOL
@@ -62,7 +62,9 @@ class DocumentsView:
                 view = views.setdefault(name, QueueView(name))
                 view.waiting += 1
                 view.waiting_bytes += stored.document.size_bytes
-        for name, reason in read_hold_reasons(self._directory / HELD, self._filesystem).items():
+        for name, reason in (
+            hold_reasons_file(self._directory / HELD, self._filesystem).load() or {}
+        ).items():
             views.setdefault(name, QueueView(name)).held = reason
         return [views[name] for name in sorted(views)]
 

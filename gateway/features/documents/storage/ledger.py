@@ -24,6 +24,7 @@ from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
+from gateway.disk.state_file import StateFile, as_json
 from gateway.features.documents.records import LANE, REFUSED, StoredDocument
 from gateway.features.documents.storage.repetitions import RECENT_MAX
 from gateway.pipeline.journal.journal import Journal
@@ -106,13 +107,16 @@ class MissedLedger:
         self.is_used = False  # a site that never had an optional destination needs no checkpoint
         self.expired: Final[Counter[str]] = Counter()  # missed and no longer stored, until dismissed
         self.saved_upto: Position = (0, 0)
-        self._file: Final = AtomicFile(filesystem, path)
+        self._file: Final = StateFile(
+            AtomicFile(filesystem, path),
+            as_json(_Checkpoint),
+            consequence="the list of missed documents may be outdated after a restart",
+        )
         self._journal: Final = journal
         self._clock: Final = clock
         self._ids: Final[dict[str, IdSet]] = {}
         self._recent: Final[dict[tuple[str, str], Position]] = {}  # (destination, digest) → ID
         self._is_changed = False
-        self._has_failed = False  # the last write failed; set on the journal's thread
         self._saved_ns = 0  # monotonic
 
     def load(self, end: Position) -> None:
@@ -121,7 +125,7 @@ class MissedLedger:
         Afterwards, even after an error, call `apply` with each record after `saved_upto`.
         """
         try:
-            saved = self._file.read_json(_Checkpoint, default=_Checkpoint())
+            saved = self._file.load() or _Checkpoint()
         except StorageError:
             self.is_used = self._is_changed = True
             raise
@@ -200,7 +204,7 @@ class MissedLedger:
         deleted_upto = self._journal.segments(LANE)[0].after
         for name, ids in self._ids.items():
             self.add_expired(name, ids.discard_upto(deleted_upto))
-        is_stale = self._has_failed or self._journal.end(LANE) != self.saved_upto
+        is_stale = self._journal.end(LANE) != self.saved_upto
         if self._is_changed or (is_stale and self._clock.monotonic_ns() - self._saved_ns >= _SAVE_NS):
             self.save()
 
@@ -216,20 +220,13 @@ class MissedLedger:
         if self.is_used:
             self._write(self._checkpoint(), lambda _error: None)
 
-    def _checkpoint(self) -> bytes:
+    def _checkpoint(self) -> _Checkpoint:
         self._is_changed = False
         self.saved_upto, self._saved_ns = self._journal.end(LANE), self._clock.monotonic_ns()
         missed = {name: ids.blocks() for name, ids in self._ids.items() if ids}
-        return msgspec.json.encode(_Checkpoint(upto=self.saved_upto, missed=missed, expired={**self.expired}))
+        return _Checkpoint(upto=self.saved_upto, missed=missed, expired={**self.expired})
 
-    def _write(self, data: bytes, then: Callable[[StorageError | None], object]) -> None:
-        try:
-            self._file.write(data)
-        except StorageError as error:
-            if not self._has_failed:
-                _log.warning("cannot save the list of missed documents", extra={"reason": str(error)})
-            self._has_failed = True
-            then(error)
-        else:
-            self._has_failed = False
-            then(None)
+    def _write(self, checkpoint: _Checkpoint, then: Callable[[StorageError | None], object]) -> None:
+        self._file.save(checkpoint)
+        error = self._file.error
+        then(StorageError(error) if error else None)

@@ -18,8 +18,7 @@ from gateway.features.documents.records import (
     check_name,
     stream_name,
 )
-from gateway.features.documents.storage.cleaner import try_to_write
-from gateway.features.documents.storage.hold_reasons import read_hold_reasons, write_hold_reasons
+from gateway.features.documents.storage.hold_reasons import hold_reasons_file
 from gateway.features.documents.storage.queue import DocumentQueue
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.journal import Journal
@@ -43,15 +42,14 @@ class QueueSet(dict[str, DocumentQueue]):
     def __init__(self, journal: Journal, directory: Path, filesystem: FileSystem) -> None:
         super().__init__()
         self._journal: Final = journal
-        self._hold_file: Final = directory / HELD
-        self._filesystem: Final = filesystem
+        self._hold_file: Final = hold_reasons_file(directory / HELD, filesystem)
 
     def recover(self) -> Iterator[str]:
         """Create the queues of the previous run, and yield messages for the operator. Blocks."""
         for _, name in self._journal.orphans():
             self.ensure(name)
         try:
-            hold_reasons = read_hold_reasons(self._hold_file, self._filesystem)
+            hold_reasons = self._hold_file.load() or {}
         except StorageError as error:
             hold_reasons = {}
             yield f"documents: {error}: all held queues are released"
@@ -121,5 +119,7 @@ class QueueSet(dict[str, DocumentQueue]):
     def save_hold_reasons(self) -> None:
         """Schedule writing the reasons of the held queues."""
         hold_reasons = {queue.name: queue.held for queue in self.values() if queue.held is not None}
-        write = partial(write_hold_reasons, self._hold_file, self._filesystem, hold_reasons)
-        self._journal.run_soon(LANE, partial(try_to_write, write))
+        self._journal.run_soon(LANE, partial(self._save, hold_reasons))
+
+    def _save(self, hold_reasons: dict[str, str]) -> None:
+        self._hold_file.save(hold_reasons)

@@ -16,6 +16,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
+from gateway.disk.state_file import AS_BYTES, StateFile
 
 
 class Reference(msgspec.Struct, array_like=True, frozen=True):
@@ -38,7 +39,9 @@ class References:
     """
 
     def __init__(self, path: Path, filesystem: FileSystem) -> None:
-        self._file: Final = AtomicFile(filesystem, path)
+        self._file: Final = StateFile(
+            AtomicFile(filesystem, path), AS_BYTES, consequence="a restart reads more of the stored documents"
+        )
         # digest → (reference, segment index), in order of position
         self._known: OrderedDict[str, tuple[Reference, int]] = OrderedDict()
         self._bytes: Counter[int] = Counter()  # referenced bytes by segment index
@@ -59,7 +62,7 @@ class References:
     def read(self, segments: Sequence[Segment]) -> Position:
         """Load the saved references, and return the position up to which they are complete. Blocks."""
         try:
-            data = self._file.read()
+            data = self._file.load()
             saved = None if data is None else msgspec.msgpack.decode(data, type=_Saved)
         except (StorageError, msgspec.DecodeError):
             return (0, 0)  # every record is read instead
@@ -112,8 +115,8 @@ class References:
         )
 
     def write(self, data: bytes) -> None:
-        """Write serialised references to the file. Blocks. Raises `StorageError`."""
-        self._file.write(data)
+        """Write serialised references to the file. Blocks."""
+        self._file.save(data)
 
     def total_bytes(self) -> int:
         """Return the total size of the referenced objects. See `ReferencedFiles`."""

@@ -33,7 +33,7 @@ from gateway.features.documents.records import (
     to_batch,
 )
 from gateway.features.documents.storage.capacity import admit
-from gateway.features.documents.storage.cleaner import SpoolCleaner, try_to_write
+from gateway.features.documents.storage.cleaner import SpoolCleaner
 from gateway.features.documents.storage.commit_callbacks import CommitCallbacks
 from gateway.features.documents.storage.decisions import HAD_LATER_VERSION
 from gateway.features.documents.storage.deferred import DeferredNotify
@@ -163,7 +163,7 @@ class DocumentStore:
             if not allows_failed_disk or disk_errno(error) in {None, *DISK_FULL_ERRNOS}:
                 raise
             recovery = self.journal.open_failed(error)
-            if not recovery.lanes:  # unreadable queues must not look empty
+            if not self.journal.segments(LANE):  # the store is unreadable, or was never created
                 with suppress(StorageError):
                     self.journal.close()
                 raise
@@ -439,7 +439,7 @@ class DocumentStore:
             )
         if queue.waiting and not queue.is_dead_letter:
             write = self._discarded.add(name, after=queue.low, last=self.journal.end(LANE))
-            self.journal.run_soon(LANE, partial(try_to_write, write))
+            self.journal.run_soon(LANE, write)
         queue.close()
         del self.queues[name]
         self.missed.clear(name)

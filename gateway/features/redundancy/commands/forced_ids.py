@@ -17,7 +17,7 @@ from gateway.cluster.wire.commands import Check, Put
 from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.partner import PartnerError
 from gateway.features.redundancy.ports import Pair
-from gateway.features.redundancy.state_file import StateFile
+from gateway.features.redundancy.state_file import PairFile
 from gateway.pipeline.commands.memory import ACCEPTED_MAX
 
 _SUBJECT: Final = "commands/1/forced-ids"
@@ -30,7 +30,7 @@ class ForcedIds:
 
     def __init__(self, pair: Pair) -> None:
         self._pair: Final = pair
-        self._file: Final = StateFile(pair, "command ids", dict[bytes, IdRecord])
+        self._file: Final = PairFile(pair, "command ids", dict[bytes, IdRecord])
         self._claims: Final = self._file.read()
         self._logged: dict[bytes, bytes] = {}  # in the member's log, but not in its copy of the store
         self._has_pulled = False  # during the current contact
@@ -45,10 +45,11 @@ class ForcedIds:
     async def add(self, key: bytes, record: IdRecord) -> str:
         """As `UncommittedIds.add`."""
         self._claims[key] = record
-        if await self._save():
-            return ""
-        self._claims.pop(key, None)
-        return self._file.error
+        await self._save()
+        if error := self._file.error:
+            self._claims.pop(key, None)
+            await self._save()  # a retry must not store the id of a command that was rejected
+        return error
 
     async def catch_up(self) -> None:
         """Collect the ids that the local copy of the store may lack, before the gate opens."""
@@ -70,9 +71,9 @@ class ForcedIds:
                     await self._commit()
 
     def warnings(self) -> Iterator[str]:
-        """Yield a warning if ids are only in memory."""
-        if self._claims and self._file.error:
-            yield f"cannot save the command ids of a forced period: {self._file.error}"
+        """Yield a warning if a newer file keeps the ids from being saved."""
+        if self._claims and self._file.format_error:
+            yield f"cannot save the command ids of a forced period: {self._file.format_error}"
 
     async def _serve(self, _body: bytes) -> bytes:
         return msgspec.msgpack.encode(self._claims)
@@ -99,7 +100,7 @@ class ForcedIds:
                     self._claims.pop(key, None)
         await self._save()
 
-    async def _save(self) -> bool:
+    async def _save(self) -> None:
         for key in list(self._claims)[:-ACCEPTED_MAX]:
             del self._claims[key]
-        return await self._file.write(dict(self._claims))
+        await self._file.write(dict(self._claims))

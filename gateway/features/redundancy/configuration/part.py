@@ -25,7 +25,7 @@ from gateway.features.redundancy.configuration.bundle import Bundle, read_bundle
 from gateway.features.redundancy.configuration.messages import Offer, Report, Verdict
 from gateway.features.redundancy.partner import PartnerUnreachableError
 from gateway.features.redundancy.ports import Pair, PairPart
-from gateway.features.redundancy.state_file import StateFile
+from gateway.features.redundancy.state_file import PairFile
 
 COMPARE_S: Final = 3.0
 OFFER_S: Final = 120.0  # covers the check, the trial and a rollback
@@ -50,7 +50,7 @@ class ConfigurationPart(PairPart):
         self._pair: Final = pair
         self._configuration: Final = pair.ports.host(Configuration)
         self._partner_name: Final = f"gateway {pair.spec.partner}"
-        self._file: Final = StateFile(pair, "configuration", _Agreement)
+        self._file: Final = PairFile(pair, "configuration", _Agreement)
         self._agreement = self._file.read()
         self._cached: tuple[Sources, Bundle] | None = None
         self._candidate: tuple[Sources, Bundle] | None = None  # of the last reload
@@ -93,7 +93,7 @@ class ConfigurationPart(PairPart):
 
     def health(self) -> ServiceHealth:
         """Warn about a difference."""
-        return ServiceHealth(warnings=tuple(filter(None, (self._problem, self._file.error))))
+        return ServiceHealth(warnings=tuple(filter(None, (self._problem, self._file.format_error))))
 
     def components(self) -> Iterator[Component]:
         """Yield a component for a difference, so that it has an alarm of its own."""
@@ -129,7 +129,7 @@ class ConfigurationPart(PairPart):
         return bundle
 
     async def _remember(self, agreement: _Agreement) -> None:
-        if agreement != self._agreement or self._file.error:
+        if agreement != self._agreement:
             self._agreement = agreement
             await self._file.write(agreement)
 

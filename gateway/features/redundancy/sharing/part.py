@@ -85,7 +85,7 @@ class StatePart(PairPart):
 
     def health(self) -> ServiceHealth:
         """Warn about each kind of state that is not being shared, and about conflicts."""
-        errors = [*self._errors.items(), ("totals", self._totals.file.error)]
+        errors = [*self._errors.items(), ("totals", self._totals.file.format_error)]
         errors += [(each.table.name, each.error) for each in self._replicators]
         warnings = [f"cannot share {name}: {text}" for name, text in errors if text]
         warnings += [text for each in self._replicators for text in each.warnings()]

@@ -19,7 +19,7 @@ from gateway.core.pair.shared_state import SharedTable
 from gateway.features.redundancy.partner import PartnerUnreachableError
 from gateway.features.redundancy.ports import Pair
 from gateway.features.redundancy.sharing.replica import Record, Replica, digest_of
-from gateway.features.redundancy.state_file import StateFile
+from gateway.features.redundancy.state_file import PairFile
 
 _log = logging.getLogger("gateway.redundancy")
 
@@ -59,7 +59,7 @@ class Replicator:
         self.table: Final = table
         self._pair: Final = pair
         self._subject: Final = f"state/1/{table.name}/"  # also the prefix in the store; 1 is the format
-        self._file: Final = StateFile(pair, table.name, _Saved)
+        self._file: Final = PairFile(pair, table.name, _Saved)
         saved = self._file.read()
         self._replica: Final = Replica(pair.spec.member, saved.records, saved.seen, saved.conflicts)
         self._run: Final = current_environment().random_bytes(8)
@@ -79,7 +79,7 @@ class Replicator:
     @property
     def error(self) -> str:
         """The reason why the table may differ although the partner is reachable, or an empty string."""
-        return self._error or self._file.error
+        return self._error or self._file.format_error
 
     def warnings(self) -> list[str]:
         """Return a warning for each local edit that a concurrent one has recently replaced."""

@@ -12,7 +12,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 from gateway.core.pair.duty import Duty
 from gateway.features.redundancy.ports import Pair
-from gateway.features.redundancy.state_file import StateFile
+from gateway.features.redundancy.state_file import PairFile
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.shared_totals import Total
 from gateway.pipeline.flow.hub import Hub
@@ -45,7 +45,7 @@ class SharedTotals:
         self._pair: Final = pair
         self._hub: Final = pair.ports.host(Hub)
         self._clock: Final = pair.ports.clock
-        self.file: Final = StateFile(pair, "totals", int)
+        self.file: Final = PairFile(pair, "totals", int)
         # when this gateway last had the pair's totals, by the clock of the gateway that was active
         self._current_ns = self._saved_ns = self.file.read()
         self._checkpoint: bytes | None = None

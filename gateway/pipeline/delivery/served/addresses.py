@@ -17,6 +17,7 @@ from gateway.core.formatting import first_few
 from gateway.core.probation import Probation
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
+from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.delivery.served.event_routes import EventRoutes
 from gateway.pipeline.delivery.served.stored_tables import (
     Period,
@@ -49,8 +50,12 @@ class ServedAddresses:
         self.stored = StoredTables()
         self.warnings: Mapping[str, str] = {}  # about held addresses, by link name
         self.redefined: Collection[str] = ()  # servers that must restart, to return their events in memory
-        self.read_error = self.write_error = ""
-        self._file: Final = file
+        self.read_error = ""
+        self._file: Final = StateFile(
+            file,
+            as_json(StoredTables),
+            consequence="a restart checks addresses and waiting events against an old table",
+        )
         self._probation: Final = probation
         self._prepared: _Prepared | None = None
         try:
@@ -154,24 +159,11 @@ class ServedAddresses:
             )
         )
 
-    def retry(self) -> None:
-        """Repeat a write that has failed."""
-        if self.write_error:
-            self._store(self.stored)
-
     def _store(self, stored: StoredTables) -> None:
         """Write the file. This blocks, because no record may reach the disk before its table does."""
-        if stored == self.stored and not self.write_error:
-            return
-        self.stored = stored
-        try:
-            self._file.write(msgspec.json.encode(stored))
-        except StorageError as error:
-            if not self.write_error:
-                _log.error("cannot save the table of served addresses", extra={"reason": str(error)})
-            self.write_error = f"cannot save the table of served addresses: {error}"
-        else:
-            self.write_error = ""
+        if stored != self.stored:
+            self.stored = stored
+            self._file.save(stored)
 
 
 def _warning(server: str, moves: list[Move]) -> str:

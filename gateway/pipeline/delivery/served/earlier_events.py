@@ -118,7 +118,6 @@ class EarlierEvents:
 
     def each_second(self) -> None:
         """Retry failed writes. Repeat the current values after late events, so that they come last."""
-        self._addresses.retry()
         self._store.flush()
         for consumer, relay in self._relays.items():
             confirmed, relay.confirmed = relay.confirmed, 0
@@ -131,7 +130,7 @@ class EarlierEvents:
 
     def warnings(self) -> tuple[str, ...]:
         """Return the storage errors."""
-        errors = (self._addresses.read_error, self._addresses.write_error, self._store.error)
+        errors = (self._addresses.read_error, self._store.error)
         unreadable = (f"cannot read events that were set aside: {text}" for text in self._store.unreadable)
         return (*filter(None, errors), *unreadable)
 

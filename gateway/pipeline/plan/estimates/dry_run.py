@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
 import msgspec
 
@@ -311,7 +311,7 @@ def _batch(layout: Layout, column: Sequence[tuple[Value, Quality]], now_ns: int)
     )
 
 
-async def _forbid_thread_call(call: Callable[[], None]) -> None:
+async def _forbid_thread_call(call: Callable[[], object]) -> NoReturn:
     raise InvariantError(f"a dry run must not execute {call!r}")
 
 
