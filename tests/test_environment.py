@@ -6,6 +6,8 @@ import pytest
 
 from tests.support.source_files import sources
 
+pytestmark = pytest.mark.slow
+
 SIMULATED = re.compile(
     r"gateway/(runtime|pipeline|change|kit|uplink|features/(alarms|records))/|gateway/api/(web/)?http"
     r"|gateway/aio/(\w+/)?(backoff|blocking_call|detached_worker|dns_lookup"

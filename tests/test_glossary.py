@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.source_files import ROOT, project_files, text_of
 
+pytestmark = pytest.mark.slow
+
 # The term to use: the words that it replaces, and the lines (as `path: text`) in which those are correct.
 TERMS = {
     "reject": (

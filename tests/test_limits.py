@@ -12,6 +12,8 @@ import pytest
 from tests.support.limits import DOCUMENT, TABLE, bounds, with_tables
 from tests.support.source_files import files_with, module_name, python_files, tree_of
 
+pytestmark = pytest.mark.slow
+
 CONTAINERS = {"deque", "OrderedDict", "Queue", "LifoQueue", "PriorityQueue", "SimpleQueue"}
 EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.features.redundancy.commands.receipts.Receipts._dropped": "OVERDUE_MAX; counted as dropped",

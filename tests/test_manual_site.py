@@ -13,6 +13,8 @@ from script.manual_site.pages import ROOT, Manual
 from script.manual_site.search_index import search_index
 from script.manual_site.topics import topics
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def manual():

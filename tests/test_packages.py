@@ -32,6 +32,7 @@ def test_every_package_docstring_has_a_summary_and_a_starting_point():
     assert not errors, "\n".join(errors)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("old", MOVED)
 def test_old_import_path_gives_the_same_module(old):
     assert import_module(old) is import_module(MOVED[old])
@@ -74,6 +75,7 @@ def test_old_module_name_can_be_run_as_a_program():
     assert "--port" in done.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("generator", "source"),
     [("node_table", "Opc.Ua.NodeSet2.xml"), ("type_tables", ""), ("unit_table", "UNECE_to_OPCUA.csv")],

@@ -121,5 +121,6 @@ def test_a_decision_by_text_is_detected(source):
     assert text_decisions(source) == [source]
 
 
+@pytest.mark.slow
 def test_no_new_code_decides_by_the_text_of_a_message():
     assert Counter(all_text_decisions()) == Counter(KNOWN)

@@ -27,6 +27,8 @@ from tests.simulation.gateway.machine import Machine
 from tests.support import virtual_time
 from tests.support.feature_packages import on_path, write_metadata
 
+pytestmark = pytest.mark.slow
+
 BASE = """
 version: 1
 gateway: {name: gw}

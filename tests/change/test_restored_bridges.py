@@ -12,6 +12,8 @@ from gateway.features.backup.save import save
 from gateway.features.backup.scope import Scope
 from tests.change.write_rig import KW, A, B, play, plc, text
 
+pytestmark = pytest.mark.slow
+
 
 def bridged(source, expr="round(value)"):
     return text({"a": plc(A, **source), "b": plc(B)}, bridge=[{"from": "a/sp", "to": "b/sp", "expr": expr}])

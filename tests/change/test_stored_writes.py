@@ -11,6 +11,8 @@ from gateway.core.command import Assignment
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from tests.change.write_rig import KW, A, B, play, plc, text
 
+pytestmark = pytest.mark.slow
+
 HOW = pytest.mark.parametrize("how", ["reload", "restart"])
 BOTH, SWAPPED = {"a": plc(A), "b": plc(B)}, {"b": plc(A), "a": plc(B)}
 IN_KW = BOTH | {"a": plc(A, **KW)}

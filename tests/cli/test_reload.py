@@ -10,6 +10,8 @@ from gateway.disk.running_gateways import register
 from gateway.terminal import locate
 from tests.cli.command_rig import run
 
+pytestmark = pytest.mark.slow
+
 
 def test_an_edit_is_applied_and_an_error_is_reported(site):
     file = site.gateway.config_dir / "gateway.yaml"

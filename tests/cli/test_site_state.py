@@ -10,6 +10,8 @@ import pytest
 from gateway.aio.host.children import python_command
 from gateway.cli.site_state import announce_state, record_state
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _site(tmp_path, monkeypatch, empty_machine):

@@ -28,6 +28,8 @@ from tests.cluster.storage.objects.site import members
 from tests.support.dead_port import dead_port
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 
 @in_loop
 async def test_write_with_a_lost_response_is_applied_once(tmp_path: Path) -> None:

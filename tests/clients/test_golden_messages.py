@@ -46,6 +46,7 @@ def test_arbitrary_bytes_decode_or_raise_value_error(data: bytes) -> None:
         pass
 
 
+@pytest.mark.slow
 @given(st.recursive(
     st.none() | st.booleans() | st.integers(-(1 << 63), (1 << 64) - 1) | st.floats() | st.text(max_size=40),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.integers(0, 200), inner, max_size=3),

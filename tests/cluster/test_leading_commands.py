@@ -24,7 +24,7 @@ from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.features.redundancy.rig import PLC
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 class ClusterRig(CommandRig):

@@ -10,6 +10,8 @@ import pytest
 
 from tests.cluster.in_process_cluster import InProcessCluster
 
+pytestmark = pytest.mark.slow
+
 TRUSTING = ("raft", "paxos", "zab")
 ALL = (*TRUSTING, "pbft")
 

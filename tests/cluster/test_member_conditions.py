@@ -14,6 +14,8 @@ from gateway.cluster.consensus.strategy import Members
 from gateway.disk.filesystem import File, RealFileSystem
 from tests.cluster.in_process_cluster import GROUP, InProcessCluster
 
+pytestmark = pytest.mark.slow
+
 
 class _SlowFile:
     """A file whose writes block while the disk hangs."""

@@ -23,6 +23,8 @@ from gateway.cluster.wire.frames import VERSION, Asks, ClientHello, ClientReques
 from gateway.cluster.wire.watch import Compacted, Update
 from tests.cluster.credentials import NAME, Certificates, RawClient, certificates, make_client, running_member
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["certificates"]
 RECIPES = b"recipe/"
 TIMEOUT_S = 20.0  # on a busy machine

@@ -15,6 +15,8 @@ from gateway.config.schema import schema_text
 from tests.config.kinds import kinds
 from tests.config.loading import CONFIGS, SITES, full_schema
 
+pytestmark = pytest.mark.slow
+
 CASES = Path(__file__).parents[1] / "cases" / "config"
 
 

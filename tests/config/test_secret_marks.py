@@ -26,6 +26,8 @@ from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 from tests.config.planted_secrets import ANY_INDEX, ANY_NAME, schema_fields
 
+pytestmark = pytest.mark.slow
+
 KINDS = kinds()
 HEAD = "version: 1\ngateway: {name: gw}\n"
 LOOKS_SECRET = re.compile(

@@ -24,6 +24,8 @@ from tests.conformance import opcua_server
 from tests.conformance.opcua_server import OpcUaServer
 from tests.conformance.virtual import check_in_virtual_time
 
+pytestmark = pytest.mark.slow
+
 
 class Session(opcua_server.Session):
     def ModifySubscriptionRequest(self, request):

@@ -51,6 +51,7 @@ def test_the_menu_is_grouped_and_follows_the_role(tmp_path):
     assert "Configuration" not in limited.get("Setup", ())
 
 
+@pytest.mark.slow
 def test_any_page_has_a_wall_mode_that_keeps_the_not_live_banner(tmp_path):
     assert '<body class="with-menu"' in get(tmp_path, "/tags")
     page = get(tmp_path, "/tags?wall")
@@ -71,6 +72,7 @@ def test_an_empty_gateway_shows_four_steps_to_engineers_only(tmp_path):
     assert "An engineer can add a device." in page
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("site", "done"),
     [

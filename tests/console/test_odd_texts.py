@@ -12,6 +12,8 @@ from gateway.api.management.wire import TagInfo, WireRequest
 from tests.console.console_in_memory import Answer, Gateway, console, send_request
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 VERA = {"cookie": "gateway-session=of-vera"}
 TEXTS = (
     "<script>alert(1)",

@@ -25,6 +25,8 @@ from gateway.disk.writer import Group, LogSettings, State
 from tests.disk.faulty import Crash, FaultyFileSystem, Inode
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 HERE = Path("/log")
 SMALL = LogSettings(segment_bytes=400, commit_interval_ms=0, full_retry_ms=1)
 

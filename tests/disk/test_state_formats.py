@@ -17,6 +17,8 @@ from gateway.runtime.service_list import service_kinds
 from gateway.runtime.state_formats import open_formats
 from tests.runtime.history_plant import A, B, device, play
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 ENTRIES = [entry for item in STATE_FORMATS.values() for entry in item.entries]
 WITHOUT_CONTENT = {names.LOCK, names.CONTROL, names.CONSOLE, names.AUDIT_RESERVE, names.RESET_REQUEST}

@@ -41,6 +41,8 @@ from tests.support.declared_limits import reaches
 from tests.support.manual_clock import ManualClock
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 SCANNER = "127.0.0.2"
 SITE = """
 version: 1

@@ -31,6 +31,8 @@ from tests.firmware_bridge.image_files import image_file
 from tests.firmware_bridge.scenarios import SCENARIOS
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 def test_simulated_board_passes_the_board_scenarios(scenario):

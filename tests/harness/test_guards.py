@@ -8,6 +8,7 @@ import pytest
 
 from tests.harness.connections import ConnectionGuard
 from tests.harness.scheduling import DIVIDED_FILE, WALK_THROUGHS
+from tests.harness.tiers import Tier, importing_tiers
 from tests.support.peers import require
 from tests.support.source_files import ROOT
 
@@ -42,3 +43,21 @@ def test_integration_test_may_not_use_a_toolchain():
             require(peer)
     with pytest.raises(pytest.fail.Exception, match=r"program go.*mark the test `long`"):
         subprocess.run(["go", "version"], check=False)
+
+
+@pytest.mark.slow
+def test_slow_test_may_use_only_what_a_basic_test_may():
+    with pytest.raises(pytest.fail.Exception, match="mark the test `interop`"):
+        require("mosquitto")
+
+
+def test_every_package_and_driver_has_tests_in_the_first_tier():
+    patterns = "gateway/*", "gateway/features/*", "gateway/uplink/*", "drivers/*"
+    packages = [path.parent for pattern in patterns for path in ROOT.glob(f"{pattern}/__init__.py")]
+    folders = [ROOT / "tests" / str(path.relative_to(ROOT)).removeprefix("gateway/") for path in packages]
+
+    def has_basic_tests(folder):
+        return any(Tier.BASIC in importing_tiers(path.read_text()) for path in folder.rglob("test_*.py"))
+
+    assert len(folders) > 30
+    assert [folder for folder in folders if not has_basic_tests(folder)] == []

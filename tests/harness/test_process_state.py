@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.harness.inner_run import run_pytest
+
+pytestmark = pytest.mark.slow
 
 MODULE = """
 import gc, logging, os, sys

@@ -197,6 +197,7 @@ def test_a_slow_device_on_a_free_line_is_no_overload():
     simulate(scenario, period_s=1, takes_s=1, at_once=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_values_keep_their_order_and_time_whatever_happens(seed):
     rng = random.Random(seed)

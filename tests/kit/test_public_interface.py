@@ -32,6 +32,7 @@ def test_module_exports_what_type_checkers_see(kind):
     assert [name for name in module.__all__ if getattr(module, name) is not stub[name]] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_help_works_for_every_exported_class(kind):
     module = import_module(f"gateway.kit.{kind}")
@@ -58,6 +59,7 @@ print([name for name in set(sys.modules) - before if name.startswith("gateway")]
     assert set(loaded) == {"gateway.kit", *(f"gateway.kit.{name}" for name in (*KINDS, "lazy_exports"))}
 
 
+@pytest.mark.slow
 def test_gateway_does_not_import_the_public_modules():
     """They would hide an import from the layer tests."""
     sources = python_files("gateway", "drivers", "firmware_bridge")

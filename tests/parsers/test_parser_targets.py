@@ -11,6 +11,8 @@ import pytest
 from tests.parsers.entry import Entry, load, seeds_of, target_names
 from tests.parsers.worker import OWN_PACKAGES, Run, read_totals
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[2]
 
 

@@ -76,6 +76,7 @@ def test_twenty_nodes_cause_one_reload_and_one_birth_each(tmp_path, caplog):
     run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unusable", ["time", "ts", "i_q"])
 def test_unusable_metric_costs_only_itself_until_it_is_omitted(tmp_path, unusable):
     async def main():
@@ -123,6 +124,7 @@ def test_metric_that_no_tag_can_address_degrades_the_link(tmp_path):
     run(main())
 
 
+@pytest.mark.slow
 def test_equal_nodes_share_the_search_for_unusable_metrics(tmp_path, monkeypatch):
     monkeypatch.setattr("gateway.runtime.discovery.tag_proposals.TRIALS_MAX", 12)
 

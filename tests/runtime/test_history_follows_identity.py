@@ -11,6 +11,8 @@ from gateway.core.point import Priority
 from gateway.runtime import probation_monitor
 from tests.runtime.history_plant import KEEP, A, B, device, play, text
 
+pytestmark = pytest.mark.slow
+
 
 def scenario(story):
     @pytest.mark.parametrize("restarts", [False, True])

@@ -4,6 +4,8 @@ import pytest
 
 from tests.runtime.history_plant import A, B, device, play
 
+pytestmark = pytest.mark.slow
+
 
 def devices(a=A, total="sum(meter-*/a)", host="127.0.0.1:5020", **more):
     return {

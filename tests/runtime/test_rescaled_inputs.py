@@ -7,6 +7,8 @@ import pytest
 from gateway.api.ports import Configuration
 from tests.runtime.history_plant import A, device, play, text
 
+pytestmark = pytest.mark.slow
+
 PEAKS = {"direct": "max(a)", "inner": "max(a + 0)", "calculated": "max(copy)", "nested": "max(average)"}
 
 

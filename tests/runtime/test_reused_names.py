@@ -9,6 +9,8 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
 from tests.runtime.history_plant import A, B, device, play, text
 
+pytestmark = pytest.mark.slow
+
 TOTAL = {"expr": "prev + a * dt", "start": 0}
 WINDOW = {"expr": "max(a)", "every": "month", "so_far": True}
 OUTPUT = A | {"write": {}}

@@ -10,6 +10,8 @@ from tests.drivers.s7 import memory_plc
 from tests.runtime.virtual_site import VirtualSite
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 CONFIG = """
 version: 1
 gateway: {name: gw}

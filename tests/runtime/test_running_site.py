@@ -4,11 +4,15 @@ import asyncio
 import json
 from unittest.mock import Mock
 
+import pytest
+
 from gateway.core.errors import InvariantError
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from tests.runtime.virtual_site import VirtualSite
 from tests.simulation.gateway.machine import Machine
 from tests.support.virtual_time import run
+
+pytestmark = pytest.mark.slow
 
 SITE = """
 version: 1

@@ -5,8 +5,12 @@ from __future__ import annotations
 import socket
 from pathlib import Path
 
+import pytest
+
 from gateway.shipped_features import SHIPPED_FEATURES
 from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
+
+pytestmark = pytest.mark.slow
 
 ON_DEMAND = {
     "difflib",

@@ -20,6 +20,8 @@ from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import HOST
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 A = {"at": "hr:0", "type": "uint16", "unit": "W", "write": {}, "alarm": {"high": 4000}}
 B = A | {"at": "hr:1"}
 IN_KW = A | {"unit": "kW", "scale": 0.001}

@@ -10,6 +10,8 @@ import pytest
 from tests.runtime.virtual_site import VirtualSite
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 S = 1_000_000_000
 DAY_NS = 86_400 * S
 BEFORE_S, AFTER_S = 120, 300

@@ -22,6 +22,8 @@ from tests.simulation.machine import HOME, MS, Machine
 from tests.simulation.schedules import leading, quiet, send_request
 from tests.simulation.world import GROUP, Options, World
 
+pytestmark = pytest.mark.slow
+
 
 def follower(world: World) -> Machine:
     return next(

@@ -19,7 +19,7 @@ from tests.simulation.history import History
 from tests.simulation.machine import MS
 from tests.simulation.world import GROUP, World
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 STEPS = 1500
 SEEDS = range(1, 7)
 

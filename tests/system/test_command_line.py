@@ -12,6 +12,8 @@ from tests.kit.simulate.simulator import gateway
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
 
+pytestmark = pytest.mark.slow
+
 
 def as_process(*args: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
     """Run `gateway …` as a real subprocess. Most tests here use the cheaper `gateway` helper instead."""

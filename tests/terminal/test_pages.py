@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 
 import msgspec
+import pytest
 from rich.console import Console
 
 from gateway.cluster.cli.hooks import cluster_page
@@ -109,6 +110,7 @@ def test_plain_output_repeats_a_page_only_when_it_changes() -> None:
     assert view.plain_lines(limit=40) == []
 
 
+@pytest.mark.slow
 def test_pages_of_a_gateway_without_alarms_and_cluster() -> None:
     with serve_http(FakeSource()) as url:
         for page, expected in (

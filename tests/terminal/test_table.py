@@ -71,6 +71,7 @@ def test_full_table_matches_the_snapshot() -> None:
 SIZES = list(itertools.product([20, 40, 80, 120, 200], [5, 10, 24, 40]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "height"), SIZES)
 @pytest.mark.parametrize("copies", [0, 1, 20])
 def test_table_fits_any_terminal(width: int, height: int, copies: int) -> None:
@@ -358,6 +359,7 @@ def test_a_warning_is_not_hidden_because_of_its_wording():
     assert warning in draw(populated_view(status=status), height=50)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("row", ["plc down", "d2 degraded"])
 def test_a_failure_in_the_row_of_a_link_is_not_repeated_as_a_warning(tmp_path, row):
     async def main():

@@ -21,6 +21,8 @@ from tests.aio.scripted_session import RecordingOwner
 from tests.api import web_rig
 from tests.support.certificates import Authority
 
+pytestmark = pytest.mark.slow
+
 NEVER_S = 3600  # a timeout that the test would not survive
 STOP_S = 15  # less than the 30 s after which the event loop ends a TLS shutdown itself
 

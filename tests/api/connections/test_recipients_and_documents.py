@@ -17,6 +17,8 @@ from tests.support.certificates import Authority
 from tests.support.dead_port import dead_port
 from tests.support.peers import require
 
+pytestmark = pytest.mark.slow
+
 DESTINATION = "documents.destinations.d"
 
 

@@ -20,6 +20,8 @@ from tests.api.connections.connection_rig import BANNER, assert_result, body_of,
 from tests.support.dead_port import dead_port
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 
 def modbus(address):
     return {"driver": "modbus", "host": address}

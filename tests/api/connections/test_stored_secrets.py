@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from tests.api.connections.connection_rig import assert_result, recording, running
 from tests.support.certificates import Authority
 
@@ -73,6 +75,7 @@ def test_a_stored_key_is_withheld_if_the_tls_settings_change(tmp_path):
         asyncio.run(main(peer))
 
 
+@pytest.mark.slow
 def test_a_webhook_gets_stored_headers_only_at_its_url_and_no_redirect_is_followed(tmp_path):
     async def main(own, other, redirecting):
         text = f"notify:\n  to:\n    r:\n      webhook: http://{own.address}/hook\n"
@@ -103,6 +106,7 @@ def test_a_webhook_gets_stored_headers_only_at_its_url_and_no_redirect_is_follow
             asyncio.run(main(own, other, redirecting))
 
 
+@pytest.mark.slow
 def test_a_typed_database_url_need_not_be_in_its_normal_form(tmp_path):
     async def main(peer):
         async with running(tmp_path) as rig:

@@ -11,6 +11,8 @@ from gateway.core.role import Role
 from gateway.pipeline.plan.kinds import kinds
 from tests.api.management.draft_rig import SITE, DraftRig
 
+pytestmark = pytest.mark.slow
+
 TEMPLATES = """\
 scan: {normal: 1s, slow: 9s}
 templates:

@@ -19,6 +19,8 @@ from tests.api.web_rig import LOOPS, Site, run, serving, warnings
 from tests.support.declared_limits import reaches
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 PART = bytes(1 << 16)
 HEAD = b"POST /watch HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 999999999\r\n\r\n"
 

@@ -48,6 +48,7 @@ def test_idle_connections_are_evicted_and_streams_stay_open(
     assert warnings(caplog) == ["connection evicted to free a slot"]
 
 
+@pytest.mark.slow
 @LOOPS
 def test_connections_count_before_the_tls_handshake(
     loop: Any, tmp_path: Path, caplog: pytest.LogCaptureFixture

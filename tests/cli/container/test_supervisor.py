@@ -18,6 +18,8 @@ from gateway.fleet.locations import Locations
 from tests.cli.container.rig import is_running, started
 from tests.system.waiting import ROOT, until
 
+pytestmark = pytest.mark.slow
+
 SUPERVISOR = """
 import sys
 from pathlib import Path

@@ -14,6 +14,8 @@ from gateway.core.probation import Probation
 from tests.cluster.cache.cache_rig import Site, until, value_of
 from tests.cluster.credentials import certificates
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["certificates"]
 
 

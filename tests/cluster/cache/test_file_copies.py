@@ -24,6 +24,8 @@ from gateway.disk.filesystem import RealFileSystem
 from tests.cluster.cache.cache_rig import Site, until, value_of
 from tests.cluster.credentials import certificates
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["certificates"]
 
 

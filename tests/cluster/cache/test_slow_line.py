@@ -33,6 +33,8 @@ from tests.simulation.gateway.threads import LoopEnvironment
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 LARGE = random.Random(0).randbytes(500_000)
 
 

@@ -79,6 +79,7 @@ def test_copies_and_encodings_are_unaffected_by_later_changes() -> None:
     assert dict(copy) == decode_chunks(chunks) == before
 
 
+@pytest.mark.slow
 @pytest.mark.own_process
 def test_an_entry_takes_little_more_memory_than_its_encoding(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(item_map, "CACHE_BYTES", 2000)

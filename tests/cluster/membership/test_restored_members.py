@@ -16,6 +16,8 @@ from gateway.disk.filesystem import RealFileSystem
 from tests.cluster.in_process_cluster import InProcessCluster
 from tests.cluster.restore_rig import rejoin, restore, run_cluster, until_led, until_out
 
+pytestmark = pytest.mark.slow
+
 ALGORITHMS = ["raft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab", "pbft"))]
 
 

@@ -406,6 +406,7 @@ def test_no_file_descriptor_leaks(tmp_path: Path) -> None:
         assert count() == at_first
 
 
+@pytest.mark.slow
 def test_large_append_is_split_into_readable_records() -> None:
     disk = FaultyFileSystem()
     log, _, _ = open_log(disk, segment_bytes=1 << 30)

@@ -104,6 +104,7 @@ def test_a_deadline_ends_a_call_on_both_sides(monkeypatch: pytest.MonkeyPatch) -
     asyncio.run(run())
 
 
+@pytest.mark.slow
 def test_shutdown_lets_calls_finish_and_cancels_watches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.storage.server.STOP_S", 0.2)
 

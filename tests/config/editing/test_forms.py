@@ -21,6 +21,8 @@ from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef
 from gateway.pipeline.plan.kinds import kinds
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def forms():

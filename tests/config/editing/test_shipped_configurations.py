@@ -18,6 +18,8 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.config.editing.edit_rig import edit_files
 from tests.config.editing.edit_rig import operation as op
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 SITES = [
     Path(STARTER),

@@ -112,6 +112,7 @@ def test_equal_identities_in_a_table_of_tags():
     assert [int(error.split(":")[1]) for error in errors] == [13, 14, 15, 16, 17]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "path",
     [
@@ -132,6 +133,7 @@ def test_a_rename_keeps_all_identities_and_renaming_back_leaves_no_trace(path):
     assert edit(text, op("rename", f"{parent}.new{name}", name)).replace('"', "") == SITE.replace('"', "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("parent", "used"), [("devices", "abc"), ("devices.a.tags", "xz"), ("uplinks", "uv")]
 )

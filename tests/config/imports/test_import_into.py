@@ -14,6 +14,8 @@ from tests.config.imports.import_rig import ImportSite
 from tests.drivers.logix.tools.studio_exports import L5X
 from tests.drivers.s7.tools.tia_exports import block
 
+pytestmark = pytest.mark.slow
+
 TIA = "tia mixer.db --host 127.0.0.1"
 FIRST, SHIFTED = block("a : Int; b : Int;"), block("new : Int; a : Int; b : Int;")
 CASES = Path(__file__).parents[2] / "cases" / "import"

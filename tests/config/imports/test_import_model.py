@@ -11,6 +11,8 @@ import yaml
 
 from tests.config.imports.import_rig import ImportSite
 
+pytestmark = pytest.mark.slow
+
 
 @dataclass
 class Variable:

@@ -15,6 +15,8 @@ from tests.api.roles import FOR_DISPLAYS, RIGHTS
 from tests.console.console_process import PASSWORD, USERS, Console
 from tests.console.http_requests import log_in, send_request
 
+pytestmark = pytest.mark.slow
+
 ANONYMOUS = ""
 
 

@@ -10,6 +10,8 @@ from tests.console.console_in_memory import Gateway, console, send_request
 from tests.support.declared_limits import reaches
 from tests.support.feature_packages import on_path, write_package
 
+pytestmark = pytest.mark.slow
+
 FEATURE = "from gateway.core.feature import Feature\nFEATURE = Feature(contract=1, pages=('pages:PAGES',))"
 PAGES = """
 from gateway.console.page import Page, Panel

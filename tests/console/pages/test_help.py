@@ -53,11 +53,13 @@ def test_pages_need_a_login_and_have_their_own_policy(get, small_site):
     assert get("/help/", if_none_match=response.headers["etag"]).code == 304
 
 
+@pytest.mark.slow
 def test_only_files_of_the_site_are_served(get, small_site, tmp_path):
     for name in ("../outside.html", f"{tmp_path}/outside.html", "index.html/a", "%00.html"):
         assert get(f"/help/{name}").code == 404, name
 
 
+@pytest.mark.slow
 def test_topics_fall_back_to_their_section_and_to_the_home_page(get, small_site):
     for topic, url in {"links/b": "b.html#keys", "links/plugin": "a.html", "other": "index.html"}.items():
         assert get(f"/help?topic={topic}").headers["location"] == f"help/{url}"

@@ -3,10 +3,14 @@
 import asyncio
 from asyncio import sleep
 
+import pytest
+
 from drivers.bacnet.wire.names import Service
 from gateway.core.batch import Cause
 from gateway.core.health.line_load import estimate_line_loads
 from tests.drivers.bacnet.bacnet_site import FaultyDevice, in_virtual_time, where
+
+pytestmark = pytest.mark.slow
 
 SETPOINT = {"sp": {"at": "AV:1", "write": {"verify": "readback"}}}
 

@@ -3,6 +3,8 @@
 import math
 from asyncio import sleep
 
+import pytest
+
 from drivers.bacnet import explain
 from drivers.bacnet.wire.apdu import Apdu, Pdu
 from drivers.bacnet.wire.names import Property, Service
@@ -10,6 +12,8 @@ from drivers.bacnet.wire.services import PropertyError
 from drivers.bacnet.wire.values import Double, Enumerated, Signed
 from gateway.features.demo.ports import free_port
 from tests.drivers.bacnet.bacnet_site import FaultyDevice, in_virtual_time, where
+
+pytestmark = pytest.mark.slow
 
 ONE = {"t": {"at": "AI:1"}}
 

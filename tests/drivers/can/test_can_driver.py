@@ -24,6 +24,8 @@ from tests.drivers.can.rig import Received, command, make, until
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
 from tests.drivers.can.udp_as_can import CAN0, UdpWire
 
+pytestmark = pytest.mark.slow
+
 
 class Interface:
     """A fake `can0` interface that creates a new wire each time it is opened."""

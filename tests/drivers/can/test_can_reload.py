@@ -16,6 +16,8 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
 from tests.drivers.can.rig import until
 
+pytestmark = pytest.mark.slow
+
 CONFIG = """\
 version: 1
 gateway: {{name: g1}}

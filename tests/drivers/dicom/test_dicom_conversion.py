@@ -115,6 +115,7 @@ def test_malformed_objects_are_rejected(tmp_path, source, body, reason):
         convert(tmp_path, bytes.fromhex(body), source, IMPLICIT)
 
 
+@pytest.mark.slow
 @pytest.mark.own_process
 def test_a_large_object_is_not_read_into_memory(tmp_path):
     enlarge(FILES / "CT_small.dcm", tmp_path / "large", 20_000_000)

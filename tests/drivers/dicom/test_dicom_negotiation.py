@@ -20,7 +20,7 @@ from drivers.dicom.wire.parser import BIG_ENDIAN, IMPLICIT
 from tests.drivers.dicom.peers import data_set_bytes
 from tests.support.timeouts import scaled_timeout
 
-pytestmark = pytest.mark.filterwarnings("ignore")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 FILES = Path(pydicom.data.__file__).with_name("test_files")
 STORED = {"status": 0, "responses": ["C-STORE-RSP\nStatus: 0000"]}
 

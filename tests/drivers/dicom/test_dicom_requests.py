@@ -17,6 +17,8 @@ from tests.drivers.dicom.unusual_objects import IMPLICIT_CODE, WRONG_LENGTH, blo
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import LOOPBACK, until
 
+pytestmark = pytest.mark.slow
+
 
 def data_set(**attributes):
     result = Dataset()

@@ -18,6 +18,8 @@ from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from tests.drivers.dicom.sample_image import IMAGE
 
+pytestmark = pytest.mark.slow
+
 OVERTAKEN = ["waits", "waits", "postponed", "stored", "postponed", "stored", "refused"]
 OUTAGE = ["waits", "waits", *["postponed"] * 4]
 EXPECTED = {

@@ -25,6 +25,8 @@ from tests.support.timeouts import scaled_timeout
 from tests.system.documents.document_rig import PLANTED
 from tests.system.waiting import LOOPBACK, until
 
+pytestmark = pytest.mark.slow
+
 STUDY, INSTANCE, FAILED, STORED, REASON = "0020000D", "00080018", "00081198", "00081199", "00081197"
 AS_STORED = 'multipart/related; type="application/dicom"; transfer-syntax=*'
 

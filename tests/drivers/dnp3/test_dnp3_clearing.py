@@ -18,6 +18,8 @@ from tests.drivers.dnp3.outstation_rig import frame, run_with_server
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 COUNTERS = """\
 expose:
   - link: scada

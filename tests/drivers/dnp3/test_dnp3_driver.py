@@ -13,6 +13,8 @@ from tests.drivers.dnp3.plant import ONLINE, point_event
 from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, run_driver
 from tests.drivers.iec104.plant import RecordingSink
 
+pytestmark = pytest.mark.slow
+
 SITE = """
 links: {line: {driver: dnp3, host: 10.0.0.5%s}}
 devices:

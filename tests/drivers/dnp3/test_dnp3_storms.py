@@ -38,7 +38,7 @@ from tests.support.seeds import seeds
 from tests.support.virtual_time import now_ns, run
 from tests.system.process import dump_journal
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 SEEDS: Final = 160
 BLOCKS: Final = 20  # blocks of seeds, to keep each test short

@@ -19,6 +19,8 @@ from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, 
 from tests.support.timeouts import scaled_timeout
 from tests.support.virtual_time import run_with_real_waits
 
+pytestmark = pytest.mark.slow
+
 T = TypeVar("T")
 
 

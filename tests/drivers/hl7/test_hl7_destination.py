@@ -12,6 +12,8 @@ from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, 
 from tests.support.dead_port import dead_port
 from tests.support.virtual_time import run_with_real_waits
 
+pytestmark = pytest.mark.slow
+
 
 async def accepts(caller: Caller, data: bytes) -> None:
     caller.acknowledge(data)

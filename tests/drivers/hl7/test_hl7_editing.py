@@ -258,6 +258,7 @@ def test_invalid_steps_are_found_without_a_message(step, expected):
         edit(b"", step)
 
 
+@pytest.mark.slow
 @pytest.mark.own_process
 def test_an_attachment_is_neither_decoded_nor_copied_more_than_once():
     size = 8 << 20

@@ -101,6 +101,7 @@ def test_a_rejection_that_arrives_with_the_commit_acknowledgement(mode: str, cap
     assert ("ignoring a rejection" in caplog.text) == (mode == "commit")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "response",
     [

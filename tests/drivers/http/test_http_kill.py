@@ -4,11 +4,15 @@ import http.client
 import json
 from contextlib import closing
 
+import pytest
+
 from gateway.features.demo.ports import free_port
 from tests.drivers.http.http_rig import TOKEN, configuration
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway, dump_journal, no_tracebacks
 from tests.system.waiting import until
+
+pytestmark = pytest.mark.slow
 
 
 def test_acknowledged_values_are_on_disk_after_a_kill(tmp_path):

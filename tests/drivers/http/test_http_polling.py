@@ -105,6 +105,7 @@ def test_dead_paths_do_not_delay_a_working_one(tmp_path):
     in_virtual_time(main)
 
 
+@pytest.mark.slow
 @reaches("drivers.http.fetching.RETRY_AFTER_S_MAX")
 @pytest.mark.parametrize(("requested_s", "waited_s"), [(120, 120), (86_400, 3600)])
 def test_retry_after_is_obeyed(tmp_path, requested_s, waited_s):
@@ -210,6 +211,7 @@ def test_check_warns_about_an_unencrypted_webhook(tmp_path):
     assert not list(security_warnings(load_site(tmp_path, WEBHOOK, {})))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", ["", "Connection: close\r\n"])
 @pytest.mark.parametrize("padding", [b"\r\n", b"\n\0"])
 def test_a_response_that_is_followed_by_a_line_end_is_used(tmp_path, headers, padding):

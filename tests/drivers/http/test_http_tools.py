@@ -76,6 +76,7 @@ def test_a_browsed_field_becomes_a_tag_with_the_same_value(tmp_path, https):
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_connection_test(tmp_path, https):
     async def main():
         async with connection_rig.running(tmp_path, secrets={"hook": TOKEN}) as rig:

@@ -84,6 +84,7 @@ def test_asdu_round_trips_for_all_sizes(sizes: Sizes, data: st.DataObject) -> No
     assert codec.decode(octets) == asdu
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("type_id", [*LAYOUTS, TypeId.F_SG_NA_1], ids=lambda param: TypeId(param).name)
 @given(data=st.data())
 @settings(max_examples=8, deadline=None)

@@ -18,6 +18,8 @@ from tests.drivers.iec104.dissector import clean, dissect
 from tests.drivers.iec104.driver_rig import CON, TERM, run_with_server, spontaneous
 from tests.support.virtual_time import now_ns, run
 
+pytestmark = pytest.mark.slow
+
 POINT = "{{d1/level: {{at: {}, type: float}}}}"
 MANY = "".join(
     f"  - {{link: scada, common_address: 47, points: {POINT.format(1000 + 2 * n)}}}\n" for n in range(100)

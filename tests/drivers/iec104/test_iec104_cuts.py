@@ -21,7 +21,7 @@ from tests.support.seeds import seeds
 from tests.support.virtual_time import run
 from tests.system.process import dump_journal
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 CUTS = 12  # per run
 

@@ -12,6 +12,8 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from tests.drivers.iec104.driver_rig import breaker, site, voltage, wait_until_started, with_values
 from tests.drivers.iec104.plant import Rig, Station, driven
 
+pytestmark = pytest.mark.slow
+
 GI = Cause.INTERROGATED_BY_STATION
 ONE_TOO_MANY = Asdu(TypeId.M_ME_NC_1, 3, 3, raw=bytes.fromhex("150500 0000803f 00 ff"), count=1)  # 1301
 CUT_SHORT = Asdu(TypeId.M_SP_NA_1, 3, 3, raw=bytes.fromhex("010000 01"), count=5, sequence=True)  # 1 to 5

@@ -26,7 +26,7 @@ from tests.simulation.gateway.threads import LoopEnvironment
 from tests.support.seeds import seeds
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 SEEDS: Final = 200
 BLOCKS: Final = 25  # groups of seeds, to keep each test short

@@ -18,6 +18,8 @@ from tests.aio.memory import LoopClock
 from tests.drivers.modbus.rig import Plc, Request, Rig, S, driven, frame
 from tests.support.virtual_time import now_ns, run
 
+pytestmark = pytest.mark.slow
+
 LINK = "links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 500ms%s}}\n"
 ONE = 'devices: {d: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16, write: {}}}}}\n'
 

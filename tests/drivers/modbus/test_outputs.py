@@ -83,6 +83,7 @@ def test_pair_is_verified_at_the_feedback_and_is_never_on_together():
     driven(SITE % ("", f"t: {{{PAIR % ', verify: readback'}}}"), script, plc=LatePlc())
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_bits_survive_a_device_that_applies_writes_late(tmp_path):
     plc = LatePlc(1)
@@ -98,6 +99,7 @@ async def test_bits_survive_a_device_that_applies_writes_late(tmp_path):
         assert plc.words[0] == gateway.hub.image.find("d", "word").value == 0x10F
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("tag", "value"), [("k0", True), ("word", 1)])
 @in_virtual_time
 async def test_a_restart_undoes_no_write_that_the_device_does_not_show_yet(tmp_path, tag, value):

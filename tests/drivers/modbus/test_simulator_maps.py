@@ -10,6 +10,8 @@ import pytest
 from tests.drivers.modbus.rig import Rig, driven
 from tests.drivers.modbus.simulated import SimulatedPlc
 
+pytestmark = pytest.mark.slow
+
 MAPS = sorted(path.stem for path in Path("translation_maps/modbus").glob("*.yaml"))
 
 

@@ -20,6 +20,8 @@ from gateway.core.point import Value, ValueType
 from gateway.core.values.scale import Scale
 from tests.drivers.modbus.driver_rig import HOLDING, orders, swap_bytes
 
+pytestmark = pytest.mark.slow
+
 JUDGE = {
     DataType.INT16: ModbusTcpClient.DATATYPE.INT16,
     DataType.UINT16: ModbusTcpClient.DATATYPE.UINT16,

@@ -28,6 +28,8 @@ from tests.firmware_bridge.agent_rig import signed_image
 from tests.runtime.virtual_site import VirtualSite
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 OLD, NEW = "1.4.0", "1.4.0.7"
 KEY = bytes(range(32))
 

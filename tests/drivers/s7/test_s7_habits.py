@@ -9,6 +9,8 @@ import pytest
 from gateway.core.driver import LinkState
 from tests.drivers.s7.memory_plc import RUN, STOP, HangUp, MemoryPlc, simulate
 
+pytestmark = pytest.mark.slow
+
 SPEED = {"speed": {"at": "DB10.DBW0", "type": "Int", "write": {}}}
 BLOCKS = {10: b"\0\x2a"}
 GOOD, FROZEN, LOST = (42, "good"), (42, "uncertain/stale"), (None, "bad/comm-lost")

@@ -6,12 +6,15 @@ import asyncio
 import subprocess
 import sys
 
+import pytest
 import yaml
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.s7.s7_site import parts_of, running
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_sample_is_read_and_written(tmp_path):

@@ -29,6 +29,8 @@ from tests.drivers.snmp.snmp_rig import (
 )
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 TEN = {f"{BASE}.{n}.0": 100 + n for n in range(10)}
 TEN_TAGS = {"d": {"tags": {f"t{n}": {"at": oid} for n, oid in enumerate(TEN)}}}
 NAMES = [ber.encode_oid(oid) for oid in TEN]

@@ -22,6 +22,8 @@ from tests.features.alarms.alarm_rig import BASE_CONFIG, SITE, STATE, AlarmRig, 
 from tests.pipeline.flow.hub_rig import S
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 OTTO = Caller(name="otto", role=Role.OPERATOR)
 HOUR = 3600 * S
 

@@ -89,6 +89,7 @@ def test_a_fault_that_is_raised_just_before_a_crash_clears_afterwards(tmp_path: 
     run(main())
 
 
+@pytest.mark.slow
 def test_a_blocked_journal_delays_changes_only_beyond_the_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -107,6 +108,7 @@ def test_a_blocked_journal_delays_changes_only_beyond_the_limit(
     run(main())
 
 
+@pytest.mark.slow
 def test_the_alarm_about_a_full_disk_is_published_and_clears_after_a_power_cut(tmp_path: Path) -> None:
     received = []
 

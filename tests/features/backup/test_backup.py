@@ -32,6 +32,8 @@ from gateway.features.backup.restore import EPOCHS_SPARE, next_epoch, restore, v
 from gateway.features.backup.save import save
 from tests.features.backup.backup_rig import CONFIG, NOW_NS, Box, open_journal, seqs, tree
 
+pytestmark = pytest.mark.slow
+
 
 class Crash(BaseException):
     """A simulated power cut."""

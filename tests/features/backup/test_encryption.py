@@ -117,6 +117,7 @@ def directory_options(box: Box) -> tuple[str | Path, ...]:
     return "--config", box.config, "--state", box.state
 
 
+@pytest.mark.slow
 def test_encrypted_documents_are_restored_only_with_the_passphrase(box: Box, tmp_path: Path) -> None:
     put_documents(box)
     file, passphrase_file, other = tmp_path / "gw.backup", tmp_path / "words.txt", Box(tmp_path / "b")
@@ -158,6 +159,7 @@ def test_damaged_encrypted_backup_is_reported_as_damaged(box: Box, tmp_path: Pat
         verify(file, passphrase=PASSPHRASE)
 
 
+@pytest.mark.slow
 def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -> None:
     result = run("backup", tmp_path / "values", *directory_options(box))
     assert "warning" not in result.output

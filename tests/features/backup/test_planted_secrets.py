@@ -28,6 +28,8 @@ from gateway.pipeline.plan.kinds import kinds, state_secrets
 from tests.config.planted_secrets import MARKER, config_with_secrets, plant, schema_fields
 from tests.support.dead_port import dead_port
 
+pytestmark = pytest.mark.slow
+
 WEBHOOK = f"notify: {{to: {{chat: {{webhook: 'https://127.0.0.1:1/{MARKER}-in-a-copy'}}}}}}\n"
 
 

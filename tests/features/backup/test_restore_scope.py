@@ -20,6 +20,8 @@ from gateway.features.backup.scope import Scope
 from gateway.pipeline.journal.parts import downtime_gaps
 from tests.features.backup.backup_rig import Box, batch, open_journal, seqs, tree
 
+pytestmark = pytest.mark.slow
+
 OPERATING = (
     "interventions",
     "outline",

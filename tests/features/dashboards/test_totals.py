@@ -20,6 +20,8 @@ from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import HOST
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 TAGS = {
     "energy": {"at": "hr:0", "type": "uint16", "unit": "kWh", "invalid": [9999]},
     "power": {"at": "hr:1", "type": "uint16", "unit": "kW", "scale": 0.1, "invalid": [9999]},

@@ -19,6 +19,8 @@ import pytest
 from tests.support.peers import require
 from tests.support.timeouts import Deadline, scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 COMMAND = [sys.executable, "-m", "gateway.features.demo.server", "--seed", "1", "--port"]
 
 

@@ -201,6 +201,7 @@ def test_invalid_document_id_is_rejected(text: str) -> None:
         parse_id(text)
 
 
+@pytest.mark.slow
 def test_background_indexing_starts_again_after_an_error(tmp_path, monkeypatch):
     def fail(_catalogue):
         raise sqlite3.OperationalError("database or disk is full")

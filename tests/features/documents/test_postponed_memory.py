@@ -13,6 +13,8 @@ from gateway.core.errors import LinkError
 from gateway.features.documents.records import StoredDocument
 from tests.features.documents.operations_rig import run_with_site
 
+pytestmark = pytest.mark.slow
+
 ATTEMPTS = 30
 
 

@@ -32,6 +32,8 @@ from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.features.documents.operations_rig import IMAGE
 from tests.features.documents.service_rig import service
 
+pytestmark = pytest.mark.slow
+
 GOOD = {"lab": "text", "archive": "text"}  # the type that is routed to each destination
 OPTIONAL = {"is_optional": True, "max_bytes": 1}  # for destinations named "spare"
 LARGE = b"2" * 5_000_000  # goes to the spool

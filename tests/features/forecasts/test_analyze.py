@@ -25,6 +25,8 @@ from gateway.pipeline.flow.uplink import CommandMessage
 from tests.api.fake_source import FakeSource
 from tests.api.v1_rig import http_server, make_ports, make_router, send
 
+pytestmark = pytest.mark.slow
+
 LEVEL = Point(device="tank", tag="level", type=ValueType.FLOAT, unit="%", low=0.0, high=100.0)
 MINUTE_NS = 60_000_000_000
 EXAMPLE = Path(__file__).parents[3] / "examples" / "analyst.py"

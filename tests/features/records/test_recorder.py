@@ -19,6 +19,8 @@ from gateway.pipeline.plan.compiled import fingerprint
 from tests.features.records.record_rig import compiled_site, running, site
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 ACK = {"acknowledge": "press/ack"}
 ECHO = {"trigger": "press/count", "on": "change", "acknowledge": "press/echo"}
 

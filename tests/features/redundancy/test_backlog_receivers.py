@@ -14,6 +14,8 @@ from tests.features.redundancy.rig import PLC, SITE, PairRig
 from tests.support import virtual_time
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 LEVEL, DONE, ACK = 2, 3, 4
 
 

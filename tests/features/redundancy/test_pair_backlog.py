@@ -16,6 +16,8 @@ from tests.features.redundancy.rig import BROKER, PLC, SITE, PairRig, member_of
 from tests.simulation.gateway.peers.broker import BrokerConnection
 from tests.support import virtual_time
 
+pytestmark = pytest.mark.slow
+
 TOPIC, STATUS = "north/plc/count", "gateway/north/status"
 RULE = {"uplink": "cloud", "match": "plc/*"}
 RETAINING = SITE | {"publish": [RULE | {"topic": "{gateway}/{device}/{tag}", "retain": True}]}

@@ -15,7 +15,7 @@ from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 def test_planned_switches_lose_and_repeat_no_command_with_or_without_an_id(tmp_path):

@@ -17,6 +17,8 @@ from gateway.features.redundancy.configuration.local_keys import split, with_loc
 from tests.features.redundancy.rig import SITE, PairRig
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 
 def with_limit(number):
     config = copy.deepcopy(SITE)

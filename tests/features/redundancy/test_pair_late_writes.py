@@ -17,7 +17,7 @@ from tests.features.redundancy.rig import BROKER
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 @pytest.mark.parametrize("is_isolated", [False, True])

@@ -16,6 +16,8 @@ from tests.features.redundancy.rig import SITE, PairRig, member_of
 from tests.simulation.gateway.parts.modbus import frame, read_frame
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 
 def link_model(folder, keys):
     (folder / "gateway.yaml").write_text(

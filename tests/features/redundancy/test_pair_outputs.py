@@ -13,7 +13,7 @@ from gateway.pipeline.bridges.bridges import Bridges
 from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 TAGS = {
     "source": {"at": "hr:2", "type": "uint16"},

@@ -12,7 +12,7 @@ from tests.features.redundancy.command_rig import CommandRig
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 @reaches("gateway.cluster.commanding.overrides.RELEASES_MAX")

@@ -10,7 +10,7 @@ from gateway.core.alarms import Alarms
 from tests.features.redundancy.rig import PLC, SITE, PairRig
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 HIGH, SILENT, LEVEL = "plc/level:high", "plc:silent", 2
 
 

@@ -16,7 +16,7 @@ from gateway.features.redundancy.ports import PairPart
 from tests.features.redundancy.rig import BROKER, PLC, SITE, PairRig
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 def test_the_role_moves_when_the_active_gateway_dies_hangs_or_stops(tmp_path):

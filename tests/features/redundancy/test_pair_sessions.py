@@ -10,7 +10,7 @@ from gateway.pipeline.delivery.deliveries import Deliveries
 from tests.features.redundancy.rig import BROKER, PLC, SITE, PairRig, member_of
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 def sparkplug(**rule):

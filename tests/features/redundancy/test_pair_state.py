@@ -16,7 +16,7 @@ from gateway.features.dashboards.store import FOLDER
 from tests.features.redundancy.rig import SITE, PairRig
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 HIGH, HOT = "plc/level:high", "plc/heat:high"
 
 

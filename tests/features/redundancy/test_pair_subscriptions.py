@@ -11,7 +11,7 @@ from tests.features.redundancy.rig import SITE, PairRig, member_of
 from tests.simulation.gateway.peers.broker import CONNECT, BrokerConnection
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 PORT, PUBACK, INT64 = 1884, 4, 4
 
 

@@ -12,6 +12,8 @@ from gateway.core.crdt.conflict_resolution import BothChanged, is_equal_under_ru
 from gateway.core.crdt.replica import Replica, State
 from tests.support.seeds import seeds
 
+pytestmark = pytest.mark.slow
+
 HISTORIES = 100  # per seed and rule
 PATH = "documents/steel"
 NAMES = "abc"

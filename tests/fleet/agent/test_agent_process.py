@@ -43,6 +43,8 @@ from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
 from tests.support.timeouts import within
 from tests.system.waiting import until
 
+pytestmark = pytest.mark.slow
+
 MAPS = {"meter.yaml": b"tags: {}"}
 
 

@@ -181,6 +181,7 @@ def test_log_and_support_file_come_through_a_real_agent(make_gateway, config, tm
                 fetch_file(state, "gw", "log", scaled_timeout(30))
 
 
+@pytest.mark.slow
 def test_new_and_resolved_problems_are_reported_before_the_next_check_in(tmp_path, monkeypatch):
     monkeypatch.setattr("gateway.fleet.agent.agent.POLL_INTERVAL_S", 0.05)
     repeated, other = "fleet: maps meters 1.4 has failed: no values", "fleet: a device with this name fails"

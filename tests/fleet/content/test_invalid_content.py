@@ -122,6 +122,7 @@ def zeros(size_bytes, *, states_size):
     return b"".join([*(writer.compress(bytes(1 << 20)) for _ in range(size_bytes >> 20)), writer.flush()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("states_size", [True, False])
 @pytest.mark.own_process
 def test_decompression_bomb_is_rejected_without_using_memory(tmp_path, states_size):

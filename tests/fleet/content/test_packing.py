@@ -13,6 +13,8 @@ from gateway.fleet.manifest import Manifest, Piece
 from gateway.fleet.source import FolderSource
 from tests.fleet.content.trees import Gateway, files_in, make_folder, noise
 
+pytestmark = pytest.mark.slow
+
 OLD = {
     "bin/python": "/usr/bin/python3.11",
     "bin/python3": "python",

@@ -71,6 +71,7 @@ def test_tree_is_recorded_only_after_its_files_are_synced_in_few_calls(gateway, 
     assert linked[".new.new/own"] == renamed["new/own"] == NEW["own"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", ["link", "replace", "rename", "chmod", "mkdir"])
 def test_crash_at_any_step_is_repaired_by_the_next_attempt(tmp_path, gateway, new, monkeypatch, call):
     real, images = getattr(os, call), []

@@ -16,6 +16,8 @@ from tests.fleet.agent.decision_rig import COMPLETE
 from tests.fleet.installer.simulation import MINUTE, NO_SUCH_REGISTER, SimulatedSite, configuration, device
 from tests.fleet.installer.sites import MAP
 
+pytestmark = pytest.mark.slow
+
 
 def publish(site, kind, name, address=1):
     """Publish a map with this name, or a configuration that uses it."""

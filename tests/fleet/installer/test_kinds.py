@@ -23,6 +23,8 @@ from tests.fleet.installer.simulation import MINUTE, NO_SUCH_REGISTER, Simulated
 from tests.fleet.installer.sites import MAP, ImageMaker
 from tests.fleet.installer.update_rig import with_board
 
+pytestmark = pytest.mark.slow
+
 METER = {"meter": {"link": "hall", "unit": 1, "use": "meter"}}
 BROKEN = {"press": device(speed=1, force=NO_SUCH_REGISTER)}
 MORE = {"press": device(speed=1, force=2, oil=3)}

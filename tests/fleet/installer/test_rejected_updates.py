@@ -21,6 +21,8 @@ from tests.fleet.installer.sites import MAP
 from tests.fleet.installer.update_rig import MAPS
 from tests.fleet.repositories import SignedRepository
 
+pytestmark = pytest.mark.slow
+
 CASE = 'cases: [{name: page 3, example: computed, given: {"hr:1": [5]}, expect: {power: 6}}]\n'
 HOUR_MS = 3_600_000
 

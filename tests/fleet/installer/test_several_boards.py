@@ -15,6 +15,8 @@ from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
 from tests.fleet.installer.simulation import configuration
 from tests.fleet.installer.sites import ImageMaker
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def maker(tmp_path_factory):

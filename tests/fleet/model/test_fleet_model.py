@@ -15,7 +15,7 @@ from gateway.fleet.server.storage.rollout_records import RolloutRecord
 from tests.fleet.model.campaign import run_seed
 from tests.support.seeds import seeds
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 @seeds(6, of=200)

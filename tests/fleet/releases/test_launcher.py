@@ -14,6 +14,8 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.releases import launcher
 from tests.fleet.releases.programs import MODULES, Programs
 
+pytestmark = pytest.mark.slow
+
 MAIN = f"{MODULES}/gateway/__main__.py"
 OTHER_CODE = "print('other code')\n"
 

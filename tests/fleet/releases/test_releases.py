@@ -19,6 +19,8 @@ from gateway.fleet.releases.releases import Releases
 from tests.fleet.releases.packages import write_release, write_wheel
 from tests.fleet.releases.programs import MODULES, Programs
 
+pytestmark = pytest.mark.slow
+
 USES_DRIVER = "import hwmon\nprint(hwmon.NAME)\n"
 
 

@@ -46,6 +46,8 @@ from tests.fleet.server.servers import HttpReply, RunningServer, new_gateway
 from tests.support.declared_limits import reaches
 from tests.system.waiting import LOOPBACK
 
+pytestmark = pytest.mark.slow
+
 
 def audit(server: RunningServer) -> list[tuple[str, str]]:
     return [(line["by"], line["did"]) for line in server.send_request("audit")]

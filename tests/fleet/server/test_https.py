@@ -30,6 +30,8 @@ from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, until
 
+pytestmark = pytest.mark.slow
+
 TIMESTAMP = "/metadata/timestamp.json"
 PIECE = "/pieces/ab/abcdef"
 DATA = bytes(range(251)) * 800  # several blocks

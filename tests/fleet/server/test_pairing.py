@@ -34,6 +34,8 @@ from gateway.fleet.trust.verify import trusted_root
 from tests.fleet.server.servers import RunningServer, new_gateway
 from tests.system.waiting import LOOPBACK, until
 
+pytestmark = pytest.mark.slow
+
 
 def long(value: object) -> object:
     return pytest.param(value, marks=pytest.mark.integration)

@@ -24,6 +24,8 @@ from tests.fleet.repositories import SignedRepository
 from tests.fleet.stick.sticks import OfflineGateway
 from tests.support.peers import require
 
+pytestmark = pytest.mark.slow
+
 OLD = {"meter.yaml": noise(1, 60_000), "valve.yaml": noise(2, 60_000)}
 NEW = OLD | {"meter.yaml": OLD["meter.yaml"] + b"scale: 10\n"}
 DAY_MS = 86_400_000

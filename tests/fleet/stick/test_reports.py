@@ -20,6 +20,8 @@ from tests.fleet.content.trees import noise
 from tests.fleet.server.servers import RunningServer
 from tests.fleet.stick.sticks import OfflineGateway
 
+pytestmark = pytest.mark.slow
+
 MAPS = {"meter.yaml": noise(1, 50_000)}
 
 

@@ -38,6 +38,8 @@ from tests.fleet.trust.forgery import Forger
 from tests.fleet.trust.gateways import DAY_MS, METER, TrustingGateway, files_in
 from tests.fleet.trust.web_servers import serving
 
+pytestmark = pytest.mark.slow
+
 ONLINE = ("snapshot", "timestamp")
 NEWEST = {  # after maps meters 1.5 was published
     "timestamp": "metadata/timestamp.json",

@@ -30,6 +30,8 @@ from tests.fleet.server.servers import RunningServer
 from tests.fleet.trust.engineers import MAP, Engineer
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 SITE = """\
 version: 1
 gateway: {name: ${gateway}}  # ${not a column}

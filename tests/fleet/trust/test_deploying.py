@@ -18,6 +18,8 @@ from gateway.fleet.trust.verified import Offer
 from tests.fleet.trust.engineers import MAP, Engineer
 from tests.fleet.trust.gateways import files_in
 
+pytestmark = pytest.mark.slow
+
 SITE = "version: 1\ngateway: {name: ${gateway}, site: ${site}}\n"
 TABLE = "gateway,site,password\npump-1,north,MARKER-1\npump-2,south,MARKER-2\n"
 OPTIONS = "--values values.csv --members members.json --no-check"

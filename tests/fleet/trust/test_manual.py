@@ -22,6 +22,8 @@ from tests.fleet.trust.gateways import DAY_MS
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "gateways/fleet-repository.md").read_text()
 RECIPES = {

@@ -29,6 +29,8 @@ from tests.fleet.trust.forgery import Forger
 from tests.fleet.trust.gateways import DAY_MS, METER, TrustingGateway, date_ms, files_in
 from tests.support.peers import require
 
+pytestmark = pytest.mark.slow
+
 
 def test_private_keys_are_never_stored_in_the_repository(engineer):
     assert "would be inside the repository" in engineer.run_failing("init repo --keys repo/keys")

@@ -17,6 +17,8 @@ from tests.fleet.repositories import SignedRepository
 from tests.fleet.trust.gateways import DAY_MS, METER, TODAY_MS, TrustingGateway, date_ms
 from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
 
+pytestmark = pytest.mark.slow
+
 
 class CountingSource(FolderSource):
     def __init__(self, folder: Path) -> None:

@@ -103,6 +103,7 @@ def test_the_size_is_limited():
         decode_payload(b"1".ljust(payloads.PAYLOAD_BYTES_MAX + 1))
 
 
+@pytest.mark.slow
 @reaches("gateway.kit.messages.payloads.CONTAINERS_MAX")
 def test_the_number_of_containers_is_limited():
     assert decode_payload(encode_payload([[]] * (payloads.CONTAINERS_MAX - 1)))

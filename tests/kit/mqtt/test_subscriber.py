@@ -72,6 +72,7 @@ def test_quiet_link_does_not_pause():
     assert not any(pacer.pause_ns(n * 10**7, count=1, size_bytes=9, unacknowledged=9) for n in range(100))
 
 
+@pytest.mark.slow
 @reaches("gateway.kit.mqtt.subscriber.UNCOMMITTED_MAX")
 @virtual
 async def test_stops_reading_while_the_disk_stalls_and_stays_connected():
@@ -106,6 +107,7 @@ async def test_waits_while_the_storage_is_full():
         assert (driver.deliveries[-1].is_queued, driver.losses, driver.report().warning) == (False, [], "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("window", [1, 20])
 @pytest.mark.parametrize("commit_s", [0.002, 0.03])
 @virtual

@@ -25,6 +25,8 @@ from tests.simulation.gateway.machine import Machine
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 LOST = q.BAD | q.COMM_LOST
 SITE = """
 version: 1

@@ -15,6 +15,8 @@ from tests.simulation.gateway.peers.broker import BrokerConnection
 from tests.support.virtual_time import run
 from tests.system.waiting import ROOT
 
+pytestmark = pytest.mark.slow
+
 DEVICE = """
 version: 1
 gateway: {name: g}

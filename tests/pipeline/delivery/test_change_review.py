@@ -17,6 +17,8 @@ from gateway.runtime.runtime import Gateway
 from tests.support.dead_port import dead_port
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 SITE = """
 version: 1
 gateway: {name: g}

@@ -18,6 +18,8 @@ from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.peers.broker import BrokerConnection
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 PORTS = {"A": 1883, "B": 1884}
 HOW = pytest.mark.parametrize("how", ["reload", "restart"])
 TOPIC = "t/{device}/{tag}"

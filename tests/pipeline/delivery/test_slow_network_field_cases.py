@@ -23,6 +23,8 @@ from tests.pipeline.flow.outbox_rig import Setup
 from tests.support.virtual_time import now_ns, run
 from tests.uplink.mqtt.simulated import Broker, Rig
 
+pytestmark = pytest.mark.slow
+
 BACKLOG = 1_000  # messages of 100 bytes: 40 s on a 20 kbit/s link
 
 

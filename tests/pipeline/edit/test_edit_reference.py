@@ -12,6 +12,8 @@ import pytest
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.support.edit_steps import apply_steps
 
+pytestmark = pytest.mark.slow
+
 KINDS = DocumentKinds()
 LEVELS = ("PID", "OBR", "OBX")
 TABLE = {"a": "b", "b": "c", "c": "a"}

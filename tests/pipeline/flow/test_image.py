@@ -111,6 +111,7 @@ def test_native_quality_stays_with_its_value() -> None:
     assert image.snapshot(block).view().native is None
 
 
+@pytest.mark.slow
 @pytest.mark.own_process
 def test_span_values_use_a_quarter_of_the_memory_and_read_back_unchanged() -> None:
     points = [Point(device="d", tag=f"t{number}", type=ValueType.FLOAT) for number in range(1_000)]

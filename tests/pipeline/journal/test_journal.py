@@ -306,6 +306,7 @@ def test_a_buffer_smaller_than_a_few_marks_is_rejected() -> None:
         Bench(FaultyFileSystem()).cursor(max_bytes=100)
 
 
+@pytest.mark.slow
 def test_opening_a_large_backlog_reads_only_footers_and_the_last_segment() -> None:
     first_run = Bench(FaultyFileSystem())
     first_run.cursor()
@@ -344,6 +345,7 @@ class Run:
         )
 
 
+@pytest.mark.slow
 def test_concurrent_reader_sees_every_committed_record_once_in_order(tmp_path: Path) -> None:
     run = Run(tmp_path, JournalSettings(segment_bytes=20_000, commit_interval_ms=1))
     cursor, count = run.cursor(), 5000

@@ -18,6 +18,8 @@ from tests.pipeline.journal.historian_model import complete_page
 from tests.pipeline.journal.support import DAY_NS, SECOND_NS, Bench, N, numbers, read_all
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = JournalSettings(segment_bytes=1600, cursor_save_ms=1000, mark_ms=1000)
 
 

@@ -20,6 +20,8 @@ from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import LAYOUT, SECOND_NS, Bench, N, numbers, read_all
 
+pytestmark = pytest.mark.slow
+
 BIG = JournalSettings(segment_bytes=200_000)
 
 

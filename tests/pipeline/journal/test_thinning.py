@@ -19,6 +19,8 @@ from gateway.pipeline.journal.reader import Record
 from tests.disk.faulty import FaultyFile, FaultyFileSystem, Inode
 from tests.pipeline.journal.support import LAYOUT, SECOND_NS, SMALL, Bench, N, numbers, read_all, rewritten
 
+pytestmark = pytest.mark.slow
+
 PLAIN = msgspec.structs.replace(SMALL, segment_bytes=4000, cursor_save_ms=10_000)
 PACKED = msgspec.structs.replace(PLAIN, compression=Compression.ZSTD)
 MAX_BYTES = 30_000

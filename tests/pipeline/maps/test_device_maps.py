@@ -12,6 +12,8 @@ from gateway.cli.main import cli
 from gateway.config.mapfiles.maps import load_map
 from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 FILES = sorted((ROOT / "translation_maps").glob("*/*.yaml"))
 KEBA = ROOT / "translation_maps" / "modbus" / "keba-p30.yaml"

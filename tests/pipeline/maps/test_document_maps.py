@@ -18,6 +18,8 @@ from gateway.pipeline.plan.documents import as_bytes, document_translator
 from gateway.pipeline.plan.kinds import kinds
 from tests.pipeline.maps.shipped import MAPS
 
+pytestmark = pytest.mark.slow
+
 FILES = sorted(MAPS.glob("*/*.yaml"))
 ORU = MAPS / "hl7" / "oru-r01-to-observation.yaml"
 

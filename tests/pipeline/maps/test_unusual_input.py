@@ -41,6 +41,7 @@ def test_repetitions_after_an_empty_one_are_kept(sent: str, values: list[int]) -
     assert [part["valueQuantity"]["value"] for part in parts if "valueQuantity" in part] == values
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unit", ["10^3/mm^3", "10^9/L", "g/m^2.7", "mL/min/1.73m^2", "m^2/s^2", "a&b"])
 def test_a_unit_with_powers_is_kept_intact(unit: str) -> None:
     for sent in (unit, f"{unit}^{unit}", f"{unit}^^UCUM", unit.replace("^", "\\S\\")):
@@ -64,6 +65,7 @@ def test_a_pointer_keeps_its_address(key: str, pointer: str) -> None:
     assert observation_from(f"RP|a||{pointer}")["extension"][0]["valueAttachment"] == {key: pointer}
 
 
+@pytest.mark.slow
 def test_every_timing_of_an_order_is_kept() -> None:
     lines = PID, "ORC|NW|1", "TQ1|1||Q6H", "TQ1|2||Q12H||||20260205", "OBR|1|1||K"
     order = resource("ServiceRequest", *lines, name="orm-to-fhir", event="OML^O21")

@@ -24,6 +24,8 @@ from tests.pipeline.journal.columnar.compacting import Site
 from tests.pipeline.journal.support import DAY_NS, SECOND_NS, N
 from tests.support.seeds import seeds
 
+pytestmark = pytest.mark.slow
+
 SITE = """
 version: 1
 gateway: {name: g}

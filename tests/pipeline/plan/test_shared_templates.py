@@ -119,6 +119,7 @@ def test_points_that_are_read_often_become_a_tuple() -> None:
     assert (type(layout.points), layout.points) == (tuple, points)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("use", [layout_content, lambda layout: deadbands_of(layout, [0])])
 def test_no_cache_keeps_the_tags_of_a_replaced_configuration(use):
     tags = {"level"}

@@ -32,6 +32,8 @@ from tests.support.timeouts import scaled_timeout
 from tests.support.uplink_package import Lines
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 PACKAGE = "tests.support.uplink_package"
 SITE = """
 version: 1

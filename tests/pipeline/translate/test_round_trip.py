@@ -112,6 +112,7 @@ def test_value_round_trips(form: Format, kind: ValueType, data: st.DataObject) -
     assert repr(parsed.value) == repr(value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", FORMS)
 @given(kind=st.sampled_from([ValueType.BOOL, ValueType.INT, ValueType.FLOAT]), data=st.data())
 def test_binary_numbers_round_trip(form: str, kind: ValueType, data: st.DataObject) -> None:
@@ -142,6 +143,7 @@ def fits(form: str, value: float) -> bool:
     return ("float" in form and isinstance(value, float)) or FORMS[form].unpack(payload)[0] == value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", COMMAND_FORMATS)
 @given(
     raw=st.integers(-(2**31), 2**31 - 1),

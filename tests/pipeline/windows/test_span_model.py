@@ -14,6 +14,8 @@ import pytest
 from gateway.core.batch import Cause
 from tests.pipeline.windows.span_rig import METERS, SpanSite
 
+pytestmark = pytest.mark.slow
+
 SPAN, OUTER, END = 10, 30, 240  # seconds
 MANUAL = (Path(__file__).parents[3] / "docs/connect/windows.md").read_text()
 OPERATORS = {"+": operator.add, "-": operator.sub, "*": operator.mul, "/": operator.truediv}

@@ -20,6 +20,8 @@ from gateway.pipeline.journal.buckets import Spans, Track
 from tests.pipeline.plan.virtual_rig import compile_config
 from tests.pipeline.windows.windows_rig import SECOND, START, Site
 
+pytestmark = pytest.mark.slow
+
 
 def test_each_span_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path) -> None:
     site = Site(

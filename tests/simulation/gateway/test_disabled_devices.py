@@ -14,7 +14,7 @@ from tests.simulation.gateway.trace import Trace
 from tests.simulation.gateway.world import World
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 DISABLED = "bad/comm-lost+blocked"
 
 

@@ -18,6 +18,8 @@ from tests.simulation.gateway.machine import BOOT_NS, Machine
 from tests.simulation.gateway.network import HOST, Network
 from tests.support.virtual_time import now_ns, run
 
+pytestmark = pytest.mark.slow
+
 # Each driver reads the PLC's value from the gateway's own server.
 SITE = """\
 version: 1

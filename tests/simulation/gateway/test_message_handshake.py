@@ -11,7 +11,7 @@ from tests.simulation.gateway.message_line import Line, running
 from tests.simulation.gateway.peers.queueing_broker import Queued
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 class Handshake(Line):

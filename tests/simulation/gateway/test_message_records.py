@@ -15,7 +15,7 @@ from tests.simulation.gateway.peers.queueing_broker import Queued
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 def test_an_absent_field_never_comes_from_another_part(tmp_path):

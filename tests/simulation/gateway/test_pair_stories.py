@@ -12,7 +12,7 @@ from tests.simulation.gateway.runner import run
 from tests.simulation.gateway.story import Story
 from tests.simulation.gateway.trace import Note
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
 def test_a_generated_story_obeys_the_laws_and_is_repeatable():

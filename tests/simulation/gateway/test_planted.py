@@ -17,6 +17,7 @@ def test_each_planted_fault_applies_to_the_current_source():
             compile(source, file, "exec")
 
 
+@pytest.mark.slow
 def test_a_fault_is_found_only_by_a_story_that_passes_without_it(tmp_path, capsys):
     harmless, always_failing, revealing = (
         ("wait 1",),

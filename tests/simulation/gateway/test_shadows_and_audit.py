@@ -17,7 +17,7 @@ from tests.simulation.gateway.world import World
 from tests.support.seeds import seeds
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 SETTLE_S = 40
 
 

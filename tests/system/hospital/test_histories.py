@@ -14,6 +14,8 @@ from tests.system.hospital.harness import Hospital, hospital
 from tests.system.hospital.histories import STEPS, Generator, with_failures
 from tests.system.hospital.server import MemoryServer
 
+pytestmark = pytest.mark.slow
+
 QUICK = 3  # seeds
 
 

@@ -15,6 +15,8 @@ from gateway.features.documents.storage.decisions import Overrides
 from tests.system.hospital.resending_model import ROUTES, World
 from tests.system.hospital.resending_site import running
 
+pytestmark = pytest.mark.slow
+
 STEPS = 25
 
 

@@ -12,6 +12,8 @@ from tests.support.declared_limits import reaches
 from tests.uplink.batching.engine_rig import with_engine
 from tests.uplink.rejected_store import stored_counts
 
+pytestmark = pytest.mark.slow
+
 FIELDS = 5  # the value N belongs to the field N % FIELDS of the scan N // FIELDS
 
 

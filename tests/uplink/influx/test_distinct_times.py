@@ -1,5 +1,6 @@
 """The shortcut for events with a new time gives the same result as checking each value."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -7,6 +8,8 @@ from gateway.core.batch import Batch, Kind
 from gateway.core.quality import STALE, UNCERTAIN
 from gateway.uplink.influx.distinct_times import DistinctTimes
 from tests.pipeline.flow.hub_rig import layout
+
+pytestmark = pytest.mark.slow
 
 LAYOUTS = layout("a"), layout("a"), layout("b")  # a reload replaces a device's layout
 

@@ -89,6 +89,7 @@ def test_any_number_of_conflicts_costs_two_more_requests_once(server, sender):
     assert (influx.writes, len(sender.refused), influx.cells["r0", 6]) == (6, 69, "0i")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("errors_max", "has_partial_writes", "scans"), [(None, True, 300), (100, True, 300), (None, False, 6)]
 )

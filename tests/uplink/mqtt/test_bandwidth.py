@@ -11,6 +11,8 @@ from gateway.uplink.mqtt.record_sender import compress_if_smaller
 from tests.support.virtual_time import now_ns, run
 from tests.uplink.mqtt.simulated import Broker, Rig
 
+pytestmark = pytest.mark.slow
+
 S = 1_000_000_000
 GPRS, EDGE, UMTS, LTE = (20_000, 0.35), (120_000, 0.2), (2_000_000, 0.05), (20_000_000, 0.025)
 

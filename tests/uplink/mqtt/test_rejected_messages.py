@@ -16,6 +16,8 @@ from tests.support.virtual_time import run
 from tests.uplink.mqtt.strict_broker import Strict, scan, site, unique
 from tests.uplink.rejected_store import stored_counts
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("version", [Version.V5, Version.V311])
 def test_a_forbidden_topic_delays_no_other_and_is_delivered_in_order(version, tmp_path, caplog):

@@ -10,6 +10,8 @@ from gateway.kit.mqtt.wire.terms import Version
 from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker, Rig
 
+pytestmark = pytest.mark.slow
+
 
 class Throttling(Broker):
     """A broker that silently drops messages above a rate, as AWS IoT Core does."""

@@ -17,6 +17,8 @@ from tests.api.management.draft_rig import SITE, DraftRig
 from tests.config.editing.edit_rig import operation as op
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 PASSWORD = "plänted: #1"
 BROKER = {"kind": "mqtt", "url": "mqtts://broker.example", "username": "gw", "password_file": "credential:pw"}
 RULE = {"uplink": "cloud", "topic": "plant/{device}/{tag}"}

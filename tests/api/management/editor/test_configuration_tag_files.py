@@ -14,6 +14,8 @@ from gateway.pipeline.plan.tables.tag_sheet import ROWS_MAX, read_tag_sheet
 from tests.api.management.draft_rig import SITE, DraftRig
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 RICH = (
     SITE
     + """\

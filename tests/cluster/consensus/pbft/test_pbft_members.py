@@ -149,6 +149,7 @@ def test_primary_transfers_leadership_to_the_named_member() -> None:
     assert {core.audit().term for core in council.cores.values()} == {2}
 
 
+@pytest.mark.slow
 def test_byzantine_members_cannot_pass_leadership_back_and_forth_forever() -> None:
     """Members 1 and 4 start views, do nothing in them, and name each other as successor."""
     council = PbftGroup(7, puppets=(1, 4))
@@ -193,6 +194,7 @@ def test_member_without_a_new_members_key_keeps_working() -> None:
     assert all((b"x",) in council.done[node].values() for node in FIVE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("members", "fails"), [(7, 0), (5, 3)])
 def test_member_that_missed_membership_changes_rejoins(members: int, fails: NodeId) -> None:
     """Too few of the members that it knows are left to give it a proof."""

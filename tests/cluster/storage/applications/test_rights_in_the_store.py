@@ -61,6 +61,7 @@ async def test_listing_skips_many_hidden_keys() -> None:
         assert [entry.address.key for entry in response.entries] == ["k24/99"]
 
 
+@pytest.mark.slow
 @in_loop
 async def test_watch_sends_only_readable_keys_and_ends_on_revocation() -> None:
     async with site() as rig:

@@ -20,6 +20,8 @@ from gateway.cluster.wire.commands import Delete
 from tests.cluster.storage.objects.site import Member, chunks_of, members
 from tests.cluster.storage.serving import expect_error
 
+pytestmark = pytest.mark.slow
+
 CONTENT = random.Random(5).randbytes((3 << 20) + 5)
 DAY_S = 86_400
 

@@ -33,6 +33,8 @@ from tests.cluster.storage.objects.site import Member, chunks_of, until
 from tests.cluster.storage.serving import expect_error
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 
 def test_object_round_trips(tmp_path: Path) -> None:
     check_object_round_trips(tmp_path)

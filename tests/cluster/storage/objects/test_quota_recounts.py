@@ -18,6 +18,8 @@ from tests.cluster.storage.objects.object_rig import new_identity, with_quota
 from tests.cluster.storage.serving import expect_error
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 Code = grpc.StatusCode
 
 

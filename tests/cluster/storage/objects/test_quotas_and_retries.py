@@ -25,6 +25,8 @@ from tests.cluster.storage.objects.object_rig import LoggedIn, new_identity, wit
 from tests.cluster.storage.objects.site import members, until
 from tests.cluster.storage.serving import expect_error, serving
 
+pytestmark = pytest.mark.slow
+
 Code = grpc.StatusCode
 
 

@@ -26,6 +26,8 @@ from tests.cluster.storage.direct_store import DirectStore
 from tests.support.declared_limits import reaches
 from tests.system.waiting import ROOT
 
+pytestmark = pytest.mark.slow
+
 VALUES: dict[str, list[LabelValue]] = {
     "line": [1, 2, 3, 3.5, "3", -(2**63), 2**63 - 1, 0.1],
     "result": ["failed", "passed", "fail", "", "fäil", "' OR 1=1 --", "%", "fail\U0010ffff"],

@@ -70,6 +70,7 @@ def test_sample_covers_every_rule_option() -> None:
     assert {len(rule.at) for rule in rules} == {1, 2, 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed",
     [pytest.param(case, marks=pytest.mark.long if index % 4 else ()) for index, case in enumerate(SAMPLE)],
@@ -79,6 +80,7 @@ def test_invariants_hold_for_a_covering_sample(seed: int) -> None:
     assert play(CombinationSimulation(combination_for_seed(seed), seed)) > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed",
     [

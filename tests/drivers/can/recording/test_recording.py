@@ -102,6 +102,7 @@ def test_text_recordings_resaved_by_other_tools_are_read(ending, how, tmp_path):
     assert notes.unreadable == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", FORMATS)
 def test_truncated_file_yields_its_complete_frames(ending, tmp_path):
     data = written(tmp_path / f"bus.{ending}", FRAMES).read_bytes()
@@ -378,6 +379,7 @@ def test_files_written_by_python_can_are_read(ending, tmp_path):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", FORMATS)
 def test_corrupt_files_yield_frames_or_gateway_error(ending, tmp_path):
     data = written(tmp_path / f"bus.{ending}", FRAMES * 3).read_bytes()

@@ -69,6 +69,7 @@ def test_recording_is_converted_to_another_format(tmp_path):
     assert (tmp_path / "again.log").read_text() == log.read_text()
 
 
+@pytest.mark.slow
 def test_replayed_frames_are_recorded(tmp_path, capsys):
     log = written(tmp_path / "bus.log", FRAMES)
     link = CanLink.model_validate(

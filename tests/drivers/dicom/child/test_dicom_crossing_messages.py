@@ -25,7 +25,7 @@ from drivers.dicom.wire.terms import COMMITMENT, VERIFICATION
 from tests.drivers.dicom.peers import images
 from tests.support.timeouts import scaled_timeout
 
-pytestmark = pytest.mark.filterwarnings("ignore")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 TIMEOUT_S = scaled_timeout(10)
 
 

@@ -16,7 +16,7 @@ from drivers.dicom.child.sending import Sending, reporting_progress
 from tests.drivers.dicom.peers import enlarge, images
 from tests.support.timeouts import scaled_timeout
 
-pytestmark = pytest.mark.filterwarnings("ignore")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 SIZE = 40_000_000
 
 

@@ -178,6 +178,7 @@ def test_a_store_that_fails_at_the_end_fails_the_output():
         list(result.chunks())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tag", [0x7FE00010, 0x54000100])  # pixel data, and a sequence of waveforms
 @pytest.mark.own_process
 def test_a_gigabyte_is_streamed(tag):

@@ -14,6 +14,8 @@ import pytest
 from drivers.dicom.worklist.attributes import START_TIME, STATE
 from tests.drivers.dicom.worklist.department import APPLIED, NO_EFFECT, pid, procedure, pv1
 
+pytestmark = pytest.mark.slow
+
 SENDERS = ("NORTH", "SOUTH", "EAST WING")
 
 

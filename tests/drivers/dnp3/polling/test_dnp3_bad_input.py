@@ -96,6 +96,7 @@ def test_unparsable_objects_are_logged_and_trigger_an_integrity_poll(
     assert all(record.octets and rest.endswith(record.octets) for record in records)  # type: ignore[attr-defined]  # set through extra
 
 
+@pytest.mark.slow
 def test_repeated_parse_errors_do_not_flood_the_log(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
@@ -174,6 +175,7 @@ def test_trailing_octet_in_every_response_is_tolerated(
         run_driver(SITE, script, far=lambda: RemoteEnd(Chatty()))
 
 
+@pytest.mark.slow
 def test_flood_uses_bounded_memory_and_does_not_block_commands() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)

@@ -27,6 +27,8 @@ from tests.drivers.dnp3.outstation_rig import frame, is_consecutive, run_with_se
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.support.virtual_time import now_ns, run
 
+pytestmark = pytest.mark.slow
+
 
 def test_master_receives_every_change_in_order_after_startup(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: ControlCentre) -> None:

@@ -30,6 +30,8 @@ from tests.drivers.dnp3.outstation_rig import (
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.support.virtual_time import now_ns, run
 
+pytestmark = pytest.mark.slow
+
 
 def test_outstation_requests_time_and_uses_it_for_events(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -9,10 +9,14 @@ import random
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
 from drivers.dnp3.wire import requests
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.support.seeds import seeds
 from tests.support.virtual_time import run
+
+pytestmark = pytest.mark.slow
 
 SEEDS = 8
 TURNS = 30

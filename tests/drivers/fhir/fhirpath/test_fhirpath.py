@@ -23,6 +23,8 @@ from tests.drivers.fhir.fhirpath.paths import compile_path
 from tests.support.declared_limits import reaches
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 DEFINITIONS = Definitions()
 PATIENT = {
     "resourceType": "Patient",

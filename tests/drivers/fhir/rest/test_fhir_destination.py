@@ -28,6 +28,8 @@ from tests.drivers.fhir.rest.fhir_servers import (
 from tests.support.dead_port import dead_port
 from tests.support.timeouts import within
 
+pytestmark = pytest.mark.slow
+
 
 def test_resources_arrive_unchanged_over_one_connection() -> None:
     async def work() -> None:

@@ -137,6 +137,7 @@ def tls(authority: Authority) -> dict[str, object]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", KEYS)
 def test_smart_backend_services(algorithm: str, authority: Authority, tmp_path: Path) -> None:
     """The assertion is single-use, short-lived and signed with the registered key. The token is reused."""
@@ -174,6 +175,7 @@ def test_smart_backend_services(algorithm: str, authority: Authority, tmp_path: 
     assert len(seen) == len(login.asked) == 2
 
 
+@pytest.mark.slow
 def test_token_is_renewed_before_expiry_and_never_logged(
     authority: Authority, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

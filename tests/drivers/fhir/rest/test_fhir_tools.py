@@ -146,6 +146,7 @@ def test_server_response_to_rejected_document_can_be_shown(tmp_path: Path) -> No
         run("fhir", "refusal", "1/70", "--state", tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("status", "refusal"), [(None, None), (422, "processing")])
 def test_the_simulated_server_keeps_each_resource_once(status: int | None, refusal: str | None) -> None:
     port = free_port()

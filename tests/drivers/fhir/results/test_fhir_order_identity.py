@@ -8,6 +8,8 @@ from tests.drivers.fhir.updates.identity_messages import History, message, order
 from tests.drivers.fhir.updates.update_rig import segment
 from tests.drivers.fhir.validation.map_rig import bundle
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("placed", "cancelled", "is_same"),

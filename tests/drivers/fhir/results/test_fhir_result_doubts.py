@@ -9,6 +9,8 @@ import pytest
 from tests.drivers.fhir.results.result_messages import FRIDAY, MONDAY, MONDAY_LATER, after, header, obx, oru
 from tests.drivers.fhir.validation.map_rig import bundle
 
+pytestmark = pytest.mark.slow
+
 JUNE, DAY = "202006100750+0100", "20200106"
 CORRECTED = {25: "C"}
 

@@ -25,6 +25,8 @@ from tests.drivers.fhir.server.stored_resources import search_resources, store_d
 from tests.drivers.fhir.updates.update_rig import NULL
 from tests.drivers.fhir.validation.map_rig import bundle, conditions, errors_in, resources
 
+pytestmark = pytest.mark.slow
+
 
 def orm(*lines: str, patient: str = "A") -> Any:
     return bundle("hl7/orm-to-fhir", header("ORM^O01"), f"PID|||{patient}^^^CLINIC", *lines)

@@ -19,6 +19,8 @@ from gateway.aio.tls import verifying_context
 from gateway.core.errors import StorageError
 from tests.drivers.fhir.server.fhir_callers import ReceivedResponse, Site, serving, token
 
+pytestmark = pytest.mark.slow
+
 PATIENT = {
     "resourceType": "Patient", "id": "p1", "identifier": [{"system": "urn:mrn", "value": "4711"}],
     "name": [{"family": "Doe"}],

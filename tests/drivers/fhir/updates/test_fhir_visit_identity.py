@@ -12,6 +12,8 @@ from tests.drivers.fhir.updates.identity_messages import MORNING, NOON, History,
 from tests.support.declared_limits import reaches
 from tests.system.hospital.server import RequestError
 
+pytestmark = pytest.mark.slow
+
 B = "B^^^HOSP"
 ALL_TYPES = ["DiagnosticReport", "Encounter", "Observation", "ServiceRequest", "Specimen"]
 

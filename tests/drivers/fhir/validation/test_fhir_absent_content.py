@@ -9,6 +9,8 @@ from drivers.fhir.validation.files import validate
 from tests.drivers.fhir.validation.custom_profiles import part, profile, sliced_elements
 from tests.drivers.fhir.validation.findings_rig import outcome
 
+pytestmark = pytest.mark.slow
+
 PATIENT = {"resourceType": "Patient"}
 OBSERVATION = {"resourceType": "Observation", "status": "final", "code": {"text": "x"}}
 ABSENT = {"extension": [{"url": f"{CORE}data-absent-reason", "valueCode": "unknown"}]}

@@ -167,6 +167,7 @@ def test_profile_of_an_absent_target_is_not_checked() -> None:
     assert (found.errors, found.unchecked) == ([], ["subject"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "subject", "is_valid"),
     [

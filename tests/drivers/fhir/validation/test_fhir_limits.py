@@ -18,6 +18,8 @@ from drivers.fhir.validation.files import standard_validator
 from tests.drivers.fhir.validation.valid_samples import GOOD
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 PATIENT = b'{"resourceType":"Patient",'
 
 

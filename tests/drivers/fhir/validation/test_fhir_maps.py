@@ -34,6 +34,8 @@ from tests.support.outside_data import SHARED
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 HL7_DATA = SHARED / "medical" / "hl7"
 SAMPLES = HL7_DATA / "v2-to-fhir" / "samples"
 HEADER = r"MSH|^~\&|{app}|{facility}|GW||20260131080000||{type}|{id}|P|2.5.1"

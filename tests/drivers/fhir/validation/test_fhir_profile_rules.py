@@ -12,6 +12,8 @@ from drivers.fhir.packages.reading import load_definitions
 from drivers.fhir.validation.locations import format_path
 from drivers.fhir.validation.validator import Validator
 
+pytestmark = pytest.mark.slow
+
 CORE = "http://hl7.org/fhir/StructureDefinition/"
 FROM_R5 = "http://hl7.org/fhir/5.0/StructureDefinition/extension-ElementDefinition."
 URL = "http://example.org/profile"

@@ -13,6 +13,8 @@ from drivers.fhir.validation.locations import format_path
 from drivers.fhir.validation.validator import Validator
 from tests.drivers.fhir.validation.custom_profiles import URL, part, profile, sliced_elements
 
+pytestmark = pytest.mark.slow
+
 CORE = "http://hl7.org/fhir/StructureDefinition/"
 UNKNOWN = "http://example.org/unknown"
 UCUM = "http://unitsofmeasure.org"

@@ -13,6 +13,8 @@ from tests.drivers.fhir.validation.custom_profiles import part, profile
 from tests.drivers.fhir.validation.findings_rig import narrative, outcome
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 CORE = "http://hl7.org/fhir/StructureDefinition/"
 PATIENT = {"resourceType": "Patient"}
 OBSERVATION = {"resourceType": "Observation", "status": "final", "code": {"text": "x"}}

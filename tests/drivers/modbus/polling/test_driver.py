@@ -48,6 +48,7 @@ def test_unreachable_host_is_reported_once_and_fully_read_on_recovery() -> None:
     driven(ONE, script, plc=plc)
 
 
+@pytest.mark.slow
 def test_no_bad_values_while_connecting_and_slow_scans_start_immediately() -> None:
     plc = Plc()
     plc.network.is_reachable = False
@@ -264,6 +265,7 @@ def test_responses_before_garbage_are_counted() -> None:
     driven(ONE, script, plc=plc)
 
 
+@pytest.mark.slow
 def test_no_request_is_sent_after_the_link_is_lost() -> None:
     """Scans are running and commands are queued at the moment of the loss."""
     plc = Plc()

@@ -8,6 +8,8 @@ from drivers.modbus import cases, explain
 from gateway.core.command import Outcome
 from tests.drivers.modbus.rig import Plc, compile_link_parts, driven, frame
 
+pytestmark = pytest.mark.slow
+
 SITE = """
 links: {plc: {driver: modbus, host: 127.0.0.1, timeout: 3s, max_in_flight: %d}}
 templates:

@@ -16,6 +16,8 @@ from gateway.pipeline.views.interventions import OverrideRequest
 from tests.drivers.modbus.gateway_rig import HEAD, LatePlc, in_virtual_time, running
 from tests.drivers.modbus.rig import MS, Plc, S
 
+pytestmark = pytest.mark.slow
+
 LINK = "links: {plc: {driver: modbus, host: 127.0.0.1}}\n"
 SITE = (
     LINK

@@ -14,6 +14,8 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.modbus.gateway_rig import HEAD, LatePlc, in_virtual_time, request, running
 
+pytestmark = pytest.mark.slow
+
 SITE = """
 links:
   plc: {driver: modbus, host: 127.0.0.1}

@@ -31,6 +31,8 @@ from gateway.config.values import is_name
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 
+pytestmark = pytest.mark.slow
+
 CASES: Final = Path(__file__).parents[3] / "cases" / "import"
 NAMES: Final = sorted(path.name for path in CASES.iterdir())
 KINDS: Final = {"wb": "wb-mqtt-serial"}

@@ -28,6 +28,8 @@ from gateway.core.errors import ConfigError
 from tests.drivers.modbus.driver_rig import tags_in, tags_of
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 
 def remarks_of(text: str | bytes) -> str:
     draft = read(text.encode() if isinstance(text, str) else text, "list.csv")

@@ -23,6 +23,8 @@ from tests.support.dead_port import dead_port
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 CASES = Path(__file__).parents[3] / "cases/probe"
 MAP = """
 templates:

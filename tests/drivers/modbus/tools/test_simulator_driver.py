@@ -92,6 +92,7 @@ def test_fault_causes_no_wrong_values_and_driver_recovers(transport: str, rule: 
     assert wrong(rig) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "transport", [pytest.param(case, marks=pytest.mark.long if case != "tcp" else ()) for case in TRANSPORTS]
 )

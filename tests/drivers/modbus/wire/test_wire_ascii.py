@@ -83,6 +83,7 @@ def fuzz_ascii(data: bytes) -> None:
     assert sum(2 * len(pdu) + framing.OVERHEAD for _, pdu in frames) + counters.noise_bytes == len(data)
 
 
+@pytest.mark.slow
 def test_any_characters() -> None:
     generator = random.Random(21)
     for _ in range(50_000):

@@ -164,6 +164,7 @@ def test_mismatched_response_fails_its_request(request_pdu: bytes, wrong: bytes)
     assert session.capacity() == 16
 
 
+@pytest.mark.slow
 def test_late_response_is_dropped_and_never_matches_a_later_request() -> None:
     session = session_with(READ_TWO, max_in_flight=1)
     assert session.deadline_ns() == 100 * MS
@@ -182,6 +183,7 @@ def test_late_response_is_dropped_and_never_matches_a_later_request() -> None:
     assert session.counters.timeouts == 1
 
 
+@pytest.mark.slow
 def test_in_flight_transaction_ids_are_not_reused() -> None:
     session = ClientSession(max_in_flight=2, first_transaction=0xFFFF)
     session.request(10, READ_TWO, token="slow", timeout_ns=MS, now_ns=0)

@@ -12,6 +12,8 @@ from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.pdu import Table
 from tests.drivers.modbus.wire.line_rig import DATA, GOOD, MS, OTHER, OURS, READ, TIMEOUT, Line, Slaves
 
+pytestmark = pytest.mark.slow
+
 LONG_READ = pdu.read(Table.HOLDING_REGISTERS, start=0, count=48)
 WORDS = bytes(range(96))
 SIZES = (1, 2, 3, 5, 8, 16, 32, 62, 100)

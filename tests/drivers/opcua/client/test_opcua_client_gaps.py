@@ -14,6 +14,8 @@ import pytest
 
 from tests.drivers.opcua.client.recording_server import RecordingServer
 
+pytestmark = pytest.mark.slow
+
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua.client.backfill import gap

@@ -13,6 +13,8 @@ import pytest
 
 from tests.support.seeds import seeds
 
+pytestmark = pytest.mark.slow
+
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua.client import driver as driver_module

@@ -9,6 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua import structures

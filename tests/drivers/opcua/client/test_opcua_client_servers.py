@@ -23,6 +23,8 @@ from tests.drivers.opcua.reading_client import ReadingClient
 from tests.support.seeds import seeds
 from tests.support.virtual_time import now_ns, run
 
+pytestmark = pytest.mark.slow
+
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from asyncua import ua

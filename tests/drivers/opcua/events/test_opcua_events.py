@@ -123,6 +123,7 @@ VALUES = [
 ]  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_where_clause_evaluates_with_arbitrary_values(site, seed):
     dice = random.Random(seed)

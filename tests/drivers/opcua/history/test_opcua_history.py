@@ -51,6 +51,7 @@ def test_backward_read_returns_newest_first():
     run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ready", [50_000, 0])  # with and without read-ahead
 @pytest.mark.parametrize(("start", "end"), [(0, 60), (60, -1)])
 def test_pages_add_up_to_full_result_in_order(start, end, ready, monkeypatch):
@@ -148,6 +149,7 @@ def test_read_at_time_returns_preceding_value():
     run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("aggregate", "expected"),
     [

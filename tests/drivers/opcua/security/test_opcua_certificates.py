@@ -25,6 +25,8 @@ from tests.drivers.opcua.attached import AttachedServer
 from tests.drivers.opcua.scripted_client import CLIENT_URI, WALL_NS, certificate_of, der, key_of
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 YEAR_NS = 366 * 86_400 * 1_000_000_000
 PEM = serialization.Encoding.PEM
 

@@ -29,6 +29,8 @@ from tests.drivers.opcua.scripted_client import (
 )
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 SECOND = 1_000_000_000
 SIGNED = (SecurityMode.SIGN, SecurityMode.SIGN_AND_ENCRYPT)
 WAYS = [(NONE_URI, SecurityMode.NONE), *((uri, mode) for uri in POLICIES for mode in SIGNED)]

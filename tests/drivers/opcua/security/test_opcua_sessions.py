@@ -18,6 +18,8 @@ from tests.drivers.opcua.running_server import SERVER_URI, USER, Reading
 from tests.drivers.opcua.scripted_client import URL, certificate_of, der, key_of
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 BASIC = next(iter(POLICIES))
 ENCRYPTED = (BASIC, SecurityMode.SIGN_AND_ENCRYPT)
 READ = structures.ReadRequest

@@ -166,6 +166,7 @@ def test_pools_and_settings():
     run_with_board(work, key=None)
 
 
+@pytest.mark.slow
 def test_image_is_uploaded_erased_tried_and_installed():
     image = read_image(signed_image("ed25519")[0])
 

@@ -12,6 +12,8 @@ from driver_conformance.site import running_site
 from tests.conformance.modbus_device import ModbusDevice
 from tests.conformance.virtual import check_in_virtual_time
 
+pytestmark = pytest.mark.slow
+
 UNITS = range(1, 9)
 
 

@@ -19,6 +19,8 @@ from gateway.features.documents.storage.store import Destination
 from gateway.features.documents.translation import EDIT_REMOVED, EDITED, Translation
 from tests.features.documents.folder_rig import ADT, route, run
 
+pytestmark = pytest.mark.slow
+
 ORU = ADT.replace(b"ADT^A01", b"ORU^R01") + b"OBR|1\rOBX|1|NM|8867-4^Heart rate^LN||60||||||F\r"
 
 

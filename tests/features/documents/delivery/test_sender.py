@@ -61,6 +61,7 @@ def test_same_document_is_retried_after_a_lost_connection(caplog: pytest.LogCapt
     ]
 
 
+@pytest.mark.slow
 def test_retry_backoff_grows_up_to_a_minute() -> None:
     async def main() -> None:
         bench, peer = Bench(FaultyFileSystem()), Peer(*[TimeoutError()] * 7)
@@ -243,6 +244,7 @@ def test_documents_whose_confirmations_fail_together_are_resent_together() -> No
     run(main())
 
 
+@pytest.mark.slow
 def test_error_while_waiting_for_a_confirmation_loses_nothing() -> None:
     async def main() -> None:
         bench, confirmations = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(2)]

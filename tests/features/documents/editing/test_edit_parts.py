@@ -15,6 +15,8 @@ from gateway.core.contracts.document_transport import HoldQueue
 from gateway.features.documents.translation import EDIT_REMOVED
 from tests.features.documents.folder_rig import ADT, route, run
 
+pytestmark = pytest.mark.slow
+
 HEAD = b"MSH|^~\\&|LAB|HOSP|OLD||202601010800+0100||ORU^R01|1|P|2.5\rPID|1||7||DOE\r"
 ORDERS = HEAD + b"".join(b"OBR|%d|P%d||CHEM\rOBX|1|NM|K||4||||||F\r" % (n, n) for n in (1, 2, 3))
 SPLIT = {"split": "order"}

@@ -14,6 +14,8 @@ from gateway.config.load import check
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.config.kinds import kinds
 
+pytestmark = pytest.mark.slow
+
 PAGE = (Path(__file__).parents[4] / "docs/hospitals/edit-recipes.md").read_text()
 RECIPES = {
     section.partition("\n")[0]: re.findall(r"^```\w+\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)

@@ -19,6 +19,8 @@ from tests.simulation.gateway.machine import Machine
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 
 class Archive:
     """An index over a list of records, whose numbers start at 1."""

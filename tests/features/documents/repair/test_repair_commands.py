@@ -26,6 +26,8 @@ from tests.system.documents.document_rig import (
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import until
 
+pytestmark = pytest.mark.slow
+
 PID = f"PID|||{NUMBER}^^^HOSP||{FAMILY.upper()}^ANN"
 
 

@@ -25,6 +25,8 @@ from tests.features.documents.resending.lab import MERGE, MOVE, Lab, hl7, order,
 from tests.features.documents.service_rig import run
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def play(tmp_path):

@@ -96,6 +96,7 @@ def test_background_read_is_harmless_after_a_query_has_read_all_files(bench: Ben
     assert len(reading.labels()) == 30
 
 
+@pytest.mark.slow
 def test_outcome_of_a_document_comes_from_its_last_record(bench: Bench) -> None:
     documents = CountingCatalogue(bench).find()[::-1]
     assert states(documents[0]) == {"archive": "delivered", "lab": "delivered"}
@@ -134,6 +135,7 @@ def test_later_deliveries_and_retries_are_reflected(bench: Bench) -> None:
     assert states(reading.find(ids=(reading.find()[-3].id,))[0])["lab"] == "waiting"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "count"),
     [

@@ -19,6 +19,8 @@ from tests.disk.salts import salts as salts  # noqa: PLC0414 - a fixture
 from tests.features.documents.support import BOTH, SMALL, Bench, deliver, message
 from tests.support.seeds import seeds
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 1000
 ALWAYS = 1 << 62
 SETTINGS = msgspec.structs.replace(SMALL, keep_ns=ALWAYS, max_bytes=12_000)

@@ -37,6 +37,8 @@ from tests.support.dead_port import dead_port
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, Background
 
+pytestmark = pytest.mark.slow
+
 
 class Site:
     """Gateways with their share servers, without agents."""

@@ -165,6 +165,7 @@ def test_arbitrary_bytes_decode_or_raise_a_remote_error(data: bytes) -> None:
         pass
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(payloads, st.data())
 def test_corrupted_payload_decodes_or_raises_a_remote_error(payload: Payload, data: st.DataObject) -> None:
@@ -219,6 +220,7 @@ def test_malformed_payload_error_describes_the_problem(data: str, fault: str) ->
         decode_payload(bytes.fromhex(data))
 
 
+@pytest.mark.slow
 @reaches("gateway.kit.sparkplug.wire.protobuf.DEPTH_MAX")
 def test_depth_and_number_of_fields_are_bounded() -> None:
     assert decode_payload(

@@ -13,6 +13,8 @@ from gateway.cli.addresses import addresses
 from gateway.runtime import probation_monitor
 from tests.pipeline.delivery.served.rig import play, point, text
 
+pytestmark = pytest.mark.slow
+
 DRIVERS = pytest.mark.parametrize("driver", ["modbus", "iec104", "dnp3"])
 HOW = pytest.mark.parametrize("how", ["reload", "restart"])
 WITHOUT_SECOND = {"p1": 1, "p3": 3}

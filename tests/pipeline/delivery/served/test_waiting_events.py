@@ -11,6 +11,8 @@ from gateway.pipeline.delivery.served import set_aside
 from tests.pipeline.delivery.served.rig import play, point, text
 from tests.support.running import server_of
 
+pytestmark = pytest.mark.slow
+
 DRIVERS = pytest.mark.parametrize("driver", ["iec104", "dnp3"])
 HOW = pytest.mark.parametrize("how", ["reload", "restart"])
 

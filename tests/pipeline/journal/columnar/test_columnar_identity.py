@@ -27,6 +27,8 @@ from tests.pipeline.journal.columnar.compacting import (
 )
 from tests.pipeline.journal.support import JOURNAL_DIR
 
+pytestmark = pytest.mark.slow
+
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 60))]
 
 

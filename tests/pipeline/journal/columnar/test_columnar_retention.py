@@ -32,6 +32,8 @@ from tests.pipeline.journal.columnar.compacting import (
 from tests.pipeline.journal.historian_model import complete_page
 from tests.pipeline.journal.support import DAY_NS, N
 
+pytestmark = pytest.mark.slow
+
 MINUTE_NS = 60 * SECOND_NS
 LONG = msgspec.structs.replace(LIMITS, keep_ns=2 * DAY_NS, aggregates_keep_ns=10 * DAY_NS)
 

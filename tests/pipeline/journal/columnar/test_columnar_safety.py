@@ -33,6 +33,8 @@ from tests.pipeline.journal.columnar.compacting import (
 from tests.pipeline.journal.historian_model import complete_page
 from tests.pipeline.journal.support import JOURNAL_DIR, N
 
+pytestmark = pytest.mark.slow
+
 LANE_DIR = JOURNAL_DIR / "normal"
 ALL = {"from_ns": START_NS, "to_ns": START_NS + 5 * HOUR_NS}
 

@@ -13,6 +13,8 @@ from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.journal.columnar import file_writer
 from tests.pipeline.journal.columnar.compacting import HOUR_NS, LIMITS, START_NS, Site, layout
 
+pytestmark = pytest.mark.slow
+
 TANK = layout("tank", ("level",))
 SILO = layout("silo", ("level",))
 

@@ -11,6 +11,8 @@ from gateway.pipeline.journal import segment_index
 from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS, N
 
+pytestmark = pytest.mark.slow
+
 SPAN_NS = 4 * SECOND_NS
 
 

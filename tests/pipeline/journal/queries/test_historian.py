@@ -19,6 +19,8 @@ from gateway.pipeline.journal.settings import JournalSettings
 from tests.pipeline.journal.historian_model import FAN, PUMP, HistoryModel, complete_page
 from tests.pipeline.journal.support import SECOND_NS, N, read_all
 
+pytestmark = pytest.mark.slow
+
 S = SECOND_NS
 
 

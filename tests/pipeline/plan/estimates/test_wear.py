@@ -27,6 +27,8 @@ from tests.pipeline.journal.backlog_rig import Run
 from tests.pipeline.journal.support import ManualClock
 from tests.pipeline.plan.site_rig import TAGS, config
 
+pytestmark = pytest.mark.slow
+
 
 def cost(folder: Path, *, share: float = 1.0, **changes: Any) -> Wear:
     compiled = compile_site(load(config(folder, **changes), kinds()))

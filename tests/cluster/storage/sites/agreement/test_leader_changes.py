@@ -28,6 +28,8 @@ from tests.cluster.storage.sites.combinations import make_sites_section
 from tests.cluster.storage.sites.plant import PlantSite, user_keys
 from tests.cluster.storage.sites.recording import management_request
 
+pytestmark = pytest.mark.slow
+
 WITNESSED = {"take_over": "automatic", "witness": "west"}
 
 

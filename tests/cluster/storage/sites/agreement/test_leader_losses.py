@@ -34,6 +34,8 @@ from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.recording import management_request
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("options", [{}, {"send": "wait"}, AUTOMATIC])
 @pytest.mark.parametrize("has_backup", [False, True])

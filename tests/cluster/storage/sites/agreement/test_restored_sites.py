@@ -27,6 +27,8 @@ from tests.cluster.storage.sites.combination_simulation import try_seed
 from tests.cluster.storage.sites.plant import user_keys
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 KEY = b"a/1"
 AGREED, STEPS, WAIT, LED = (
     {"match": "a/*", **kind}

@@ -18,6 +18,8 @@ from tests.cluster.storage.sites.agreement.programs import Sites, running_sites
 from tests.cluster.storage.sites.plant import PlantSite, user_keys
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 KEY, OTHER = b"a/1", b"a/2"
 KINDS = [True, "undo"]
 

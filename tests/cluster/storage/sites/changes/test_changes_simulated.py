@@ -14,6 +14,8 @@ from gateway.cluster.storage.sites.changes.versioning import versions
 from tests.cluster.storage.sites.changes_simulation import try_seed
 from tests.support.seeds import sample
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 5
 SEEDS_OF_MUTANTS = 200
 

@@ -28,6 +28,8 @@ from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.policies.policy_sites import make_plant, management_get, pass_time
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 RULES = [rule("recipes/*", always_at=["north"]), rule("notes/*")]
 RECIPES = {b"recipes/1": b"a", b"recipes/2": b"b", b"recipes/3": b"c"}
 CALL = SimpleNamespace(application=SimpleNamespace(name="test", may_read=lambda _key: True))

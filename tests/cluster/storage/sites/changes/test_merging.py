@@ -24,6 +24,8 @@ from tests.cluster.storage.sites.stream_sites import (
     write,
 )
 
+pytestmark = pytest.mark.slow
+
 THREE = ("north", "south", "west")
 BY_LABEL = {"label": "urgency", "never": ["private"]}
 SECRET = b'{"bed": 3, "only-here": ["only-here"]}'

@@ -25,6 +25,8 @@ from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.recording import management_request
 from tests.support.declared_limits import reaches
 
+pytestmark = pytest.mark.slow
+
 
 def values(sites):
     return [user_keys(site).get(A) for site in sites.sites.values()]

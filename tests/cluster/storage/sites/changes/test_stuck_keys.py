@@ -24,6 +24,8 @@ from tests.cluster.storage.sites.stream_sites import (
     write,
 )
 
+pytestmark = pytest.mark.slow
+
 
 async def lock_key(north, south):
     await write(south, Put(guard_key(b"stuck"), b"kept for a test"))

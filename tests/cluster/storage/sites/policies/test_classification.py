@@ -29,6 +29,8 @@ from tests.cluster.storage.sites.policies.policy_sites import management_get
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 NAMES = ("north", "south", "west")
 MODES = {"financial": "wait", "logs": "later", "temporary": "never"}
 PATTERNS = [

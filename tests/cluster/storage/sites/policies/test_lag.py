@@ -18,6 +18,8 @@ from tests.cluster.storage.sites.monitored_sites import TWO, MonitoredPlant
 from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.stream_sites import rule
 
+pytestmark = pytest.mark.slow
+
 RULE = {"match": "a/*", "at": TWO}
 
 

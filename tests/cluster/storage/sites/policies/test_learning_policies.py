@@ -14,6 +14,8 @@ from tests.cluster.storage.sites.policies import pausing_trials, tuning_trials
 from tests.cluster.storage.sites.policies.policy_sites import make_plant
 from tests.support.virtual_time import run
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.integration
 @pytest.mark.parametrize(("link", "batch"), [("LAN", 128), ("mobile", 64), ("satellite", 512)])

@@ -19,6 +19,8 @@ from gateway.core.errors import GatewayError, RemoteProtocolError
 from tests.support.certificates import Authority
 from tests.support.timeouts import scaled_timeout
 
+pytestmark = pytest.mark.slow
+
 
 class Text(msgspec.Struct, frozen=True, array_like=True):
     text: str

@@ -159,6 +159,7 @@ def test_learned_state_survives_an_agent_restart() -> None:
     run(main())
 
 
+@pytest.mark.slow
 def test_leadership_moves_to_the_site_with_the_most_writes() -> None:
     rules = [{"match": "orders/*", "at": AT, "lead": "north", "policies": ["latency"]}]
 

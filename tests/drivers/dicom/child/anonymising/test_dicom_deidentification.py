@@ -22,7 +22,7 @@ from drivers.dicom.child.sending import Sending
 from drivers.dicom.confidentiality import TABLE
 from tests.drivers.dicom.peers import enlarge, images
 
-pytestmark = pytest.mark.filterwarnings("ignore")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 with warnings.catch_warnings(action="ignore"):  # some sample files are slightly malformed
     FILES = {entry.name: entry for entry in images()}
 PLANTED: dict[str, Any] = {
