@@ -14,8 +14,6 @@ import pytest
 
 from tests.drivers.opcua.client.recording_server import RecordingServer
 
-pytestmark = pytest.mark.slow
-
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua.client.backfill import gap
@@ -25,6 +23,8 @@ from tests.aio.memory import until
 from tests.drivers.opcua.reading_client import ReadingClient
 from tests.drivers.opcua.scripted_server import play, tags
 from tests.support.seeds import seeds
+
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -13,8 +13,6 @@ import pytest
 
 from tests.support.seeds import seeds
 
-pytestmark = pytest.mark.slow
-
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua.client import driver as driver_module
@@ -25,6 +23,8 @@ from tests.drivers.opcua.client.recording_server import RecordingServer
 from tests.drivers.opcua.killed_gateway import KilledGateway
 from tests.drivers.opcua.scripted_server import tags
 from tests.support.virtual_time import run
+
+pytestmark = pytest.mark.slow
 
 
 def kill_repeatedly(folder, monkeypatch, dice, *, names=("a", "b"), kills=5, **changes):

@@ -9,8 +9,6 @@ from types import SimpleNamespace
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua import structures
@@ -30,6 +28,8 @@ from tests.drivers.opcua.lasting_server import Subscription as ServerSubscriptio
 from tests.drivers.opcua.reading_client import SITE, ReadingClient
 from tests.drivers.opcua.scripted_server import NAMES, number, tags
 from tests.support import virtual_time
+
+pytestmark = pytest.mark.slow
 
 LOST = (None, "bad/comm-lost")
 NORMAL = ", scan: normal"

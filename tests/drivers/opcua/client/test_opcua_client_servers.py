@@ -23,14 +23,14 @@ from tests.drivers.opcua.reading_client import ReadingClient
 from tests.support.seeds import seeds
 from tests.support.virtual_time import now_ns, run
 
-pytestmark = pytest.mark.slow
-
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from asyncua import ua
 
 from tests.drivers.opcua import scripted_server
 from tests.drivers.opcua.scripted_server import NAMES, Server, number, tags
+
+pytestmark = pytest.mark.slow
 
 EVENTS = 'e: {at: "nsu=urn:acme;s=e", events: [Severity]}'
 
