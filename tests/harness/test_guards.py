@@ -57,7 +57,8 @@ def test_every_package_and_driver_has_tests_in_the_first_tier():
     folders = [ROOT / "tests" / str(path.relative_to(ROOT)).removeprefix("gateway/") for path in packages]
 
     def has_basic_tests(folder):
-        return any(Tier.BASIC in importing_tiers(path.read_text()) for path in folder.rglob("test_*.py"))
+        files = [*folder.rglob("test_*.py"), *folder.parent.glob(f"test_{folder.name}.py")]
+        return any(Tier.BASIC in importing_tiers(path.read_text()) for path in files)
 
     assert len(folders) > 30
     assert [folder for folder in folders if not has_basic_tests(folder)] == []
