@@ -58,7 +58,7 @@ ACTIONS = {
     "journal": "replay",
     "opcua": "renew trust",
     "patients": "confirm release",
-    "service": "install reload uninstall",
+    "service": "install reload uninstall upgrade-notes",
     "shadow": "confirm discard",
     "losses": "acknowledge",
     "uplinks": "discard resend",

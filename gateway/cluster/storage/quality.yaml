@@ -87,6 +87,8 @@ costs:
   writes by 64 clients are as fast as with the native client: {status: todo, why: "the rate is 0.47 × that of the native client for tasks in one program, and 0.23 × for separate programs; see docs/development/figures.md"}
 
 policies between sites:
+  overdue deletions wait for the grace period of an upgrade: {status: done, proof: [tests/cluster/storage/sites/changes/test_retention.py, tests/runtime/test_clock_upgrade.py]}
+  one grace period for all members and sites: {status: todo, why: "each gateway derives its own from the last 64 boots in its journal, so a new member deletes at once"}
   data is stored where and for as long as the rules specify, and the report proves it: {status: done, proof: [tests/cluster/storage/sites/changes/test_retention.py]}
   the stream follows the decisions of the policies, and `explain` gives the reason: {status: done, proof: [tests/cluster/storage/sites/policies/test_policies.py]}
   policies outperform fixed choices, and are only slightly worse on other workloads: {status: done, proof: [tests/cluster/replication/test_policies_simulated.py]}
