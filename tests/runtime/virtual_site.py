@@ -225,7 +225,7 @@ class VirtualSite:
         self.gateway: Gateway
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[Gateway]:
+    async def running(self, *, exit_code: int = 0) -> AsyncIterator[Gateway]:
         """Run the gateway for the duration of the block, then stop it cleanly."""
         _WiredNetwork(self)
         with self.environment_class(
@@ -238,4 +238,4 @@ class VirtualSite:
             finally:
                 self.gateway._stop.set()
                 code = await task
-            assert code == 0
+            assert code == exit_code

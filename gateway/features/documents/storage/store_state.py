@@ -84,8 +84,6 @@ class StoreState(msgspec.Struct, frozen=True, kw_only=True):
         save.
         """
         segments = self.journal.segments(LANE)
-        if not segments:  # the disk has failed
-            return
         upto = self.references.read(segments)
         sizes = accumulate(segment.size for segment in reversed(segments))
         count = sum(size <= (_RECENT_SEGMENTS - 1) * self.segment_bytes for size in sizes)
