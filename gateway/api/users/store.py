@@ -105,20 +105,11 @@ class UserStore:
             raise UsersError(f"{self.path} is damaged: {error}") from error
         return stored.users
 
-    def roles(self) -> dict[str, Role]:
-        """Return the current role of each user. Raises `UsersError`."""
-        return {name: _role_of(name, user) for name, user in self.read().items()}
-
     def accounts(self) -> dict[str, Account]:
         """Return the `Account` of each user. Raises `UsersError`."""
         return {name: _account(name, user) for name, user in self.read().items()}
 
     # Logging in
-
-    def role_by_password(self, name: str, password: str) -> Role | None:
-        """Verify a password as `log_in` does, and return the user's role or None."""
-        account = self.log_in(name, password)
-        return None if account is None else account.role
 
     def log_in(self, name: str, password: str) -> Account | None:
         """Verify a password and return the user's account.

@@ -52,6 +52,7 @@ def test_stored_users_keep_working(tmp_path: Path) -> None:
         "Admin": {"role": "viewer", "is_external": True},
     }
     users.path.write_text(json.dumps({"version": 1, "users": stored}))
-    assert users.role_by_password("admin", "password") is Role.ADMINISTRATOR
+    assert users.log_in("admin", "password").role is Role.ADMINISTRATOR
     users.upsert_external("Admin", Role.OPERATOR)
-    assert users.roles() == {"admin": Role.ADMINISTRATOR, "Admin": Role.OPERATOR}
+    roles = {name: account.role for name, account in users.accounts().items()}
+    assert roles == {"admin": Role.ADMINISTRATOR, "Admin": Role.OPERATOR}

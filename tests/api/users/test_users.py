@@ -25,15 +25,15 @@ def users(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> UserStore:
 
 
 def test_only_the_correct_password_is_accepted(users):
-    assert users.role_by_password("ann", "öffne dich") is Role.OPERATOR
-    assert users.role_by_password(" ann ", "o\u0308ffne dich") is Role.OPERATOR  # in decomposed Unicode form
+    assert users.log_in("ann", "öffne dich").role is Role.OPERATOR
+    assert users.log_in(" ann ", "o\u0308ffne dich").role is Role.OPERATOR  # in decomposed Unicode form
     for name, password in (("ann", "öffne"), ("ann", ""), ("bob", "öffne dich"), ("", ""), ("bob", "")):
-        assert users.role_by_password(name, password) is None
+        assert users.log_in(name, password) is None
 
 
 def test_user_without_a_password_cannot_log_in_by_password(users):
     users.add("robot", Role.ADMINISTRATOR)
-    assert users.role_by_password("robot", "") is None
+    assert users.log_in("robot", "") is None
 
 
 def test_certificate_belongs_to_one_user(users):
@@ -48,9 +48,9 @@ def test_certificate_belongs_to_one_user(users):
 def test_changes_by_other_processes_apply_immediately(users, tmp_path):
     other = UserStore(tmp_path)
     other.set_role("ann", Role.VIEWER)
-    assert users.role_by_password("ann", "öffne dich") is Role.VIEWER
+    assert users.log_in("ann", "öffne dich").role is Role.VIEWER
     other.remove("ann")
-    assert users.role_by_password("ann", "öffne dich") is None
+    assert users.log_in("ann", "öffne dich") is None
 
 
 def test_concurrent_changes_are_not_lost(users, tmp_path):
@@ -81,7 +81,7 @@ def test_file_is_private_and_has_no_plaintext_password(users):
 def test_invalid_file_prevents_all_logins(users, text, fault):
     users.path.write_text(text)
     with pytest.raises(UsersError, match=fault):
-        users.role_by_password("ann", "öffne dich")
+        users.log_in("ann", "öffne dich")
 
 
 def test_invalid_changes_are_reported(users):
@@ -103,10 +103,10 @@ def test_user_commands(users, tmp_path):
         return result.output
 
     run("add", "eve", "--role", "engineer", typed="long enough\n")
-    assert users.role_by_password("eve", "long enough") is Role.ENGINEER
+    assert users.log_in("eve", "long enough").role is Role.ENGINEER
     run("password", "eve", typed="another one\n")
     run("role", "eve", "operator")
-    assert users.role_by_password("eve", "another one") is Role.OPERATOR
+    assert users.log_in("eve", "another one").role is Role.OPERATOR
     assert "may read document contents" in run("allow", "eve", "documents")
     assert users.accounts()["eve"].reads_documents
     assert "reads documents" in run("list")
@@ -131,7 +131,7 @@ def test_users_can_be_added_before_the_first_run(tmp_path, monkeypatch):
     arguments = ["user", "add", "anna", "--role", "operator"]
     result = CliRunner().invoke(cli, [*arguments, "--state", str(new)], input="correct horse\n")
     assert result.exit_code == 0, result.output
-    assert UserStore(new).role_by_password("anna", "correct horse") is Role.OPERATOR
+    assert UserStore(new).log_in("anna", "correct horse").role is Role.OPERATOR
     rejected = CliRunner().invoke(cli, arguments, input="correct horse\n")
     assert "no gateway has run here yet" in str(rejected.exception)
 
@@ -142,11 +142,11 @@ def test_scrypt_passwords_still_work_and_are_rehashed(users):
     old = json.loads(users.path.read_text())
     old["users"]["ann"] = {"role": "operator", "password": prefix + base64.b64encode(digest).decode()}
     users.path.write_text(json.dumps(old))
-    assert users.role_by_password("ann", "öffne dicht") is None
+    assert users.log_in("ann", "öffne dicht") is None
     assert users.read()["ann"].password.startswith("scrypt$")
-    assert users.role_by_password("ann", "öffne dich") is Role.OPERATOR
+    assert users.log_in("ann", "öffne dich").role is Role.OPERATOR
     assert users.read()["ann"].password.startswith("$argon2id$")
-    assert users.role_by_password("ann", "öffne dich") is Role.OPERATOR
+    assert users.log_in("ann", "öffne dich").role is Role.OPERATOR
 
 
 def test_password_hashing_follows_owasp():

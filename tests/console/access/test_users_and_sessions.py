@@ -132,7 +132,7 @@ def test_administrator_adds_user_and_view_only_display(
     page.fill("#add-user [name=password]", PASSWORD)
     page.click("#add-user button.main")
     page.wait_for_selector("th:has-text('<b>مشغل</b>')")
-    assert users.role_by_password(name, PASSWORD) is Role.OPERATOR
+    assert users.log_in(name, PASSWORD).role is Role.OPERATOR
 
     page.click("text=Add token")
     page.fill("#add-token [name=name]", "hall")
