@@ -5,11 +5,8 @@ The fastest test of each kind is in `test_dicom_interop.py` and is part of every
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
-from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import services
 from tests.support.peers import require
 
@@ -22,19 +19,19 @@ def _peers() -> None:
         require(program)
 
 
-def test_every_service_with_dcmtk(tmp_path: Path) -> None:
-    run_in_namespace(services.dcmtk, tmp_path)
+def test_every_service_with_dcmtk(run_scenario) -> None:
+    run_scenario(services.dcmtk)
 
 
-def test_every_service_with_dcmtk_and_tls(tmp_path: Path) -> None:
-    run_in_namespace(services.dcmtk_with_tls, tmp_path)
+def test_every_service_with_dcmtk_and_tls(run_scenario) -> None:
+    run_scenario(services.dcmtk_with_tls)
 
 
-def test_every_service_with_orthanc(tmp_path: Path) -> None:
+def test_every_service_with_orthanc(run_scenario) -> None:
     require("Orthanc")
-    run_in_namespace(services.orthanc, tmp_path)
+    run_scenario(services.orthanc)
 
 
-def test_every_service_with_orthanc_and_tls(tmp_path: Path) -> None:
+def test_every_service_with_orthanc_and_tls(run_scenario) -> None:
     require("Orthanc")
-    run_in_namespace(services.orthanc_with_tls, tmp_path)
+    run_scenario(services.orthanc_with_tls)
