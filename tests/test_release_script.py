@@ -124,7 +124,7 @@ def test_killed_and_skipped_steps_are_repeated_until_the_release_is_complete(che
     checkout.find("wheel/file").write_text("damaged")
     assert checkout.release(AT="--wheel", ACTION="exit 1") == (1, ["wheel"])
     assert not checkout.find("SHA256SUMS")
-    assert checkout.release() == (0, ["wheel", "upgrade-wheel"])
+    assert checkout.release() == (0, ["wheel", "upgrade-wheel", "rebuild-wheel"])
 
 
 def test_a_result_is_valid_only_for_its_tree(checkout):

@@ -70,8 +70,6 @@ def test_wheel_runs_demo_and_runs_plant_after_installing_suggested_extras(python
     assert advice, error_output
     environment.pip(*shlex.split(advice[1]))
     run_plant_demo(environment.gateway)
-    environment.install(f"{only_match(python_files, '*.whl')}[all]")
-    environment.gateway("schema")  # loads every driver and feature
 
 
 def test_the_wheel_has_the_built_manual(python_files):
@@ -87,6 +85,7 @@ def test_the_sdist_has_nothing_that_git_ignores(python_files):
     assert (result.returncode, result.stdout) == (1, "")
 
 
+@pytest.mark.long  # pip builds the tested wheel from this sdist
 def test_sdist_installs_and_runs_the_demo(python_files, tmp_path):
     environment = Environment(tmp_path)
     environment.install_with_test_libraries(str(only_match(python_files, "*.tar.gz")))
@@ -97,6 +96,7 @@ def test_sdist_installs_and_runs_the_demo(python_files, tmp_path):
 def test_sdist_runs_both_demos(python_files, tmp_path):
     environment = Environment(tmp_path)
     environment.install(f"{only_match(python_files, '*.tar.gz')}[all]")
+    environment.gateway("schema")  # loads every driver and feature
     run_demo(environment.gateway)
     run_plant_demo(environment.gateway)
 

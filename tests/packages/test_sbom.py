@@ -1,10 +1,11 @@
-"""The SBOMs are valid against the CycloneDX schema, match the built files, and are reproducible."""
+"""The SBOMs are valid against the CycloneDX schema, and match the built files."""
 
 from __future__ import annotations
 
 import base64
 import hashlib
 import json
+import marshal
 import re
 import shutil
 import subprocess
@@ -21,7 +22,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.packages.building import ROOT, build, only_match
+from tests.packages.building import BUILD_EPOCH, ROOT, only_match, shared_debian_files
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(600)]
 Json = dict[str, Any]
@@ -29,11 +30,11 @@ NOT_IN_THE_PACKAGE = {"dicom-codecs", "http3", "pkcs11"}
 
 
 @pytest.fixture(scope="module")
-def debian_files(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def debian_files() -> Path:
     """The folder with the default Debian package and its SBOM."""
     if shutil.which("dpkg-deb") is None:
         pytest.skip("dpkg-deb is missing")
-    return build(tmp_path_factory.mktemp("debian"), "--fast")
+    return shared_debian_files()
 
 
 @pytest.fixture(scope="module")
@@ -67,10 +68,6 @@ def listed_files(sbom: Json) -> dict[str, str]:
     """Return the SHA-256 of each listed file, by name."""
     everything = [*nested_components(sbom), *nested_components(sbom["metadata"]["component"])]
     return {entry["name"]: entry["hashes"][0]["content"] for entry in everything if entry["type"] == "file"}
-
-
-def digests(folder: Path) -> dict[str, str]:
-    return {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in folder.iterdir()}
 
 
 @pytest.mark.parametrize("files", ["python_files", "debian_files"])
@@ -215,9 +212,21 @@ def test_wheel_sbom_lists_every_requirement(python_files) -> None:
     }
 
 
-@pytest.mark.parametrize(("files", "option"), [("python_files", "--wheel"), ("debian_files", "--fast")])
-def test_build_is_reproducible(files, option, request, tmp_path) -> None:
-    assert digests(build(tmp_path, option)) == digests(request.getfixturevalue(files))
+def test_package_records_neither_the_time_nor_the_path_of_its_build(unpacked, modules) -> None:
+    """`script/release` also compares two complete builds."""
+    assert not [*modules.glob("*.dist-info/direct_url.json")]
+    for name in ("gateway", "msgspec"):
+        compiled = only_match(modules / name, "__pycache__/__init__.*.pyc")
+        assert compiled.stat().st_mtime == int(BUILD_EPOCH)
+        code = marshal.loads(compiled.read_bytes()[16:])
+        assert code.co_filename == f"/{modules.relative_to(unpacked)}/{name}/__init__.py"
+
+
+def test_every_driver_and_feature_loads_with_only_the_libraries_of_the_package(modules) -> None:
+    schema = subprocess.check_output([sys.executable, "-BESm", "gateway", "schema"], cwd=modules)
+    assert json.loads(schema) == json.loads(
+        (modules / "gateway/share/configs/gateway.schema.json").read_text()
+    )
 
 
 def test_the_package_has_the_built_manual(unpacked) -> None:
