@@ -44,7 +44,12 @@ allow_anonymous false
 password_file /etc/mosquitto/passwords
 max_queued_messages 0
 """
-STATUS: Final = "import urllib.request as r; print(r.urlopen('http://127.0.0.1/v1/status').read().decode())"
+# For bash, which starts much faster than Python.
+STATUS: Final = r"""
+exec 3<>/dev/tcp/127.0.0.1/80 || exit
+printf 'GET /v1/status HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n' >&3
+exec cat <&3
+"""
 
 
 class CheckTable:
@@ -112,8 +117,8 @@ class Appliance:
 
     def status(self) -> dict[str, Any]:
         """Return the gateway's status, or an empty dict if it does not respond."""
-        text = self.machine.run("python3", "-c", STATUS, check=False)
-        return json.loads(text) if text.startswith("{") else {}
+        head, _, body = self.machine.run("bash", "-c", STATUS, check=False).partition("\n\n")
+        return json.loads(body) if head.startswith("HTTP/1.1 200") else {}
 
     def pid(self) -> int:
         """Return the process ID of the service, or 0 if it is down."""

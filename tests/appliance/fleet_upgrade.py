@@ -1,10 +1,11 @@
-"""A fleet member of the last release updates to this version and back: `script/test all appliance`."""
+"""A fleet member of an earlier release updates to this version and back: `script/test all appliance`."""
 
 from __future__ import annotations
 
 import sys
 from pathlib import Path
 
+from bench.operation.regressions import PREVIOUS_RELEASE
 from gateway.fleet.releases.building import describe_release
 from tests.appliance.appliance import WAIT_S, CheckTable
 from tests.appliance.machine import until
@@ -38,24 +39,24 @@ def update_to(site: Site, version: str, *, has_features: bool) -> str:
     return f"{version} is kept, and all units run it"
 
 
-def main(package: str) -> int:
-    old_package, table = released_package(RELEASE, "--extras", "storage,fleet"), CheckTable()
+def main(package: str, commit: str) -> int:
+    old_package, table = released_package(commit, "--extras", "storage,fleet"), CheckTable()
     with running_site(old_package) as site:
         old, new = add_package(site, old_package), add_package(site, Path(package))
         for label, step in {
-            f"the package of {RELEASE}": site.install,
-            "pairing": lambda: site.pairs(status_names_fleet=False),  # that line is newer than the release
+            f"the package of {commit}": site.install,
+            "pairing": lambda: site.pairs(status_names_fleet=commit != RELEASE),
             "update": lambda: update_to(site, new, has_features=True),
-            "back": lambda: update_to(site, old, has_features=False),
+            "back": lambda: update_to(site, old, has_features=commit != RELEASE),
             "all of this lost nothing": Updates(site).loses_nothing,
         }.items():
             table.check(label, step)
             if table.failed:
                 print(site.machine.log("-n", "100", "-o", "short", unit="edge-gateway*"))
                 break
-    print(f"test-appliance, in a fleet from {RELEASE}: {'FAILED' if table.failed else 'passed'}")
+    print(f"test-appliance, in a fleet from {commit}: {'FAILED' if table.failed else 'passed'}")
     return 1 if table.failed else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    sys.exit(max(main(sys.argv[1], commit) for commit in (PREVIOUS_RELEASE, RELEASE)))

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from gateway.fleet.rollout import Policy
 from tests.appliance.appliance import CONFIG, HERE, WAIT_S
 from tests.appliance.machine import until
 from tests.appliance.member import FleetMember
+from tests.appliance.operated import USER_PASSWORD, OperatedAppliance
 from tests.appliance.run import PROGRAM
 
-USER_PASSWORD: Final = "long enough 1"
 SERVER: Final = "https://127.0.0.1:7443"
 MEMBER: Final = "/srv/member"  # state of another gateway in the fleet, which the replacement does not affect
 BACKLOG: Final = 50
@@ -24,12 +23,6 @@ import socket, sys
 with socket.create_connection(("127.0.0.1", 2575), 30) as ward:
     ward.sendall(b"\\x0b" + sys.argv[1].encode() + b"\\x1c\\r")
     print(ward.recv(4096))
-"""
-FETCH_AUTHORITY: Final = """
-import ssl, urllib.request as r
-first_visit = ssl._create_unverified_context()
-pem = r.urlopen("https://127.0.0.1:8443/authority.pem", context=first_visit).read()
-open("/srv/authority.pem", "wb").write(pem)
 """
 TAGS: Final = """\
     tags:
@@ -60,13 +53,12 @@ fleet:
 )
 
 
-class FullSite(FleetMember):
+class FullSite(FleetMember, OperatedAppliance):
     """A fully configured gateway.
 
     The attributes hold the credentials that users and programs keep elsewhere.
     """
 
-    token = ""  # an API token with the administrator role
     application_secret = ""
     enrolment_token = ""
 
@@ -76,36 +68,6 @@ class FullSite(FleetMember):
         self.start_environment()
         self.machine.apt("install", "/srv/1.deb")
         return self.machine.run("gateway", "--version").strip()
-
-    def requests(self, requests: list[tuple[str, str, Any]], token: str | None = None) -> list[list[Any]]:
-        """Return [status, body] for each (method, path, body). The status is 0 without a connection."""
-        token = self.token if token is None else token
-        return json.loads(self.machine.run("python3", "/srv/console_client.py", token, json.dumps(requests)))
-
-    def request(self, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
-        ((status, response),) = self.requests([(method, path, body)], token)
-        assert 200 <= status < 300, f"{method} {path}: {status} {response}"
-        return response
-
-    def log_in(self, name: str) -> str:
-        return self.request("POST", "/session", {"name": name, "password": USER_PASSWORD}, "")["secret"]
-
-    def wait_for_console(self) -> None:
-        entry = [("GET", "/entry", None)]
-        try:
-            until(lambda: self.requests(entry, "")[0][0] == 200, "the console", within_s=WAIT_S)
-        except AssertionError as error:
-            raise AssertionError(f"{error}: {self.requests(entry, '')}") from None
-
-    def wait_for(self, text: str, *command: str) -> None:
-        """Repeat a gateway command until its output contains `text`."""
-        try:
-            until(lambda: text in self.gateway(*command, check=False), repr(text), within_s=WAIT_S)
-        except AssertionError as error:
-            raise AssertionError(f"{error}: {self.gateway(*command, check=False)}") from None
-
-    def gateway(self, *arguments: str, check: bool = True) -> str:
-        return self.machine.run("gateway", *arguments, check=check)
 
     def start_member(self) -> None:
         self.machine.run("systemd-run", "--unit=member", "gateway", "fleet", "agent", "--state", MEMBER)
@@ -118,8 +80,7 @@ class FullSite(FleetMember):
         self.gateway("cluster", "init", "/etc/edge-gateway")
         run("systemctl", "restart", "edge-gateway")
         self.wait_for_values()
-        until(lambda: not run("python3", "-c", FETCH_AUTHORITY, check=False), "TLS", within_s=WAIT_S)
-        self.wait_for_console()
+        self.trust_console()
         return "device, uplink, history, alarms, documents, console with TLS, storage, fleet server"
 
     def is_used_by_operators(self) -> str:

@@ -32,6 +32,7 @@ PROGRAMS: Final = {
     "debootstrap": "debootstrap",
     "systemd-nspawn": "systemd-container",
     "nsenter": "util-linux",
+    "cc": "gcc",
     "dpkg-deb": "dpkg",
     "mkfs.ext4": "e2fsprogs",
     "fsfreeze": "util-linux",
@@ -44,7 +45,7 @@ def missing() -> list[str]:
     return sorted({package for program, package in programs.items() if shutil.which(program) is None})
 
 
-def until(true: Callable[[], T], description: str, *, within_s: float) -> T:
+def until(true: Callable[[], T], description: str, *, within_s: float, every_s: float = POLL_S) -> T:
     """Poll `true` and return its first truthy result.
 
     On timeout, raise `AssertionError` with `description`.
@@ -55,7 +56,7 @@ def until(true: Callable[[], T], description: str, *, within_s: float) -> T:
             return result
         if limit.has_expired():
             raise AssertionError(f"not within {within_s:g} s: {description}")
-        time.sleep(POLL_S)
+        time.sleep(every_s)
 
 
 def cache_directory() -> Path:
@@ -114,6 +115,12 @@ class Machine:
         self._is_frozen = False
         self.disk_reason = ""  # why no freezable disk is available
 
+    def simulate_synchronised_clock(self) -> None:
+        """Make the clock appear synchronised to every process that is allowed to query it."""
+        library, source = "usr/lib/synchronised_clock.so", Path(__file__).with_name("synchronised_clock.c")
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", self.root / library, source], check=True)
+        (self.root / "etc/ld.so.preload").write_text(f"/{library}\n")
+
     def make_disk(self, size_mb: int = 400) -> None:
         """Create a separate disk that can be frozen. If that fails, `disk_reason` says why."""
         image, mount = self._work / "disk.img", self._work / "disk"
@@ -155,6 +162,8 @@ class Machine:
         log = (self._work / "boot.log").open("wb")
         self._nspawn = subprocess.Popen(
             ["systemd-nspawn", "-q", "-D", str(self.root), "--register=no", "--keep-unit",
+             # The clock is the host's: the machine may read its state, but never set it.
+             "--system-call-filter=adjtimex clock_adjtime", "--drop-capability=CAP_SYS_TIME",
              "--console=pipe", "--kill-signal=SIGRTMIN+3", *binds, *(options or ["--private-network"]), "-b"],
             stdin=subprocess.DEVNULL, stdout=log, stderr=log,
         )  # fmt: skip

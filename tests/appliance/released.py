@@ -73,7 +73,7 @@ def export_commit(commit: str, directory: Path) -> Path:
 
 def released_package(commit: str, *options: str) -> Path:
     """Return the package of a released commit, built once by its own `script/package` with `options`."""
-    cached = cache_directory() / f"released-{commit}-python3.{sys.version_info[1]}.deb"
+    cached = cache_directory() / f"released-{commit}{''.join(options)}-python3.{sys.version_info[1]}.deb"
     if not cached.exists():
         with tempfile.TemporaryDirectory() as work:
             export_commit(commit, Path(work))

@@ -21,6 +21,7 @@ from tests.appliance.appliance import CONFIG, PASSWORD, WAIT_S, CheckTable, veri
 from tests.appliance.encrypted_secret import upgrades_with_an_encrypted_secret
 from tests.appliance.machine import Machine, cached_root, until
 from tests.appliance.member import FleetMember
+from tests.appliance.reference_site import ReferenceSite
 
 WATCHDOG_S: Final = 5
 BACKLOG: Final = 60  # values queued when the package is upgraded
@@ -51,11 +52,6 @@ print(ask("POST", "config/confirm", {})[0])
 print(ask("PUT", "config/secrets/mqtt-password", {"value": "another"})[0])
 """
 
-STORE: Final = """\
-version: 1
-gateway: {name: gw1, site: lab}
-cluster: {name: lab, member: 1, members: {1: "127.0.0.1:7400"}}
-"""
 PROGRAM: Final = """
 import sys
 
@@ -78,13 +74,14 @@ class Lifecycle(FleetMember):
     """The checks, in lifecycle order. Each returns a summary of the evidence."""
 
     def installs(self) -> str:
-        output = self.machine.run("dpkg", "-i", "/srv/1.deb")
+        output = self.machine.run("dpkg", "--force-unsafe-io", "-i", "/srv/1.deb")
         assert "http://127.0.0.1:8081/login#code=" in output, output
         assert self.machine.show("ActiveState") == "active", self.machine.log()
         assert self.machine.run("systemctl", "is-enabled", "edge-gateway").strip() == "enabled"
         assert self.machine.run("dpkg", "--verify", "edge-gateway").strip() == "", (
             "the files do not match the package"
         )
+        assert self.machine.show("ActiveState", "edge-gateway-storage") == "inactive", "it has no section"
         return self.machine.show("StatusText") or "active, enabled, harmless as it comes"
 
     def sample_configuration_is_accurate(self) -> str:
@@ -153,10 +150,6 @@ class Lifecycle(FleetMember):
         is configured.
         """
         run, unit = self.machine.run, "edge-gateway-storage"
-        assert self.machine.show("ActiveState", unit) == "inactive", "it runs without its section"
-        self.configure(f"{STORE}storage:\n")
-        run("gateway", "cluster", "init", "/etc/edge-gateway")
-        run("systemctl", "restart", "edge-gateway")
         until(lambda: self.machine.show("ActiveState", unit) == "active", "its service", within_s=WAIT_S)
         add = ("gateway", "app", "add", "mes", "--may", "read,write recipe*")
         secret = until(
@@ -169,7 +162,7 @@ class Lifecycle(FleetMember):
         assert process_info[0] == unit, process_info
         output = run("systemd-analyze", "verify", "--man=no", f"{unit}.service", f"{unit}.path").strip()
         assert output == "", output
-        self.configure(STORE)
+        run("sed", "-i", "/^storage:/d", "/etc/edge-gateway/gateway.yaml")
         run("systemctl", "reload", "edge-gateway")
         until(lambda: self.machine.show("ActiveState", unit) == "inactive", "its end", within_s=WAIT_S)
         return (
@@ -389,7 +382,10 @@ def check_all(machine: Machine, table: CheckTable, packages: list[Path]) -> None
     table.check("its own texts", life.sample_configuration_is_accurate)
     table.check("hardened", life.is_hardened)
     table.check("the web console", life.serves_pages)
+    reference = ReferenceSite(machine)
+    reference.check(table)
     table.check("the storage platform", life.serves_programs)
+    reference.remove()
     table.check("values flow", life.delivers)
     if table.failed:
         print(machine.log())
@@ -445,6 +441,7 @@ def main(packages: list[str]) -> int:
     with tempfile.TemporaryDirectory(prefix="edge-gateway-appliance-") as work:
         machine = Machine(root, Path(work))
         try:
+            machine.simulate_synchronised_clock()
             machine.make_disk()
             machine.boot(disk_at="/var/lib/edge-gateway")
             check_all(machine, table, [Path(package) for package in packages])
