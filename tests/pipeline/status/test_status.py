@@ -47,7 +47,7 @@ class Plant:
         ]
         self.image = Image(self.layouts)
         scans = {"fast": SimpleNamespace(every_ns=S), "slow": SimpleNamespace(every_ns=3600 * S)}
-        hub: Any = SimpleNamespace(image=self.image, position=(1, 0))
+        hub: Any = SimpleNamespace(image=self.image, position=(1, 0), run_id=1)
         site: Any = SimpleNamespace(scans=scans, name="g", site="s", version="1")
         self.status = Status(hub=hub, parts=dict, clock=self.clock, site=site)
 
