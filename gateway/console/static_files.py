@@ -1,6 +1,7 @@
 """Serves scripts, styles and images.
 
-They are compressed once, and browsers can cache them forever because their URLs contain a content hash.
+Each is compressed at its first request. Browsers can cache them forever because their URLs contain a
+content hash.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import gzip
 import hashlib
 import mimetypes
 from collections.abc import Iterable
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -19,10 +21,13 @@ from starlette.responses import Response
 _CACHE_FOREVER: Final = "public, max-age=31536000, immutable"
 
 
-class _File(msgspec.Struct, frozen=True):
+class _File(msgspec.Struct, frozen=True, dict=True):
     plain: bytes
-    compressed: bytes
     kind: str
+
+    @cached_property
+    def compressed(self) -> bytes:
+        return gzip.compress(self.plain, 6, mtime=0)
 
 
 class StaticFiles:
@@ -43,7 +48,7 @@ class StaticFiles:
             kind = mimetypes.guess_type(path.name)[0] or "application/octet-stream"
             if kind.startswith("text/") or kind.endswith(("javascript", "json", "xml")):
                 kind += "; charset=utf-8"
-            self._files[name] = _File(data, gzip.compress(data, 9, mtime=0), kind)
+            self._files[name] = _File(data, kind)
         self.version: Final = digest.hexdigest()[:12]  # content hash, part of every static URL
 
     def __contains__(self, name: str) -> bool:
