@@ -101,6 +101,10 @@ def _recording_generator(models: dict[str, type[BaseModel]]) -> type[GenerateJso
             models[key] = model
             return {**super().model_schema(schema), _MODEL: key}
 
+        def encode_default(self, dft: Any) -> Any:
+            # pydantic would build a serialiser for each of these
+            return dft if dft is None or type(dft) in {bool, int, str} else super().encode_default(dft)
+
     return Generator
 
 
@@ -111,13 +115,15 @@ class Shapes:
         self.groups: Final[dict[str, Group]] = {}
         self._names: Final[dict[str, str]] = {}
         self._models: Final[dict[str, type[BaseModel]]] = {}
+        self._variants: Final[dict[type[Model], Variant]] = {}
         self._generator: Final = _recording_generator(self._models)
 
     def variant(self, model: type[Model], *, name: str = "", **more: Any) -> Variant:
         """Return the variant for a model, and add its group. `name` is its title unless a hint gives one."""
-        schema = model.model_json_schema(by_alias=True, schema_generator=self._generator)
-        (variant,) = self.shape(schema, schema.get("$defs", {})).variants
-        return replace(variant, title=hints_of(model).title or name, **more)
+        if model not in self._variants:
+            schema = model.model_json_schema(by_alias=True, schema_generator=self._generator)
+            (self._variants[model],) = self.shape(schema, schema.get("$defs", {})).variants
+        return replace(self._variants[model], title=hints_of(model).title or name, **more)
 
     def extend(self, variant: Variant, *fields: FormField) -> Variant:
         """Return a variant whose group also has these fields. They replace those with the same keys."""
