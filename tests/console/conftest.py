@@ -1,24 +1,43 @@
-"""Fixtures for console tests: a plant, a gateway, a console and a browser for each module."""
+"""Fixtures for console tests: a plant, a gateway and a console for each module, and a shared browser."""
 
 from __future__ import annotations
 
 import re
 import socket
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import pytest
 
-from tests.console.browser import running_chromium
+from tests.console.browser import SharedChromium
 from tests.console.complete_site import start_complete_site
+from tests.console.console_pages import ConsolePages
 from tests.console.console_process import Console, start_site
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
 from tests.system.waiting import ROOT, Background, until
+
+_CHROMIUM: Final = SharedChromium()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(nextitem: pytest.Item | None) -> Generator[None, object, object]:
+    """Stop the browser before the tests of another folder, which may examine the process's children."""
+    try:
+        return (yield)
+    finally:
+        if nextitem is None or not nextitem.path.is_relative_to(Path(__file__).parent):
+            _CHROMIUM.close()
+
+
+def pytest_unconfigure() -> None:
+    """Stop the browser of an interrupted run."""
+    _CHROMIUM.close()
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +79,7 @@ def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 @pytest.fixture(scope="module")  # its event loop runs in this thread for as long as it exists
 def chromium() -> Iterator[Any]:
     """Debian's Chromium, headless."""
-    with running_chromium() as browser:
+    with _CHROMIUM.use() as browser:
         yield browser
 
 
@@ -70,31 +89,8 @@ def open_page(chromium: Any, console: Console) -> Iterator[Callable[..., Any]]:
 
     A page error or an external request fails the test.
     """
-    contexts, errors = [], []
-
-    def open_as(name: str = "", path: str = "", **options: Any) -> Any:
-        context = chromium.new_context(base_url=console.url, **options)
-        contexts.append(context)
-        if name:
-            cookies = console.client(name).cookies
-            context.add_cookies(
-                [{"name": cookie.name, "value": cookie.value, "url": console.url} for cookie in cookies]
-            )
-        page = context.new_page()
-        page.on("pageerror", lambda error: errors.append(str(error)))
-        page.on(
-            "request",
-            lambda request: (
-                errors.append(request.url) if not _is_console_url(request.url, console.url) else None
-            ),
-        )
-        page.goto(path or "./")
-        return page
-
-    yield open_as
-    for context in contexts:
-        context.close()
-    assert not errors, errors
+    with closing(ConsolePages(chromium, console)) as pages:
+        yield pages.open
 
 
 @pytest.fixture
@@ -127,7 +123,3 @@ def below(console: Console, tmp_path: Path) -> Iterator[str]:
     process.terminate()
     assert process.wait(scaled_timeout(10)) == 0
     reservation.close()
-
-
-def _is_console_url(url: str, console: str) -> bool:
-    return url.startswith((console, "data:", console.replace("http", "ws")))

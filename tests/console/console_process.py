@@ -8,9 +8,12 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
+from unittest.mock import patch
 
+from gateway.api.users.passwords import hash_password
 from gateway.api.users.store import Role, UserStore
 from tests.console.api_client import PASSWORD, ApiClient
 from tests.support.timeouts import scaled_timeout
@@ -28,6 +31,7 @@ USERS: Final = {
     "erik": Role.ENGINEER,
     "anna": Role.ADMINISTRATOR,
 }
+_hash_once: Final = cache(hash_password)  # hashing is slow by design
 
 
 def config(plant: Plant) -> dict[str, Any]:
@@ -136,8 +140,9 @@ def start_site(
     change(site_config)
     gateway = Gateway(folder, site_config, env={"PYTHONPATH": python_path})
     users = UserStore(gateway.state)
-    for name, role in USERS.items():
-        users.add(name, role, PASSWORD)
+    with patch("gateway.api.users.store.hash_password", _hash_once):
+        for name, role in USERS.items():
+            users.add(name, role, PASSWORD)
     gateway.start()
     console = Console(gateway)
     console.url = f"http://{listen}" if (listen := site_config.get("console", {}).get("listen", "")) else ""

@@ -1,4 +1,4 @@
-"""axe-core reports no violations on the main pages, or on those before the login.
+"""axe-core reports no violations on the pages before the login.
 
 `test_accessibility_everywhere` checks all other pages and the dialogs.
 """
@@ -14,16 +14,9 @@ from gateway.api.users.store import UserStore
 from tests.console.console_process import Console
 from tests.console.page_rig import FIND, SCRIPT
 from tests.support.peers import require
-from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop
-WITH_NAMES: Final = ("links/plc", "tags/oven/sp")
 BEFORE_LOGIN: Final = ("login", "display", "no-such-page")
-
-
-@pytest.fixture(scope="module")
-def console(whole_site: Console) -> Console:
-    return whole_site
 
 
 @pytest.fixture
@@ -39,7 +32,7 @@ def no_administrator(console: Console) -> Iterator[Callable[[], None]]:
     ("scheme", "rules"),
     [("light", None), ("dark", ["color-contrast"])],
 )
-def test_main_and_login_pages_have_no_accessibility_violations(
+def test_login_pages_have_no_accessibility_violations(
     open_page: Callable[..., Any],
     console: Console,
     no_administrator: Callable[[], None],
@@ -47,24 +40,14 @@ def test_main_and_login_pages_have_no_accessibility_violations(
     rules: list[str] | None,
 ) -> None:
     require("axe-core")
-    vera = console.client("vera")
-    [document] = until(lambda: vera("GET", "documents?limit=1").json["documents"], "a document")
-    with_names = (*WITH_NAMES, f"documents/{document['id']}")
-    page = open_page("anna", "you", color_scheme=scheme, bypass_csp=True)
+    page = open_page(color_scheme=scheme, bypass_csp=True)
     page.context.add_init_script(path=SCRIPT)
     violations = []
 
     def check_page(path: str) -> None:
         page.goto(f"{console.url}/{path}")
-        if page.locator("#clock").count():
-            page.wait_for_selector("#clock:has-text(':')")
-        # axe-core skips the configuration editor while it is loading
-        page.wait_for_selector("[aria-busy]", state="detached")
         violations.extend(page.evaluate(FIND, rules))
 
-    for path in ("", "alarms", "documents", *with_names):
-        check_page(path)
-    page.context.clear_cookies()
     for path in BEFORE_LOGIN:
         check_page(path)
     page.goto(f"{console.url}/login")

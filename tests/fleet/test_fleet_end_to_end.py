@@ -14,7 +14,7 @@ import pytest
 from gateway.features.demo.ports import free_port
 from gateway.fleet.cli.status import request_server
 from gateway.fleet.server.views import FleetView
-from tests.console.conftest import chromium  # noqa: F401 - a fixture
+from tests.console.browser import running_chromium
 from tests.fleet.process_rig import Rig
 from tests.support.peers import mosquitto
 from tests.support.timeouts import scaled_timeout
@@ -25,9 +25,10 @@ from tests.system.waiting import until
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(600)]
 
 
-def test_good_map_reaches_all_gateways_and_bad_map_only_the_first(tmp_path, make_gateway, plant, chromium):  # noqa: F811
+def test_good_map_reaches_all_gateways_and_bad_map_only_the_first(tmp_path, make_gateway, plant):  # noqa: F811
     (tmp_path / "broker").mkdir()
     with mosquitto(tmp_path / "broker") as broker, ExitStack() as ending:
+        chromium = ending.enter_context(running_chromium())
         rig, port = Rig(tmp_path, ending), free_port()
         rig.run("init", "repo")
         server = {"listen": f"127.0.0.1:{port}", "repository": str(tmp_path / "repo")}

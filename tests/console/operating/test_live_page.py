@@ -23,7 +23,7 @@ def console(whole_site: Console) -> Console:
 
 
 def test_values_update_automatically(open_page: Callable[..., Any]) -> None:
-    page = open_page("vera", "tags")
+    page = open_page("vera", "tags", reduced_motion="no-preference")
     value = page.locator("[data-name='oven/count']").locator(".value")
     before = int(value.text_content())
     page.wait_for_function(
