@@ -24,7 +24,7 @@ pytestmark = pytest.mark.simulation
 
 GATEWAYS = 1000
 ASK_S, WATCH_S, SILENT_S, PAUSE_S = 900, 600, 3600, 1800
-STAGES = (5, 100, GATEWAYS)
+FLEETS = [(0, 200), *(pytest.param(seed, GATEWAYS, marks=pytest.mark.long) for seed in range(30))]
 KINDS = ("off", "vanishing", "slow", "failing")  # 2.5 % of the gateways each
 
 
@@ -64,6 +64,7 @@ class Simulation:
             [gateway.name for gateway in self.gateways], rollout(stages=("5", "10%", "all"), **policy)
         )
         self.failures_max = failures_max
+        self.stages = (5, gateways // 10, gateways)
         self.started = []
         self.reported_failed = set()
         self.restarts_s = sorted(rng.randrange(12_000) for _ in range(2))
@@ -122,7 +123,7 @@ class Simulation:
         assert not any(member.is_offline() for member in members), "a member begins while another is away"
         assert not any(member.phase(now_s) == "watching" for member in members), "two members at once"
         healthy = [other for other in self.started if other.kind in {"good", "slow"}]
-        if len(healthy) in STAGES:
+        if len(healthy) in self.stages:
             succeeded_s = max(other.began_s + other.takes_s for other in healthy)
             assert now_s >= succeeded_s + PAUSE_S, "a stage began before the previous stage's pause ended"
 
@@ -137,9 +138,9 @@ def test_broken_update_reaches_only_a_few_gateways(seed):
 
 
 @pytest.mark.integration
-@seeds(1, of=30)
-def test_rollout_stops_when_failures_exceed_the_limit(seed):
-    simulation = Simulation(seed, failures_max=2)
+@pytest.mark.parametrize(("seed", "gateways"), FLEETS)
+def test_rollout_stops_when_failures_exceed_the_limit(seed, gateways):
+    simulation = Simulation(seed, failures_max=2, gateways=gateways)
     view = simulation.run(6 * 3600)
     assert view.state == "stopped"
     kinds = {gateway.name: gateway.kind for gateway in simulation.gateways}
@@ -150,9 +151,9 @@ def test_rollout_stops_when_failures_exceed_the_limit(seed):
 
 
 @pytest.mark.integration
-@seeds(1, of=30)
-def test_all_other_gateways_update_if_the_failure_limit_is_high_enough(seed):
-    simulation = Simulation(seed, failures_max=50)
+@pytest.mark.parametrize(("seed", "gateways"), FLEETS)
+def test_all_other_gateways_update_if_the_failure_limit_is_high_enough(seed, gateways):
+    simulation = Simulation(seed, failures_max=gateways // 20, gateways=gateways)
     view = simulation.run(20 * 3600)
     started = Counter(gateway.kind for gateway in simulation.started)
     assert (view.kept, view.failed) == (
@@ -162,7 +163,7 @@ def test_all_other_gateways_update_if_the_failure_limit_is_high_enough(seed):
     assert (view.state, view.under_way) == ("running", 0)
     left = [gateway for gateway in simulation.gateways if gateway.began_s is None and gateway.kind != "off"]
     assert all(any(other.is_offline() for other in simulation.clusters[gateway.cluster]) for gateway in left)
-    assert view.kept > 850
+    assert view.kept > 0.85 * gateways
 
 
 @pytest.mark.parametrize(
@@ -176,6 +177,5 @@ def test_all_other_gateways_update_if_the_failure_limit_is_high_enough(seed):
 def test_each_invariant_detects_a_server_that_violates_it(monkeypatch, owner, name, mutant, law):
     monkeypatch.setattr(owner, name, mutant)
     simulation = Simulation(0, failures_max=1 if "failures" in law else 50, gateways=200)
-    monkeypatch.setitem(globals(), "STAGES", (5, 20))
     with pytest.raises(AssertionError, match=law):
         simulation.run(10 * 3600)
