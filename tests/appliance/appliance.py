@@ -45,9 +45,9 @@ password_file /etc/mosquitto/passwords
 max_queued_messages 0
 """
 # For bash, which starts much faster than Python.
-STATUS: Final = r"""
+HTTP_GET: Final = r"""
 exec 3<>/dev/tcp/127.0.0.1/80 || exit
-printf 'GET /v1/status HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n' >&3
+printf 'GET %s HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n' "$1" >&3
 exec cat <&3
 """
 
@@ -115,10 +115,15 @@ class Appliance:
 
     # The service
 
+    def get(self, path: str) -> tuple[bool, str]:
+        """Request a path from the gateway's HTTP service. Return whether the status is 200, and the body."""
+        head, _, body = self.machine.run("bash", "-c", HTTP_GET, "bash", path, check=False).partition("\n\n")
+        return head.startswith("HTTP/1.1 200"), body
+
     def status(self) -> dict[str, Any]:
         """Return the gateway's status, or an empty dict if it does not respond."""
-        head, _, body = self.machine.run("bash", "-c", STATUS, check=False).partition("\n\n")
-        return json.loads(body) if head.startswith("HTTP/1.1 200") else {}
+        is_ok, body = self.get("/v1/status")
+        return json.loads(body) if is_ok else {}
 
     def pid(self) -> int:
         """Return the process ID of the service, or 0 if it is down."""

@@ -156,8 +156,8 @@ class ReferenceSite(OperatedAppliance):
         documents = self.request("GET", "/documents?source=scanner")["documents"]
         content = self.request("GET", f"/documents/{documents[0]['id']}/content")
         assert "2.25.3" in str(content), content
-        ((status, forecast),) = self.requests([("GET", "/analyze?tag=udp/level&ahead=1s", None)])
-        assert status == 200 or "not enough history" in str(forecast), forecast  # both come from the child
+        is_ok, forecast = self.get("/v1/analyze?tag=udp/level&ahead=1s")
+        assert is_ok or "not enough history" in forecast, forecast  # both come from the child
         text = (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text()
         large = text + f"#{'-' * TAG_BYTES}\n" * TAGS_MIN  # a large configuration is checked in a child
         self.request("POST", "/config/diff", {"files": {"gateway.yaml": large}})
