@@ -114,7 +114,8 @@ class Subscriptions:
         if self._file is None:
             return
         try:
-            self._stored = await asyncio.to_thread(self._file.load) or _Stored()
+            stored = await asyncio.to_thread(self._file.load)
+            self._stored = stored or _Stored()
         except StorageError as error:
             _log.warning(
                 "cannot read the earlier subscriptions; removed topics stay subscribed",
