@@ -45,7 +45,7 @@ MECHANISMS = {
     r"memfd_create": ("gateway/disk/memory_file.py",),
     r"os\.RWF_": ("gateway/disk/filesystem.py",),
     r"signal\.SIGTERM\b.*\n.*add_signal_handler": ("gateway/aio/host/process.py",),
-    r"[}*]\.jsonl\"": ("gateway/disk/audit/series.py", "gateway/disk/audit/reading.py"),
+    r"[}*]\.jsonl\"": ("gateway/disk/audit/series.py",),
 }
 
 

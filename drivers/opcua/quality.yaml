@@ -122,6 +122,7 @@ client:
   writes and calls with an ambiguous status have the result unknown: {status: done, proof: *recovery}
   notifications whose extension object has the length -1: {status: done, how: "tested with constructed messages, not with a real panel", proof: *recovery}
   structure values whose extension object has the length -1: {status: todo, why: "if such a value is inside a Variant, the message cannot be decoded and the link reconnects"}
+  ending the session when the folder `trusted` is emptied: {status: todo, why: "an empty folder means trust on first use, so the same server would be accepted again; replace its certificate there, or disable the link"}
   standby servers tested in advance, a warning before a server's certificate expires: {status: done, proof: &trust [tests/drivers/opcua/client/test_opcua_client_trust.py]}
   Basic256 and Basic128Rsa15, only if configured explicitly: {status: done, how: "against asyncua's server", proof: *trust}
   ServerState and ServiceLevel: {status: todo, why: "not read; quality comes from each value's status, and a standby server is used only when the connection fails"}

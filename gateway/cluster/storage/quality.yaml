@@ -89,6 +89,7 @@ costs:
 policies between sites:
   overdue deletions wait for the grace period of an upgrade: {status: done, proof: [tests/cluster/storage/sites/changes/test_retention.py, tests/runtime/test_clock_upgrade.py]}
   one grace period for all members and sites: {status: todo, why: "each gateway derives its own from the last 64 boots in its journal, so a new member deletes at once"}
+  the grace period always lasts seven days: {status: todo, why: "it ends when the journal is removed, or after 64 reboots; an earlier release that a fleet rollback starts does not have it"}
   data is stored where and for as long as the rules specify, and the report proves it: {status: done, proof: [tests/cluster/storage/sites/changes/test_retention.py]}
   the stream follows the decisions of the policies, and `explain` gives the reason: {status: done, proof: [tests/cluster/storage/sites/policies/test_policies.py]}
   policies outperform fixed choices, and are only slightly worse on other workloads: {status: done, proof: [tests/cluster/replication/test_policies_simulated.py]}
