@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
@@ -19,7 +20,7 @@ from gateway.core.snapshot import Reading
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.bridges.comparison import TRIES_MAX
 from gateway.pipeline.bridges.loop_detector import SUSPECT_AFTER
-from gateway.pipeline.bridges.route import Bridge, Restore, Route
+from gateway.pipeline.bridges.route import Bridge, Restore, Route, TargetKind
 from tests.aio.memory import LoopClock
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
@@ -555,3 +556,20 @@ def test_historical_values_are_not_written() -> None:
         assert rig.commands.written == [("b/t", 1)]
 
     run_script(script, route_to("b/t"))
+
+
+def test_an_edge_that_meets_a_busy_target_is_retried_before_later_edges() -> None:
+    async def script(rig: Rig) -> None:
+        rig.report(0)
+        await asyncio.sleep(1)
+        rig.commands.written.clear()
+        rig.commands.results.append(
+            CommandResult(id="", outcome=Outcome.REJECTED, is_passing=True, cause=RefusalCause.BUSY)
+        )
+        rig.report(1)
+        rig.report(0)
+        await asyncio.sleep(5)
+        rejected, *executed = (value for _, value in rig.commands.written)
+        assert (rejected, executed) == (True, [True, False])
+
+    run_script(script, replace(route_to("b/t", ValueType.BOOL), kind=TargetKind.SWITCH))

@@ -263,3 +263,14 @@ def test_selected_value_is_converted_for_a_tag_with_an_expression() -> None:
         assert plant.route.cancelled == [selected.id]
 
     run_script(script)
+
+
+def test_another_issuer_cannot_operate_a_selection_whose_id_it_knows() -> None:
+    async def script(plant: Plant) -> None:
+        selected = await plant.select()
+        result = await plant.operate(selected.id, issuer="other")
+        assert (result.outcome, result.reason) == (Outcome.REJECTED, "p1/sp is selected by hmi")
+        assert not plant.route.seen
+        assert (await plant.operate(selected.id)).outcome is Outcome.SENT
+
+    run_script(script)

@@ -154,3 +154,16 @@ def test_a_value_that_waited_in_its_driver_is_recorded_as_good_but_is_not_curren
     assert (held.quality, site.current()) == (q.GOOD, (7, STALE))
     site.wait(31)
     assert site.current() == site.latest_in_history() == (7, q.GOOD)
+
+
+def test_a_bad_value_keeps_its_quality_when_the_rest_of_its_scan_becomes_stale() -> None:
+    site = Site()
+    site.hub.staleness = Staleness({site.layout: 13 * S})
+    now = site.now
+    site.hub.put(
+        Batch(layout=site.layout, values=(None, 2), quality=(LOST, q.GOOD), received_ns=now, monotonic_ns=now)
+    )
+    site.wait(15)
+    assert (site.current(), site.current(1)) == ((None, LOST), (2, STALE))
+    assert [record[:2] for record in site.stored_records("t0")] == [(None, LOST)]
+    assert [record[:2] for record in site.stored_records("t1")] == [(2, q.GOOD), (2, STALE)]

@@ -330,3 +330,16 @@ def test_a_disk_that_cannot_be_read_is_reported() -> None:
     setup.outbox.online()
     assert setup.outbox.take() is None
     assert [str(error) for error in failed] == ["broken"]
+
+
+def test_an_outbox_waits_until_the_one_ahead_has_no_record_in_flight() -> None:
+    older, newer = Setup(Replay()), Setup(Replay())
+    newer.outbox.follow([older.outbox])
+    for setup in (older, newer):
+        setup.outbox.online()
+        setup.offer()
+    in_flight = older.outbox.take()
+    assert in_flight is not None
+    assert newer.outbox.take() is None
+    in_flight.delivered()
+    assert newer.outbox.take() is not None

@@ -183,3 +183,16 @@ def test_a_transient_read_error_during_trimming_loses_no_waiting_record(bad_read
     run.disk.open_read = open_read
     assert reads
     assert (numbers(run.backlog(cursor)), run.losses) == (expected, [])
+
+
+@pytest.mark.parametrize("stream", "abc")
+def test_any_one_of_several_backlogs_blocks_the_journal(stream) -> None:
+    run = Run()
+    cursors = {
+        name: run.cursor(name, streams=name, max_bytes=2000, full=OverflowPolicy.BLOCK) for name in "abc"
+    }
+    last = run.put(100, stream=stream)[-1]
+    run.tick()
+    assert run.journal.is_blocked()
+    cursors[stream].acknowledge((1, 0), (1, last))
+    assert not run.journal.is_blocked()
