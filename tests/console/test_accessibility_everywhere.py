@@ -1,11 +1,13 @@
 """Every page and every dialog passes axe-core in both themes, and fits a phone."""
 
 import re
+from contextlib import closing
 
 import pytest
 
 from gateway.console.page_list import all_parts
 from tests.console.complete_site import start_complete_site
+from tests.console.console_pages import ConsolePages
 from tests.console.form_rig import FORM, choose_device, fill, run_test
 from tests.console.page_rig import SCRIPT
 from tests.support.dead_port import dead_port
@@ -58,6 +60,7 @@ class Audit:
 
     def open(self, path):
         self.page.goto(path or "./")
+        assert "/login" not in self.page.url
         if self.page.locator("#clock").count():
             self.page.wait_for_selector("#clock:has-text(':')")
 
@@ -91,12 +94,25 @@ class Audit:
             self.page.wait_for_selector("dialog[open]", state="detached")
 
 
-@pytest.fixture
-def audit(open_page):
+@pytest.fixture(scope="module")
+def pages(chromium, console):
+    with closing(ConsolePages(chromium, console)) as pages:
+        yield pages
+
+
+@pytest.fixture(scope="module")
+def tab(pages):
+    """One tab for all tests, so that the browser compiles axe-core and the console's scripts only once."""
     require("axe-core")
-    page = open_page("anna", "you", viewport=DESKTOP, reduced_motion="reduce", bypass_csp=True)
+    page = pages.open("anna", "you", viewport=DESKTOP, bypass_csp=True)
     page.context.add_init_script(path=SCRIPT)
-    return Audit(page)
+    return page
+
+
+@pytest.fixture
+def audit(pages, tab):
+    yield Audit(tab)
+    pages.check()
 
 
 @pytest.mark.parametrize("path", [*(page.path for page in all_parts().pages), "/trends?tag=oven/sp"])
