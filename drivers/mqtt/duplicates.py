@@ -17,13 +17,14 @@ from zlib import crc32
 
 from drivers.mqtt.gateway_payload import ID_BYTES
 from gateway.aio.environment import current_environment
-from gateway.config.permissions import describe_os_error
 from gateway.core.driver import PastValues
+from gateway.core.errors import StorageError
 from gateway.core.history import HistoryError, HistoryQuery
 from gateway.core.point import Priority
 from gateway.core.ports import Receipt
 from gateway.core.samples import Sample
-from gateway.disk.atomic_file import replace_file
+from gateway.disk.atomic_file import PlainFile
+from gateway.disk.state_file import AS_BYTES, StateFile
 from gateway.kit.history_pages import query_page
 from gateway.pipeline.flow.receipts import joint_receipt
 
@@ -44,7 +45,7 @@ class Duplicates:
     def __init__(self, link: str) -> None:
         self.count = 0  # duplicates dropped
         self.warning = ""
-        self._path: Path | None = None
+        self._file: StateFile[bytes] | None = None
         self.history: PastValues | None = None
         self._link: Final = link
         self._stored: Final[dict[int, bytearray]] = {}  # by the checksum of the device's name; oldest first
@@ -58,7 +59,11 @@ class Duplicates:
 
     def set_state_dir(self, state: Path) -> None:
         """Set the gateway's state directory. Without one, the IDs are kept in memory only."""
-        self._path = state / "mqtt-sessions" / f"{self._link}.seen"
+        self._file = StateFile(
+            PlainFile(current_environment().filesystem, state / "mqtt-sessions" / f"{self._link}.seen"),
+            AS_BYTES,
+            consequence="duplicates from before a restart may be stored again",
+        )
 
     def begin(self) -> None:
         """Start a group of messages. Those of a group that failed before `finish` count as not received."""
@@ -104,14 +109,12 @@ class Duplicates:
 
     async def load(self) -> None:
         """Load the IDs of the previous run. Call it before the first message."""
-        if self._path is None or self._stored:
+        if self._file is None or self._stored:
             return
         try:
-            data = await asyncio.to_thread(self._path.read_bytes)
-        except FileNotFoundError:
-            return
-        except OSError as error:
-            self._warn(f"{self._path} cannot be read: {describe_os_error(error, 'read')}")
+            data = await asyncio.to_thread(self._file.load) or b""
+        except StorageError as error:
+            self._warn(str(error))
             return
         doubtful: dict[_Key, int] = {}  # in the order of arrival
         for key, message_id, arrival_ns in _RECORD.iter_unpack(data[: len(data) - len(data) % _RECORD.size]):
@@ -148,28 +151,24 @@ class Duplicates:
         del stored[: -REMEMBERED_MAX * ID_BYTES]
 
     def _write_soon(self, key: int, message_id: bytes, arrival_ns: int) -> None:
-        if self._path is not None:
+        if self._file is not None:
             self._unwritten.append(_RECORD.pack(key, message_id, arrival_ns))
             self._has_unwritten.set()
 
     async def _write(self) -> None:
         self._has_unwritten.clear()
-        records, self._unwritten, path = self._unwritten, [], self._path
-        if not records or path is None:
+        records, self._unwritten, file = self._unwritten, [], self._file
+        if not records or file is None:
             return
         self._appends_left -= len(records)
-        stored = None
-        if self._appends_left < 0:
+        may_append = self._appends_left >= 0 and not file.error
+        if not (may_append and await asyncio.to_thread(_append, file.path, records)):
             stored = {key: bytes(ids) for key, ids in self._stored.items()}
             self._appends_left = max(_REWRITE_MIN, 2 * sum(map(len, stored.values())) // ID_BYTES)
-        try:
-            await asyncio.to_thread(_write_file, path, stored, records)
-        except OSError as error:
-            self._warn(f"{path} cannot be written: {describe_os_error(error, 'write')}")
-            self._appends_left = 0  # the file may end with part of a record
-            await asyncio.sleep(1)
-        else:
-            self.warning = ""
+            if not await asyncio.to_thread(_replace, file, stored, records):
+                await asyncio.sleep(1)
+                return
+        self.warning = ""
 
     async def _recorded_since(self, from_ns: int, devices: set[int]) -> set[int]:
         """Return the times of arrival of these devices' values in the normal lane of the history."""
@@ -203,20 +202,24 @@ class Duplicates:
         self.warning = warning
 
 
-def _write_file(path: Path, stored: dict[int, bytes] | None, records: list[bytes]) -> None:
-    """Append records to the file, or replace it with `stored` and the records. Blocking.
+def _append(path: Path, records: list[bytes]) -> bool:
+    """Append records to the file. Return False if it must be replaced instead. Blocking.
 
     Appended records are not synchronised: losing them in a power cut can only cause duplicates.
     """
-    filesystem = current_environment().filesystem
-    if stored is None:
-        with closing(filesystem.open(path) if path.exists() else filesystem.create(path)) as file:
+    try:
+        with closing(current_environment().filesystem.open(path)) as file:
             file.append(b"".join(records))
-        return
+    except OSError:  # the file may end with part of a record
+        return False
+    return True
+
+
+def _replace(file: StateFile[bytes], stored: dict[int, bytes], records: list[bytes]) -> bool:
+    """Replace the file with `stored` and the records, and return whether they are on disk. Blocking."""
     kept = [
         _RECORD.pack(key, ids[start : start + ID_BYTES], _STORED)
         for key, ids in stored.items()
         for start in range(0, len(ids), ID_BYTES)
     ]
-    path.parent.mkdir(parents=True, exist_ok=True)
-    replace_file(filesystem, path, b"".join(kept + records))
+    return file.save(b"".join(kept + records))

@@ -20,6 +20,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.file_set import PENDING_CONFIRMATION, FileSet
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
+from gateway.disk.state_file import StateFile, as_json
 
 _log = logging.getLogger("gateway.configuration")
 
@@ -65,7 +66,11 @@ class TransactionRecord:
         self._filesystem: Final = filesystem
         self.files: Final = FileSet(filesystem, change)
         self._restart: Final = AtomicFile(filesystem, change.with_name("restart"))
-        self._reverted: Final = AtomicFile(filesystem, change.with_name("reverted"))
+        self._reverted: Final = StateFile(
+            AtomicFile(filesystem, change.with_name("reverted")),
+            as_json(Reverted),
+            consequence="a restart forgets that the last configuration change was rolled back",
+        )
 
     @property
     def restart_path(self) -> Path:
@@ -94,6 +99,7 @@ class TransactionRecord:
         """Make the pending change permanent."""
         self.files.confirm()
         self.clear_restart()
+        self._reverted.discard_unsaved()
         self._remove(self._reverted.path)
 
     def roll_back(self, reason: str) -> Reverted | None:
@@ -108,13 +114,12 @@ class TransactionRecord:
         reverted = Reverted(by=by, why=reason, applied_ms=applied_ms, aside=edited_copies)
         facts = {"reason": reason, "changed_by": by, "kept_aside": ", ".join(edited_copies) or "nothing"}
         _log.warning("rolled back to the previous configuration", extra=facts)
-        self._reverted.write(msgspec.json.encode(reverted))
+        self._reverted.save(reverted)
         return reverted
 
     def last_rollback(self) -> Reverted | None:
         """Return the last rollback, unless a change has been committed since."""
-        data = self._reverted.read()
-        return None if data is None else msgspec.json.decode(data, type=Reverted)
+        return self._reverted.load()
 
     def _remove(self, path: Path) -> None:
         try:

@@ -55,7 +55,8 @@ def give_to_owner(path: Path) -> None:
 class AtomicFile:
     """A checksummed file that is replaced atomically. Every method blocks and may raise `StorageError`."""
 
-    def __init__(self, filesystem: FileSystem, path: Path) -> None:
+    def __init__(self, filesystem: FileSystem, path: Path, *, mode: int | None = None) -> None:
+        self._mode: Final = mode
         self.filesystem: Final = filesystem
         self.path: Final = path
 
@@ -74,10 +75,7 @@ class AtomicFile:
             raise StorageError(f"{self.path}: cannot be read: {describe_os_error(error, 'read')}") from error
         finally:
             file.close()
-        check, _, body = data.partition(b"\n")
-        if check != _check(body):
-            raise StorageError(f"{self.path}: is corrupt: checksum mismatch")
-        return body
+        return self._unwrap(data)
 
     def read_json(self, kind: type[T], *, default: T) -> T:
         """Decode the contents as JSON of type `kind`. Return `default` if the file does not exist."""
@@ -90,13 +88,32 @@ class AtomicFile:
     def write(self, body: bytes) -> None:
         """Replace the contents atomically and durably."""
         try:
-            replace_file(self.filesystem, self.path, _check(body) + b"\n" + body)
+            replace_file(self.filesystem, self.path, self._wrap(body), mode=self._mode)
         except NewerFormatError:
             raise
         except OSError as error:
             raise StorageError(
                 f"{self.path}: cannot be written: {describe_os_error(error, 'write')}"
             ) from error
+
+    def _wrap(self, body: bytes) -> bytes:
+        return _check(body) + b"\n" + body
+
+    def _unwrap(self, data: bytes) -> bytes:
+        check, _, body = data.partition(b"\n")
+        if check != _check(body):
+            raise StorageError(f"{self.path}: is corrupt: checksum mismatch")
+        return body
+
+
+class PlainFile(AtomicFile):
+    """An `AtomicFile` whose format has no checksum, so that only its owner can detect damage."""
+
+    def _wrap(self, body: bytes) -> bytes:
+        return body
+
+    def _unwrap(self, data: bytes) -> bytes:
+        return data
 
 
 def _check(body: bytes) -> bytes:

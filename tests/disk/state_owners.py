@@ -1,37 +1,10 @@
-"""The owners of state files, and how a test makes each one read and write its file."""
+"""The owners of state files, and how each one reports a fault."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
-from types import SimpleNamespace
 from typing import NamedTuple
 
-from drivers.memory.driver import ValueStore
-from drivers.sparkplug.birth_store import BirthStore
-from drivers.sparkplug.births import Birth
-from gateway.aio.clock import SystemClock
-from gateway.aio.tasks.threads import Worker
-from gateway.cluster.commanding.overrides import PendingReleases, Release
-from gateway.core.probation import Probation
-from gateway.disk.atomic_file import AtomicFile
-from gateway.disk.ownerless import Ownerless
-from gateway.features.alarms.storage import AlarmStorage
-from gateway.features.documents.delivery.router import DocumentService
-from gateway.features.documents.rollback import DocumentRollback, Routed
-from gateway.features.documents.storage.discarded import DiscardedQueues
-from gateway.features.documents.storage.hold_reasons import hold_reasons_file
-from gateway.features.documents.storage.ledger import MissedLedger
-from gateway.features.documents.storage.references import References
-from gateway.features.documents.storage.repetitions import Repetitions
-from gateway.features.documents.storage.unfinished import UnfinishedReplay, UnfinishedReplays
-from gateway.features.redundancy.state_file import PairFile
-from gateway.features.shadows.storage import ShadowStorage
-from gateway.pipeline.commands.interventions import InterventionFile
-from gateway.pipeline.flow.calculated.counters import CounterFile
-from gateway.runtime.clock_upgrade import ClockUpgrade
-from gateway.runtime.orphaned_backlog import AbandonedBacklog
-from gateway.uplink.sparkplug.birth_echo import EchoHistory
-from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
-from gateway.uplink.sparkplug.deferred import DeferredBatches
+from gateway.core.formats import GATEWAY
+from tests.disk import state_uses as use
 
 SITE = """\
 version: 1
@@ -58,150 +31,25 @@ class Owner(NamedTuple):
     module: str
     path: str  # in the state directory
     use: Callable[..., Awaitable[None]] | None = None  # gets the ports; None if a gateway with `SITE` does it
-    raises: bool = False  # a failed write raises, because an action depends on it
-    is_cache: bool = False  # a damaged file is rebuilt without a report
-
-
-async def ownerless(ports):
-    file = AtomicFile(ports.filesystem, ports.path)
-    register = Ownerless(file, clock=SystemClock(), probation=Probation())
-    register.open()
-    register.report("totals", ["plc/a"], set().update)
-    await register.save(ports.run_in_thread)
-
-
-async def backlog(ports):
-    AbandonedBacklog(AtomicFile(ports.filesystem, ports.path), ports.state, ()).record(["1 kB for cloud"])
-
-
-async def clock_grace(ports):
-    worker = Worker("test")
-    parts = {"state": ports.state, "filesystem": ports.filesystem, "worker": worker}
-    ClockUpgrade(lambda: 10**18, site=None, clock=SystemClock(), **parts).each_second()
-    await worker.run(lambda: None)
-
-
-async def births(ports):
-    store, is_done = BirthStore(ports.path), asyncio.Event()
-    await store.load(["node"])
-    task = asyncio.create_task(store.run())
-    store.save({"node": Birth((), 5)}, after=[]).on_commit(is_done.set)
-    await is_done.wait()
-    task.cancel()
-
-
-def sparkplug_part(kind, ports):
-    path = ports.state / "sparkplug/host"
-    return kind(path, filesystem=ports.filesystem, run_in_thread=ports.run_in_thread, launch=ports.launch)
-
-
-async def echoes(ports):
-    history = sparkplug_part(EchoHistory, ports)
-    await history.load()
-    history.record("broker", has_echoed=True)
-
-
-async def dead_devices(ports):
-    store, deferred = sparkplug_part(DeadDeviceStore, ports), DeferredBatches({}.get)
-    await store.load()
-    deferred.version += 1
-    store.save({"pump": (1, 1)}, deferred, 0)
-
-
-async def releases(ports):
-    pending = PendingReleases(ports)
-    pending.by_id["1"] = Release("anna", "repaired")
-    await pending.save()
-
-
-async def pair_totals(ports):
-    file = PairFile(SimpleNamespace(ports=ports, spec=SimpleNamespace(member=1)), "totals", int)
-    await file.write(file.read() + 1)
-
-
-async def routing(ports):
-    clock, journal = SystemClock(), ports.state / "journal"
-    service = DocumentService(journal, clock=clock)
-    await service.start([], [])
-    try:
-        rollback = DocumentRollback(
-            journal=journal, state=ports.state, filesystem=ports.filesystem, clock=clock
-        )
-        await rollback.start(service, Routed(destinations=[], routes=[], route=lambda *_: {}, types={}))
-    finally:
-        await service.stop()
-
-
-async def discarded(ports):
-    queues = DiscardedQueues(ports.path, ports.filesystem, Repetitions())
-    queues.load()
-    queues.add("pacs", after=(1, 1), last=(1, 2))()
-
-
-async def held(ports):
-    file = hold_reasons_file(ports.path, ports.filesystem)
-    file.save(file.load() or {"pacs": "maintenance"})
-
-
-async def missed(ports):
-    ledger = MissedLedger(ports.path, ports.filesystem, SimpleNamespace(end=lambda _: (1, 1)), SystemClock())
-    ledger.load((1, 1))
-    ledger.is_used = True
-    ledger.close()
-
-
-async def references(ports):
-    known = References(ports.path, ports.filesystem)
-    assert known.read([]) == (0, 0)
-    known.write(known.save((1, 1)))
-
-
-async def replays(ports):
-    unfinished = UnfinishedReplays(ports.path, ports.filesystem)
-    unfinished.load()
-    await unfinished.add(
-        UnfinishedReplay(destination="pacs", ids=(), ignores_routes=False), ports.run_in_thread
-    )
-
-
-async def overrides(ports):
-    file = InterventionFile(ports.filesystem, ports.state)
-    file.write(file.read())
-
-
-async def totals(ports):
-    file = CounterFile(ports.filesystem, ports.state)
-    file.write(file.read())
-
-
-async def alarms(ports):
-    storage = AlarmStorage(ports.filesystem, ports.state)
-    storage.save(storage.read())
-
-
-async def shadows(ports):
-    storage = ShadowStorage(ports.filesystem, ports.state)
-    storage.save(storage.read())
-
-
-async def memory(ports):
-    store = ValueStore(ports.filesystem, ports.state)
-    store.write("a", store.read("a") or 1)
+    raises: bool = False  # a failed write reaches the caller, because an action depends on it
+    also_retries: bool = False  # although it raises
+    damage: str = "{path}: is corrupt"  # the report of a damaged file; empty if it is rebuilt without one
+    guard: str = ""  # the part whose start rejects a newer version, if the owner does not
 
 
 OWNERS = (
-    Owner("drivers/sparkplug/birth_store.py", "sparkplug-births/link", births),
-    Owner("gateway/cluster/commanding/overrides.py", "features/cluster/releases", releases),
-    Owner("gateway/disk/ownerless.py", "ownerless", ownerless),
+    Owner("drivers/sparkplug/birth_store.py", "sparkplug-births/link", use.births),
+    Owner("gateway/cluster/commanding/overrides.py", "features/cluster/releases", use.releases),
+    Owner("gateway/disk/ownerless.py", "ownerless", use.ownerless),
     Owner("gateway/features/alarms/notifications/service.py", "notifications.json"),
-    Owner("gateway/features/documents/rollback.py", "document-routing", routing),
-    Owner("gateway/features/documents/storage/discarded.py", "journal/documents/discarded", discarded),
-    Owner("gateway/features/documents/storage/hold_reasons.py", "journal/documents/held", held),
-    Owner("gateway/features/documents/storage/ledger.py", "journal/documents/missed", missed),
+    Owner("gateway/features/documents/rollback.py", "document-routing", use.routing),
+    Owner("gateway/features/documents/storage/discarded.py", "journal/documents/discarded", use.discarded),
+    Owner("gateway/features/documents/storage/hold_reasons.py", "journal/documents/held", use.held),
+    Owner("gateway/features/documents/storage/ledger.py", "journal/documents/missed", use.missed),
     Owner(
-        "gateway/features/documents/storage/references.py", "journal/references", references, is_cache=True
+        "gateway/features/documents/storage/references.py", "journal/references", use.references, damage=""
     ),
-    Owner("gateway/features/redundancy/state_file.py", "features/redundancy/shared-totals", pair_totals),
+    Owner("gateway/features/redundancy/state_file.py", "features/redundancy/shared-totals", use.pair_totals),
     Owner("gateway/kit/mqtt/subscriptions.py", "mqtt-sessions/sensors.json"),
     Owner("gateway/pipeline/delivery/budgets.py", "budgets"),
     Owner("gateway/pipeline/delivery/earlier_tags.py", "earlier-tags"),
@@ -211,62 +59,100 @@ OWNERS = (
     Owner("gateway/pipeline/delivery/stored_rules.py", "publish-rules"),
     Owner("gateway/pipeline/status/recorded_tags.py", "journal/history-tags"),
     Owner("gateway/runtime/change_planner.py", "outline"),
-    Owner("gateway/runtime/clock_upgrade.py", "fleet/clock-grace", clock_grace, is_cache=True),
+    Owner("gateway/runtime/clock_upgrade.py", "fleet/clock-grace", use.clock_grace, damage=""),
     Owner("gateway/runtime/history_limits.py", "journal/history-limits"),
-    Owner("gateway/runtime/orphaned_backlog.py", "backlog-at-stop", backlog),
+    Owner("gateway/runtime/orphaned_backlog.py", "backlog-at-stop", use.backlog),
     Owner("gateway/uplink/mqtt/retained.py", "retained/cloud"),
-    Owner("gateway/uplink/sparkplug/birth_echo.py", "sparkplug/host.echoed", echoes),
-    Owner("gateway/uplink/sparkplug/dead_store.py", "sparkplug/host.dead", dead_devices),
-    Owner("gateway/uplink/sparkplug/dead_store.py", "sparkplug/host.deferred", dead_devices),
-    Owner("drivers/memory/driver.py", "memory/ca978112ca1bbdcafac231b39a23dc4d", memory, raises=True),
-    Owner("gateway/features/alarms/storage.py", "alarms", alarms, raises=True),
-    Owner("gateway/features/documents/storage/unfinished.py", "journal/replays", replays, raises=True),
-    Owner("gateway/features/shadows/storage.py", "shadows", shadows, raises=True),
-    Owner("gateway/pipeline/commands/interventions.py", "interventions", overrides, raises=True),
-    Owner("gateway/pipeline/flow/calculated/counters.py", "counters", totals, raises=True),
-)
-
-# The other modules that use `AtomicFile`, by the reason why they need no `StateFile`.
-OTHER_USERS = {
-    "only reads the file, or passes it to its owner": (
-        "gateway/cli/addresses.py",
-        "gateway/disk/atomic_file.py",
-        "gateway/disk/state_file.py",
-        "gateway/disk/unsaved_files.py",
-        "gateway/features/backup/replaced_configuration.py",
-        "gateway/pipeline/delivery/served/stored_tables.py",
-        "gateway/runtime/core.py",
-        "gateway/runtime/runtime.py",
-        "gateway/runtime/store.py",
+    Owner("gateway/uplink/sparkplug/birth_echo.py", "sparkplug/host.echoed", use.echoes),
+    Owner("gateway/uplink/sparkplug/dead_store.py", "sparkplug/host.dead", use.dead_devices),
+    Owner("gateway/uplink/sparkplug/dead_store.py", "sparkplug/host.deferred", use.dead_devices),
+    Owner("drivers/memory/driver.py", "memory/ca978112ca1bbdcafac231b39a23dc4d", use.memory, raises=True),
+    Owner("gateway/features/alarms/storage.py", "alarms", use.alarms, raises=True),
+    Owner("gateway/features/documents/storage/unfinished.py", "journal/replays", use.replays, raises=True),
+    Owner("gateway/features/shadows/storage.py", "shadows", use.shadows, raises=True),
+    Owner("gateway/pipeline/commands/interventions.py", "interventions", use.overrides, raises=True),
+    Owner("gateway/pipeline/flow/calculated/counters.py", "counters", use.totals, raises=True),
+    Owner("drivers/mqtt/duplicates.py", "mqtt-sessions/in.seen", use.duplicates, damage=""),
+    Owner(
+        "drivers/opcua/client/backfill/unread_file.py",
+        "opcua/link/unread-history.json",
+        use.unread_history,
+        guard=GATEWAY,
     ),
-    "an action or an acknowledgement depends on the write": (
-        "drivers/rtos/updating.py",
-        "gateway/api/management/editor/configuration_drafts.py",
-        "gateway/api/management/editor/configuration_files.py",
-        "gateway/api/management/editor/revisions.py",
-        "gateway/change/transaction_record.py",
-        "gateway/cluster/embedded/member_record.py",
-        "gateway/cluster/membership/state_loss.py",
-        "gateway/cluster/server/log.py",
-        "gateway/disk/file_set.py",
+    Owner("gateway/api/management/auth/sessions.py", "sessions.json", use.sessions),
+    Owner("gateway/change/transaction_record.py", "configuration/reverted", use.rollback),
+    Owner("gateway/uplink/sparkplug/bd_seq.py", "sparkplug/host", use.bd_seq, damage="", guard=GATEWAY),
+    Owner(
         "gateway/features/documents/patients/register.py",
-        "gateway/features/records/trigger_file.py",
-        "gateway/features/shadows/configuration.py",
+        "patients",
+        use.patients,
+        raises=True,
+        also_retries=True,
+    ),
+    Owner("drivers/fhir/rest/identity.py", "fhir/identity", use.fhir_identity, raises=True, guard=GATEWAY),
+    Owner(
+        "drivers/rtos/updating.py",
+        "firmware-updates/ca978112ca1bbdca",
+        use.firmware,
+        raises=True,
+        guard=GATEWAY,
+    ),
+    Owner(
+        "gateway/api/management/auth/tokens.py",
+        "tokens.json",
+        use.tokens,
+        raises=True,
+        guard="management",
+        damage="cannot load {path}",
+    ),
+    Owner(
+        "gateway/api/management/editor/configuration_drafts.py",
+        "configuration/drafts/ca978112ca1bbdcafac231b39a23dc4d",
+        use.drafts,
+        raises=True,
+    ),
+    Owner(
+        "gateway/api/management/editor/revisions.py",
+        "configuration/revisions/000001",
+        use.revisions,
+        raises=True,
+    ),
+    Owner("gateway/api/users/setup_code.py", "first-code.json", use.setup_code, raises=True, damage=""),
+    Owner(
+        "gateway/api/users/store.py",
+        "users.json",
+        use.users,
+        raises=True,
+        guard="management",
+        damage="{path} is damaged",
+    ),
+    Owner("gateway/change/transaction_record.py", "configuration/restart", use.transaction, raises=True),
+    Owner("gateway/cluster/embedded/member_record.py", "cluster/member", use.member, raises=True),
+    Owner("gateway/cluster/membership/state_loss.py", "cluster/runs", use.runs, raises=True),
+    Owner("gateway/disk/file_set.py", "configuration/change", use.transaction, raises=True),
+    Owner("gateway/features/records/trigger_file.py", "triggers", use.triggers, raises=True),
+    Owner(
+        "gateway/fleet/agent/memory.py",
+        "fleet/memory.json",
+        use.agent,
+        raises=True,
+        damage="state file is damaged",
+    ),
+    Owner("gateway/fleet/host/record.py", "fleet-updates/installer/record", use.installer, raises=True),
+    Owner(
+        "gateway/kit/mqtt/held_messages.py",
+        "mqtt/in.held",
+        use.held_messages,
+        raises=True,
+        damage="incomplete held messages",
+    ),
+    Owner("gateway/pipeline/delivery/losses.py", "losses", use.losses, raises=True),
+    Owner(
         "gateway/pipeline/delivery/served/set_aside.py",
-        "gateway/runtime/pulse_store.py",
+        "served-events/00000000000000000001-00000000000000000001-972f7fcfbddaa032.events",
+        use.set_aside,
+        raises=True,
+        guard=GATEWAY,
     ),
-    "belongs to the journal's own handling of a full disk": (
-        "gateway/pipeline/delivery/losses.py",
-        "gateway/pipeline/journal/lanes/lane_inventory.py",
-    ),
-    "runs outside the gateway": (
-        "gateway/cluster/embedded/initialise.py",
-        "gateway/features/backup/stopped_bridges.py",
-        "gateway/features/shadows/files.py",
-        "gateway/fleet/agent/upstream.py",
-        "gateway/fleet/host/record.py",
-        "gateway/fleet/installer/configuration_update.py",
-        "gateway/fleet/installer/installer.py",
-        "gateway/fleet/installer/progress.py",
-    ),
-}
+    Owner("gateway/runtime/pulse_store.py", "pulses", use.pulses, raises=True),
+)

@@ -8,14 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.errors import StorageError
+from gateway.core.errors import GatewayError, StorageError
 from gateway.core.formats import STATE_FORMATS
 from gateway.disk.atomic_file import UNFINISHED, AtomicFile
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.format_marks import NewerFormatError, mark_of
+from gateway.disk.format_marks import NewerFormatError, check_part, mark_of
 from gateway.disk.unsaved_files import UnsavedFiles
+from tests.disk.other_writers import OTHER_WRITERS
 from tests.disk.small import SmallDisk
-from tests.disk.state_owners import OTHER_USERS, OWNERS, SITE
+from tests.disk.state_owners import OWNERS, SITE
 from tests.runtime.history_plant import Plc
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import HOST
@@ -25,6 +26,11 @@ from tests.support.virtual_time import run
 
 ERRNOS = {"full": errno.ENOSPC, "read-only": errno.EROFS}
 ENTRIES = {entry for item in STATE_FORMATS.values() for entry in item.entries}
+WRITES = re.compile(
+    r"(AtomicFile|PlainFile|NumberFile|SlotFile|MarkerFiles)\b(?!`)"
+    r"|\b(replace_file|replacing|write_(durably|atomic|private|bytes|text)|open_database|os\.replace)\("
+    r'|filesystem\.create\(|open\(.*"[wxa]b?"'
+)
 
 
 class Broker(asyncio.Protocol):
@@ -65,6 +71,17 @@ class Alone:
     def __init__(self, folder, owner):
         self.filesystem, self.state, self.path = SmallDisk(), folder / "state", folder / "state" / owner.path
         self._use, self._unsaved, self._tasks = owner.use, UnsavedFiles(), []
+        self._guard, self.job_error = owner.guard, ""
+
+    def submit(self, work, *, done, failed):
+        try:
+            result = work()
+        except StorageError as error:
+            self.job_error = str(error)
+            failed(error)
+        else:
+            self.job_error = ""
+            done(result)
 
     async def run_in_thread(self, work):
         return work()
@@ -73,6 +90,8 @@ class Alone:
         self._tasks.append(asyncio.create_task(work))
 
     async def start(self):
+        if self._guard:
+            check_part(self.state, self._guard)
         with LoopEnvironment(filesystem=self.filesystem).as_current(), self._unsaved.collecting():
             await self._use(self)
 
@@ -91,13 +110,17 @@ def fail_writes(patch, path, number):
     create = RealFileSystem.create
 
     def failing(filesystem, new):
-        if new != path.with_name(path.name + UNFINISHED):
+        if new not in {path, path.with_name(path.name + UNFINISHED)}:
             return create(filesystem, new)
-        if number == errno.ENOSPC:
+        if number == errno.ENOSPC and new != path:
             create(filesystem, new).close()
         raise OSError(number, os.strerror(number))
 
     patch.setattr(RealFileSystem, "create", failing)
+
+
+def is_retried(owner):
+    return owner.also_retries or not owner.raises
 
 
 async def check_failed_write(rig, owner, path, number, caplog):
@@ -105,29 +128,34 @@ async def check_failed_write(rig, owner, path, number, caplog):
     with pytest.MonkeyPatch.context() as patch:
         fail_writes(patch, path, number)
         if owner.raises:
-            with pytest.raises(StorageError, match=re.escape(cause)):
+            with pytest.raises(GatewayError, match=f"{re.escape(str(path))}: .*{os.strerror(number)}"):
                 await rig.start()
         else:
             await rig.start()
+        if is_retried(owner):
             assert f"{cause}; until it is saved, " in await rig.health_later()
             assert [record.name for record in caplog.records].count("gateway.state") == 1
             assert not path.with_name(path.name + UNFINISHED).exists()
     assert cause not in await rig.health_later()
-    assert (AtomicFile(RealFileSystem(), path).read() is None) == owner.raises
+    if not is_retried(owner):
+        assert not path.exists()
+        await rig.start()
+    is_checksummed = re.match(rb"[0-9a-f]{8}\n", path.read_bytes())
+    assert AtomicFile(RealFileSystem(), path).read() is not None if is_checksummed else path.read_bytes()
 
 
 async def reports_of(rig, caplog):
     """Start an owner, and return what it raises, logs or shows in health."""
     try:
         await rig.start()
-    except StorageError as error:
+    except GatewayError as error:
         if isinstance(rig, InGateway) and not isinstance(error, NewerFormatError):
             raise  # damage must not stop a gateway
         return str(error)
-    return await rig.health_later() + "".join(getattr(record, "reason", "") for record in caplog.records)
+    return await rig.health_later() + "".join(str(vars(record)) for record in caplog.records)
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [*ERRNOS, "damaged", "newer"])
 @pytest.mark.parametrize("owner", OWNERS, ids=lambda owner: owner.path)
 def test_an_owner_survives_its_disk(tmp_path, caplog, owner, fault):
@@ -142,7 +170,8 @@ def test_an_owner_survives_its_disk(tmp_path, caplog, owner, fault):
                 await check_failed_write(rig, owner, path, ERRNOS[fault], caplog)
             elif fault == "damaged":
                 path.write_bytes(b"damaged")
-                assert (f"{path}: is corrupt" in await reports_of(rig, caplog)) != owner.is_cache
+                reports = await reports_of(rig, caplog)
+                assert owner.damage.format(path=path) in reports if owner.damage else str(path) not in reports
             else:
                 path.write_bytes(b"newer")
                 entry = owner.path if path.name in ENTRIES else f"{Path(owner.path).parts[0]}/"
@@ -156,11 +185,15 @@ def test_an_owner_survives_its_disk(tmp_path, caplog, owner, fault):
         assert path.read_bytes() == b"newer"
 
 
+@pytest.mark.slow
 def test_every_owner_is_listed():
     created = [
         name for name, text in sources().items() for _ in re.findall(r"(?<!class )\bStateFile\(", text)
     ]
-    assert sorted(created) == sorted(owner.module for owner in OWNERS if not owner.raises)
-    users = {name for name, text in sources().items() if re.search(r"\bAtomicFile\b(?!`)", text)}
-    listed = {owner.module for owner in OWNERS}.union(*OTHER_USERS.values())
-    assert users == listed, "use `StateFile`, and add the owner to tests/disk/state_owners.py"
+    assert sorted(created) == sorted(owner.module for owner in OWNERS if is_retried(owner))
+    writers = {name for name, text in sources().items() if WRITES.search(text)}
+    others = writers - {owner.module for owner in OWNERS}
+    listed = tuple(name for names in OTHER_WRITERS.values() for name in names)
+    unlisted = [name for name in others if not name.startswith(listed)]
+    assert not unlisted, "use `StateFile`, and add the owner to tests/disk/state_owners.py"
+    assert not [entry for entry in listed if not any(name.startswith(entry) for name in others)]

@@ -19,6 +19,7 @@ from drivers.fhir.config import FhirDestination as FhirDestinationModel
 from drivers.fhir.definitions.resource import BYTES_MAX, UnreadableResourceError
 from drivers.fhir.rest.client import FhirClient
 from drivers.fhir.rest.delivery import INLINE_PARSE_BYTES_MAX, ResourceDelivery, read_resource
+from drivers.fhir.rest.identity import open_identity
 from drivers.fhir.rest.outgoing_validation import OutgoingValidator
 from drivers.fhir.rest.recent_writes import RecentWrites
 from drivers.fhir.rest.rejections import RejectionFiles, pretty_print
@@ -37,8 +38,6 @@ from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.contracts.document_transport import OrderKeys, OutgoingDocument
 from gateway.core.errors import LinkError
-from gateway.disk.atomic_file import replace_file
-from gateway.disk.filesystem import RealFileSystem
 from gateway.kit.link_keys import named_files
 
 _log = logging.getLogger("gateway.documents")
@@ -99,14 +98,7 @@ class FhirDestination:
         See `KeepsFiles.set_state_dir`.
         """
         self._refusals = RejectionFiles(state)
-        file = state / "fhir" / "identity"
-        try:
-            self._gateway_id = uuid.UUID(file.read_text().strip())
-        except (FileNotFoundError, ValueError):
-            file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            replace_file(
-                RealFileSystem(), file, f"{self._gateway_id}\n".encode(), by_way_of=file.with_suffix(".new")
-            )
+        self._gateway_id = open_identity(state)
 
     def rejections(self, document: str) -> Sequence[str]:
         """Return the stored rejection responses for a document.

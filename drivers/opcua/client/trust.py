@@ -32,6 +32,8 @@ from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, LinkError
+from gateway.disk.atomic_file import UNFINISHED, replace_file
+from gateway.disk.filesystem import RealFileSystem
 
 DEPRECATED_KEY_BITS: Final = range(1024, KEY_BITS.stop)  # Basic256 and Basic128Rsa15 allow shorter keys
 _log = logging.getLogger("gateway.opcua")
@@ -114,8 +116,7 @@ class ServerTrust:
                 with tempfile.TemporaryDirectory() as scratch:
                     return ServerTrust(Path(scratch), self._clock).check(sent, url, model)
             if is_first:
-                trusted.mkdir(parents=True, exist_ok=True)
-                (trusted / "server.der").write_bytes(leaf_certificate(sent))
+                pin_certificate(trusted / "server.der", leaf_certificate(sent))
                 facts = {"link": self._folder.name, "file": str(trusted / "server.der")}
                 _log.info(
                     "server certificate trusted on first use; other certificates will be rejected",
@@ -138,6 +139,16 @@ class ServerTrust:
                 self._record_end(url, x509.load_der_x509_certificate(leaf_certificate(sent)))
                 advice = ": renew it on the server, or set expired_certificate: accept"
             raise LinkError(f"{problem}: {error.reason}{advice}") from error
+
+
+def pin_certificate(path: Path, certificate: bytes) -> None:
+    """Store the first trusted certificate. Blocks. Raises OSError."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    try:
+        replace_file(RealFileSystem(), path, certificate)
+    except OSError:  # with a partial file in the folder, every server would be rejected
+        path.with_name(path.name + UNFINISHED).unlink(missing_ok=True)
+        raise
 
 
 def load_user_certificate(cert: Path, key_file: Path) -> tuple[x509.Certificate, RSAPrivateKey]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -10,12 +9,31 @@ from typing import Final
 from gateway.aio.endpoint import Opener
 from gateway.aio.environment import current_environment
 from gateway.aio.transport.pump import Pump
+from gateway.config.permissions import describe_os_error
+from gateway.core.errors import StorageError
 from gateway.core.tasks import RunInThread
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.number import NumberFile
+from gateway.disk.state_file import StateFile, as_json
 from gateway.kit.sparkplug.wire.node import SEQUENCE_MODULUS
 
-_log = logging.getLogger("gateway.uplink")
+
+class _CountFile(AtomicFile):
+    """Presents a `NumberFile` to `StateFile` as decimal digits."""
+
+    def read(self) -> bytes:
+        try:
+            return b"%d" % max(NumberFile(self.path, filesystem=self.filesystem).read())
+        except OSError as error:
+            raise StorageError(f"{self.path}: cannot be read: {describe_os_error(error, 'read')}") from error
+
+    def write(self, body: bytes) -> None:
+        try:
+            NumberFile(self.path, filesystem=self.filesystem).write(int(body))
+        except OSError as error:
+            reason = describe_os_error(error, "write")
+            raise StorageError(f"{self.path}: cannot be written: {reason}") from error
 
 
 class BdSeqCounter:
@@ -27,12 +45,14 @@ class BdSeqCounter:
     """
 
     def __init__(self, path: Path, *, filesystem: FileSystem, run_in_thread: RunInThread) -> None:
-        self._path = path
-        self._filesystem = filesystem
+        self._file: Final = StateFile(
+            _CountFile(filesystem, path),
+            as_json(int),
+            consequence="a Sparkplug host may mistake a late NDEATH for that of a newer connection",
+        )
         self._run_in_thread = run_in_thread
         self._count = 0  # number of connections, including failed ones
         self._is_reserved = False
-        self._has_logged = False
 
     async def reserve(self) -> None:
         """Persist the next number, unless the last reserved one is still unused."""
@@ -48,20 +68,13 @@ class BdSeqCounter:
 
     def _reserve(self) -> None:
         try:
-            self._filesystem.make_directory(self._path.parent)
-            file = NumberFile(self._path, filesystem=self._filesystem)
-            count = max(self._count, *file.read()) + 1
-            file.write(count)
-        except OSError as error:
-            # The stored number would be the same at every start.
-            count = (self._count or current_environment().random_bytes(1)[0]) + 1
-            if not self._has_logged:
-                self._has_logged = True
-                _log.error(
-                    "cannot save the Sparkplug bdSeq: a host may mistake a late NDEATH for that of a newer "
-                    "connection",
-                    extra={"file": str(self._path), "reason": str(error)},
-                )
+            stored = self._file.load() or 0
+        except StorageError:  # saving reads the file too, and reports the error
+            stored = 0
+        count = max(self._count, stored) + 1
+        if not self._file.save(count) and not self._count:
+            count += current_environment().random_bytes(1)[0]  # the stored number is the same at every start
+            self._file.stage(count)
         self._count = count
 
 

@@ -375,7 +375,7 @@ def test_a_file_that_cannot_be_read_is_reported(tmp_path):
     duplicates = Duplicates("in")
     duplicates.set_state_dir(tmp_path)
     asyncio.run(duplicates.load())
-    assert "in.seen cannot be read" in duplicates.warning
+    assert "in.seen: cannot be read" in duplicates.warning
 
 
 def test_repeated_retained_message_is_marked_so_that_it_keeps_its_time(collector):

@@ -12,7 +12,8 @@ import msgspec
 
 from gateway.aio.environment import current_environment
 from gateway.core.errors import StorageError
-from gateway.disk.atomic_file import replace_file
+from gateway.disk.atomic_file import PlainFile
+from gateway.disk.state_file import AS_BYTES, StateFile
 
 SavedMark: TypeAlias = tuple[int | None, bool | int | float | str | None]
 """The stored form of `span.Mark`. The time is null if the server gave none."""
@@ -42,55 +43,65 @@ class Unread(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class UnreadFile:
-    """The unread-history file of one link. Every method blocks and can raise StorageError."""
+    """The unread-history file of one link. Every method blocks. The gateway retries a failed change."""
 
     def __init__(self, path: Path) -> None:
         self._path: Final = path
         self._files: Final = current_environment().filesystem
+        self._file: Final = StateFile(
+            PlainFile(self._files, path),
+            AS_BYTES,
+            consequence="a restart may skip or repeat a part of the server's history",
+        )
+        self._lines: list[Unread] = []  # the last state that was written, and its updates
 
     def read(self) -> Unread | None:
-        """Return the state with all updates applied, or None if there is no file."""
-        try:
-            first, *more = self._path.read_bytes().splitlines()
-            state = msgspec.json.decode(first, type=Unread)
-        except FileNotFoundError:
+        """Return the state with all updates applied, or None if there is no file. Raises StorageError."""
+        if (data := self._file.load()) is None:
             return None
-        except OSError as error:
-            raise StorageError(f"{self._path}: cannot read: {error.strerror or error}") from error
+        try:
+            first, *more = data.splitlines()
+            lines = [msgspec.json.decode(first, type=Unread)]
         except ValueError as error:
-            raise StorageError(f"{self._path}: file is corrupt: {error}") from error
+            raise StorageError(f"{self._path}: is corrupt: {error}") from error
         for line in more:
             try:
-                added = msgspec.json.decode(line, type=Unread)
+                lines.append(msgspec.json.decode(line, type=Unread))
             except ValueError:
                 break  # torn by a power failure, before anything relied on it
-            state = msgspec.structs.replace(state, lost_ns=added.lost_ns, ends=state.ends | added.ends)
-        return state
+        return _merge(lines)
 
     def write(self, state: Unread) -> None:
-        """Replace the file with `state`. The change is durable on return."""
-        try:
-            self._files.make_directory(self._path.parent)
-            replace_file(self._files, self._path, msgspec.json.encode(state) + b"\n")
-        except OSError as error:
-            raise StorageError(f"{self._path}: cannot write: {error.strerror or error}") from error
+        """Replace the file with `state` durably."""
+        self._lines = [state]
+        self._file.save(msgspec.json.encode(state) + b"\n")
 
     def add(self, more: Unread) -> None:
-        """Append an update of `lost_ns` and `ends`. The change is durable on return."""
-        try:
-            file = self._files.open(self._path)
-            try:
-                file.append_durably(msgspec.json.encode(more) + b"\n")
-            finally:
-                file.close()
-        except OSError as error:
-            raise StorageError(f"{self._path}: cannot write: {error.strerror or error}") from error
+        """Append an update of `lost_ns` and `ends` durably. Call it only after `write`."""
+        self._lines.append(more)
+        if self._file.error or not self._append(more):
+            self.write(_merge(self._lines))
 
-    def remove(self) -> None:
-        """Delete the file, which means that nothing is unread."""
+    def remove(self, at_ns: int) -> None:
+        """Record that nothing is unread at `at_ns`: delete the file, or else empty it."""
+        self._lines = []
+        self._file.discard_unsaved()
         try:
             with contextlib.suppress(FileNotFoundError):
                 self._files.unlink(self._path)
                 self._files.sync_directory(self._path.parent)
-        except OSError as error:
-            raise StorageError(f"{self._path}: cannot remove: {error.strerror or error}") from error
+        except OSError:
+            self.write(Unread(at_ns=at_ns))
+
+    def _append(self, more: Unread) -> bool:
+        try:
+            with contextlib.closing(self._files.open(self._path)) as file:
+                file.append_durably(msgspec.json.encode(more) + b"\n")
+        except OSError:  # a torn line would hide all later ones
+            return False
+        return True
+
+
+def _merge(lines: list[Unread]) -> Unread:
+    ends = {tag: end for line in lines for tag, end in line.ends.items()}
+    return msgspec.structs.replace(lines[0], lost_ns=lines[-1].lost_ns, ends=ends)

@@ -34,9 +34,6 @@ from gateway.core.history import HistoryError
 QUERY_TIMEOUT_S: Final = 10.0  # timeout for journal queries
 COMMIT_TIMEOUT_S: Final = 5.0  # timeout for the journal to commit the values that were read
 SAVE_INTERVAL_S: Final = 5.0  # interval between saves while the history is being read
-SAVE_ERROR_MESSAGE: Final = (
-    "cannot save the unread spans of the server's history: they may be lost if the gateway stops"
-)
 FILE: Final = "unread-history.json"
 T = TypeVar("T")
 _log = logging.getLogger("gateway.link")
@@ -45,7 +42,7 @@ _log = logging.getLogger("gateway.link")
 class UnreadHistory:
     """Persists the unread spans of one link.
 
-    A disk error is logged and stops neither live values nor the backfill.
+    A disk error stops neither live values nor the backfill.
     """
 
     def __init__(
@@ -66,8 +63,7 @@ class UnreadHistory:
         self._behind: Final[set[Item]] = set()  # tags without a live value in this session yet
         self._ends: Final[dict[Item, Mark]] = {}  # the first live value of each tag in this session
         self._server_ns = 0  # start of the session, by the server's clock
-        self._written: Unread | None = None  # the state in the file, without appended updates
-        self._is_broken = False
+        self._written: Unread | None = None  # the state last passed to the file, without updates
         self._file_lock: Final = asyncio.Lock()
 
     def set_state_dir(self, folder: Path) -> None:
@@ -88,10 +84,14 @@ class UnreadHistory:
             return
         self._is_started = True
         started_ns = self._clock.wall_ns()
-        saved = await self._run_file_operation(
-            self._file.read,
-            "cannot load the unread spans of the server's history: they will not be backfilled",
-        )
+        try:
+            saved = await _run_file_operation(self._file.read)
+        except StorageError as error:
+            saved = None
+            _log.warning(
+                "cannot load the unread spans of the server's history: they will not be backfilled",
+                extra={"link": self._link, "reason": str(error)},
+            )
         stopped_ns = None
         if self._history is not None:
             stopped_ns = await self._query_journal(last_stop(self._history, started_ns))
@@ -204,7 +204,7 @@ class UnreadHistory:
             before = self._written
             if not state.tags:
                 if before is not None:
-                    await self._run_file_operation(self._file.remove)
+                    await _run_file_operation(lambda: self._file.remove(state.at_ns))
                     self._written = None
             elif before is None or (before.tags, before.lost_ns) != (state.tags, state.lost_ns):
                 with suppress(TimeoutError):  # storage reports its own errors
@@ -227,9 +227,8 @@ class UnreadHistory:
         return SavedTag(address_of(item), tuple(saved_spans))
 
     async def _write(self, state: Unread) -> None:
-        await self._run_file_operation(lambda: self._file.write(state))
-        if not self._is_broken:
-            self._written = state
+        await _run_file_operation(lambda: self._file.write(state))
+        self._written = state
 
     async def _add(self, ends: dict[Item, Mark]) -> None:
         async with self._file_lock:
@@ -238,30 +237,22 @@ class UnreadHistory:
                 ends={item.point.name: _serialize_mark(end) for item, end in ends.items()},
             )
             if self._written is not None:  # otherwise there is no file, because nothing is unread
-                await self._run_file_operation(lambda: self._file.add(more))
+                await _run_file_operation(lambda: self._file.add(more))
                 self._written = msgspec.structs.replace(self._written, lost_ns=None)
             self._ends.update(ends)
 
-    async def _run_file_operation(
-        self, work: Callable[[], T], error_message: str = SAVE_ERROR_MESSAGE
-    ) -> T | None:
-        """Run a file operation in a thread. On a storage error, log it and return None.
 
-        Cancellation waits for the operation, so that a replacement driver finds it completed.
-        """
-        job = asyncio.ensure_future(asyncio.to_thread(work))
-        try:
-            result = await asyncio.shield(job)
-        except asyncio.CancelledError:
-            await asyncio.wait([job])
-            raise
-        except StorageError as error:
-            if not self._is_broken:
-                _log.warning(error_message, extra={"link": self._link, "reason": str(error)})
-            self._is_broken = True
-            return None
-        self._is_broken = False
-        return result
+async def _run_file_operation(work: Callable[[], T]) -> T:
+    """Run a file operation in a thread.
+
+    Cancellation waits for the operation, so that a replacement driver finds it completed.
+    """
+    job = asyncio.ensure_future(asyncio.to_thread(work))
+    try:
+        return await asyncio.shield(job)
+    except asyncio.CancelledError:
+        await asyncio.wait([job])
+        raise
 
 
 def _serialize_mark(mark: Mark) -> SavedMark:

@@ -13,9 +13,11 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import Clock
-from gateway.disk.atomic_file import replace_file
+from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import PlainFile
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import SESSIONS
+from gateway.disk.state_file import AS_BYTES, StateFile
 
 _log = logging.getLogger("gateway.management")
 
@@ -61,6 +63,11 @@ class Sessions:
     def __init__(self, clock: Clock, state: Path) -> None:
         self._clock: Final = clock
         self._path: Final = state / SESSIONS
+        self._file: Final = StateFile(
+            PlainFile(RealFileSystem(), self._path, mode=0o600),
+            AS_BYTES,
+            consequence="a restart undoes the latest logins and logouts",
+        )
         self._sessions: Final[dict[bytes, Session]] = {}
         self._device_key = secrets.token_bytes(32)
         self._saved_ns = clock.monotonic_ns()
@@ -150,13 +157,12 @@ class Sessions:
     def load(self) -> None:
         """Load the sessions that were saved before the restart. Blocks."""
         try:
-            contents = msgspec.json.decode(self._path.read_bytes(), type=_File)
-        except FileNotFoundError:
-            return
-        except (OSError, msgspec.MsgspecError) as error:
-            _log.warning(
-                "cannot load sessions: all users must log in again", extra={"fault": f"{self._path}: {error}"}
-            )
+            if (data := self._file.load()) is None:
+                return
+            contents = msgspec.json.decode(data, type=_File)
+        except (StorageError, msgspec.MsgspecError, UnicodeError) as error:
+            reason = str(error) if isinstance(error, StorageError) else f"{self._path}: is corrupt: {error}"
+            _log.warning("cannot load sessions: all users must log in again", extra={"fault": reason})
             return
         now_ns = self._clock.monotonic_ns()
         self._device_key = contents.device_key
@@ -182,17 +188,8 @@ class Sessions:
         return msgspec.json.encode(_File(device_key=self._device_key, sessions=stored))
 
     def write(self, data: bytes) -> None:
-        """Write the output of `serialize` to disk. Blocks.
-
-        A failure is only logged: its sole effect is that a restart ends sessions.
-        """
-        try:
-            replace_file(RealFileSystem(), self._path, data, mode=0o600)
-        except OSError as error:
-            _log.warning(
-                "cannot save sessions: they will end at the next restart",
-                extra={"fault": f"{self._path}: {error}"},
-            )
+        """Write the output of `serialize` to disk. If that fails, the gateway retries. Blocks."""
+        self._file.save(data)
 
 
 def _digest(secret: str) -> bytes:

@@ -198,9 +198,14 @@ class Tokens:
         return status.st_ino, status.st_mtime_ns, status.st_size
 
     def _replace(self, tokens: dict[str, Token]) -> None:
+        was_unsaved = self._is_unsaved
         self._is_unsaved, self._saved_ns = False, self._clock.monotonic_ns()
         data = msgspec.json.format(msgspec.json.encode(_File(tokens=tokens)), indent=2) + b"\n"
-        replace_file(RealFileSystem(), self._path, data, mode=0o600)
+        try:
+            replace_file(RealFileSystem(), self._path, data, mode=0o600)
+        except OSError:
+            self._is_unsaved |= was_unsaved
+            raise
         give_to_owner(self._path)
         self._set_tokens(tokens)
         self._stamp = self._stamp_now()

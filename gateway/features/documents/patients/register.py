@@ -14,10 +14,12 @@ import msgspec
 from gateway.config.keys.patients import PatientsSection
 from gateway.core.clock import Clock
 from gateway.core.documents.patients import Admission, AdmissionKind, Event, Patient
+from gateway.core.errors import StorageError
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import PATIENTS
+from gateway.disk.state_file import StateFile, as_json
 from gateway.features.documents.patients.assignments import (
     Assignment,
     Assignments,
@@ -50,10 +52,14 @@ class PatientRegister:
         """Load the saved state. `kind` parses admission messages. Blocks, and raises `StorageError`."""
         self.section = section
         self._kind: Final = kind
-        self._file: Final = AtomicFile(filesystem, state / PATIENTS)
+        self._file: Final = StateFile(
+            AtomicFile(filesystem, state / PATIENTS),
+            as_json(SavedPatients),
+            consequence="a restart restores the earlier assignments of patients to devices",
+        )
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
-        saved = self._file.read_json(SavedPatients, default=SavedPatients())
+        saved = self._file.load() or SavedPatients()
         self.beds: Final = Beds(dict(saved.beds))
         self.assignments: Final = Assignments(saved.assignments)
 
@@ -91,20 +97,25 @@ class PatientRegister:
         try:
             for admission in admissions:
                 self._apply_admission(admission)
-            body = self._encode()
+            self._stage()
         except Exception:  # the message will be dead-lettered, so no part of it may take effect
             self.beds.patients = beds
             self.assignments.restore(assignments)
             raise
-        await self._run_in_thread(lambda: self._file.write(body))
+        await self._run_in_thread(self._flush)
 
     async def save(self) -> None:
         """Write the beds and assignments to disk. Raises `StorageError`."""
-        body = self._encode()
-        await self._run_in_thread(lambda: self._file.write(body))
+        self._stage()
+        await self._run_in_thread(self._flush)
 
-    def _encode(self) -> bytes:
-        return msgspec.json.encode(SavedPatients(self.beds.patients, self.assignments.all()))
+    def _stage(self) -> None:
+        self._file.stage(SavedPatients(self.beds.patients, self.assignments.all()))
+
+    def _flush(self) -> None:
+        # The change is not undone, because results would then go to the device's previous patient.
+        if not self._file.flush() and (error := self._file.error):
+            raise StorageError(f"{error}; the change is in effect, but a restart undoes it until it is saved")
 
     # Applying admission events
 

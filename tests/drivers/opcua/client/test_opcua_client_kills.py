@@ -172,7 +172,7 @@ def test_corrupt_unread_history_file_is_logged_and_live_values_continue(play, ca
 
     play(script)
     (logged,) = [record for record in caplog.records if "they will not be backfilled" in record.message]
-    assert "unread-history.json: file is corrupt" in logged.reason
+    assert "unread-history.json: is corrupt" in logged.reason
 
 
 def test_history_that_does_not_cover_outage_is_logged_once(play, caplog):
