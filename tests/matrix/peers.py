@@ -47,6 +47,8 @@ class Peer:
     `items` holds what the peer has received, or what the gateway has accepted from it.
     """
 
+    pause_s = 2  # between two requests of a client
+
     def __init__(self) -> None:
         self.items: Final[set[str]] = set()
         self.refused: Final[set[str]] = set()  # documents that the gateway has rejected
@@ -72,14 +74,14 @@ class Peer:
                 await self.exchange(reader, writer)
 
     async def call(self, port: int) -> None:
-        """Send a request to the gateway every two seconds, and reconnect after a failure."""
+        """Send a request to the gateway every `pause_s`, and reconnect after a failure."""
         while True:
             with contextlib.suppress(*_DISCONNECT_ERRORS):
                 async with connection(port) as (reader, writer):
                     while True:
                         async with asyncio.timeout(10):
                             await self.exchange(reader, writer)
-                        await asyncio.sleep(2)
+                        await asyncio.sleep(self.pause_s)
             await asyncio.sleep(2)
 
 
@@ -112,6 +114,8 @@ class ModbusClient(Peer):
 
 class HttpClient(Peer):
     """Polls the liveness route."""
+
+    pause_s = 8  # each request makes the gateway sample all its parts
 
     async def exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(HTTP_REQUEST)

@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
+from gateway.features.alarms.notifications import outbox
 from tests.matrix.plant import Plant
 from tests.matrix.plants import plant_of
 from tests.matrix.rows import RECOVERY_S, VIRTUAL, Fault, Named, cells, without_row
@@ -19,6 +20,7 @@ pytestmark = [pytest.mark.simulation, pytest.mark.integration, pytest.mark.timeo
 
 WARM_UP_S = 20.4  # faults begin between two scans, so that the devices know which responses have arrived
 HOLD_S = 80  # recipients get one message a minute
+SHORT_INTERVAL_NS = 15 * 10**9  # between the messages to a recipient that the fault does not affect
 
 
 async def watch(plant: Plant, for_s: int, *, allowed: set[str], required: set[str]) -> None:
@@ -40,7 +42,9 @@ async def status_command(plant: Plant) -> tuple[int, set[str]]:
 
 @pytest.mark.parametrize("hold_s_min", [20, pytest.param(HOLD_S, marks=pytest.mark.long)])
 @pytest.mark.parametrize(("component", "fault"), cells(VIRTUAL))
-def test_cell(tmp_path: Path, component: str, fault: Fault, hold_s_min: int) -> None:
+def test_cell(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, component: str, fault: Fault, hold_s_min: int
+) -> None:
     outcome = VIRTUAL[component][fault]
     named, stopped, within_s = set(), set(), 0
     allowed = {component, *outcome.may_name, *outcome.also_names} if isinstance(outcome, Named) else set()
@@ -50,6 +54,9 @@ def test_cell(tmp_path: Path, component: str, fault: Fault, hold_s_min: int) -> 
         within_s = outcome.within_s
         if outcome.keeps_working:
             stopped = set()
+    # The interval is part of a recipient's detection time. In the other cells, it only delays the witnesses.
+    if hold_s_min < HOLD_S and not any(key.startswith("recipient/") for key in allowed | stopped):
+        monkeypatch.setattr(outbox, "INTERVAL_NS", SHORT_INTERVAL_NS)
 
     async def main() -> None:
         plant = plant_of(component, tmp_path)
