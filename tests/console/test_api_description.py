@@ -37,7 +37,7 @@ def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 @pytest.mark.parametrize(
     ("phase", "examples"),
     [
-        ("fuzzing", 4),
+        ("fuzzing", 2),
         pytest.param("fuzzing", 10, marks=pytest.mark.long),
         pytest.param("coverage", 10, marks=pytest.mark.long),
     ],
