@@ -1,6 +1,7 @@
 """Runs inside the machine and sends requests to the console, trusting only /srv/authority.pem.
 
-The arguments are a token and a JSON list of [method, path, body]. It prints a JSON list of [status, body].
+The argument is a token, and the input a JSON list of [method, path, body].
+It prints a JSON list of [status, body].
 """
 
 import json
@@ -12,7 +13,7 @@ import urllib.request
 context = ssl.create_default_context(cafile="/srv/authority.pem")
 headers = {"Authorization": f"Bearer {sys.argv[1]}"} if sys.argv[1] else {}
 responses = []
-for method, path, body in json.loads(sys.argv[2]):
+for method, path, body in json.load(sys.stdin):
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"https://127.0.0.1:8443/api/v1{path}", data, headers, method=method)
     try:

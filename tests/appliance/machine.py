@@ -182,7 +182,7 @@ class Machine:
 
         until(is_up, "the machine is up", within_s=BOOT_S)
 
-    def run(self, *command: str, check: bool = True, within_s: float = COMMAND_S) -> str:
+    def run(self, *command: str, check: bool = True, within_s: float = COMMAND_S, stdin: str = "") -> str:
         """Run a command in the machine and return its output.
 
         Raises `AssertionError` on failure if `check` is set.
@@ -191,7 +191,12 @@ class Machine:
         clean = ["env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LC_ALL=C.UTF-8",
                  "DEBIAN_FRONTEND=noninteractive"]  # fmt: skip
         done = subprocess.run(
-            [*enter, *clean, *command], capture_output=True, text=True, timeout=within_s, check=False
+            [*enter, *clean, *command],
+            input=stdin,
+            capture_output=True,
+            text=True,
+            timeout=within_s,
+            check=False,
         )
         if check and done.returncode:
             raise AssertionError(f"{' '.join(command)}: exit {done.returncode}\n{done.stdout}{done.stderr}")

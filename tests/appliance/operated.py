@@ -33,7 +33,8 @@ class OperatedAppliance(Appliance):
     def requests(self, requests: list[tuple[str, str, Any]], token: str | None = None) -> list[list[Any]]:
         """Return [status, body] for each (method, path, body). The status is 0 without a connection."""
         token = self.token if token is None else token
-        return json.loads(self.machine.run("python3", "/srv/console_client.py", token, json.dumps(requests)))
+        output = self.machine.run("python3", "/srv/console_client.py", token, stdin=json.dumps(requests))
+        return json.loads(output)
 
     def request(self, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
         ((status, response),) = self.requests([(method, path, body)], token)

@@ -72,10 +72,13 @@ class ReferenceSite(OperatedAppliance):
         table.check("reference site: a backup", self.makes_a_backup)
         table.check("reference site: no complaint", self.reports_nothing)
 
-    def remove(self) -> None:
+    def stops(self) -> str:
         """Stop the gateway and delete its state, so that another site can follow."""
         self.machine.run("systemctl", "stop", "edge-gateway")
         self.machine.run("find", STATE, "-mindepth", "1", "-delete")
+        warnings = self.machine.log("-p", "warning", "--quiet")
+        assert not warnings, warnings
+        return "without a warning"
 
     def starts(self) -> str:
         run, root = self.machine.run, self.machine.root

@@ -385,7 +385,7 @@ def check_all(machine: Machine, table: CheckTable, packages: list[Path]) -> None
     reference = ReferenceSite(machine)
     reference.check(table)
     table.check("the storage platform", life.serves_programs)
-    reference.remove()
+    table.check("reference site: stop", reference.stops)
     table.check("values flow", life.delivers)
     if table.failed:
         print(machine.log())
