@@ -411,6 +411,13 @@ class OpcUaClient(DeviceCommands[Item, None]):
         """
         if target.call is not None and not target.call.has_value and value is not True:
             return "found false, expected true, which calls the method"
+        try:
+            if target.call is None and target.node is not None and self._writer is not None:
+                self._writer.check(target.node, value, target.last)
+            elif target.method is not None and self._caller is not None:
+                self._caller.prepare(target, value)
+        except ValueError as error:
+            return str(error)
         return ""
 
     def rounded(self, target: Item, value: Value) -> Value:

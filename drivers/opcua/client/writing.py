@@ -12,7 +12,7 @@ from drivers.opcua.client.datatypes.type_finder import NodeType, TypeFinder
 from drivers.opcua.client.outcomes import check_status, send
 from drivers.opcua.client.session import ServerSession, library_id
 from drivers.opcua.wire.status_codes import BAD, CODE_MASK
-from drivers.opcua.wire.values import NodeId
+from drivers.opcua.wire.values import DataValue, NodeId
 from gateway.core.point import Value
 
 
@@ -23,6 +23,17 @@ class Writer:
         self._session: Final = session
         self._types: Final = types
         self._node_types: Final[dict[NodeId, NodeType]] = {}
+
+    def check(self, node: NodeId, value: Value, last: DataValue | None) -> None:
+        """Raise ValueError if a value does not fit the node's type, as far as it is known without a request.
+
+        `last` is the node's last value. If it has another type than the cached one, that is outdated.
+        """
+        current, cached = self._types.type_of(last.value if last else None), self._node_types.get(node)
+        if current and cached and (current.kind, current.is_array) != (cached.kind, cached.is_array):
+            del self._node_types[node]
+        if node_type := self._node_types.get(node, current):
+            to_variant(node_type.kind, value, is_array=node_type.is_array, rank=node_type.rank)
 
     async def prepare(self, node: NodeId, value: Value) -> ua.Variant:
         """Convert a value to the node's type. Raises ValueError if that is not possible."""

@@ -76,9 +76,9 @@ class ReadingClient:
             report = self.driver.report(0)
             raise AssertionError(f"{self.shown.points} {report} {[*report.devices]}") from None
 
-    def write(self, tag: str, value: Any) -> Awaitable[CommandResult]:
-        """Execute a write command as the gateway does."""
-        command = Command(
+    def command(self, tag: str, value: Any) -> Command:
+        """Return a write command."""
+        return Command(
             id="c",
             device="d",
             tag=tag,
@@ -87,7 +87,10 @@ class ReadingClient:
             received_ns=0,
             deadline_monotonic_ns=self._clock.monotonic_ns() + 10**10,
         )
-        result: Awaitable[CommandResult] = self.driver.execute(command, lambda: None)
+
+    def write(self, tag: str, value: Any) -> Awaitable[CommandResult]:
+        """Execute a write command as the gateway does."""
+        result: Awaitable[CommandResult] = self.driver.execute(self.command(tag, value), lambda: None)
         return result
 
 

@@ -31,6 +31,7 @@ from drivers.opcua.wire.values import (
     ExtensionObject,
     NodeId,
     QualifiedName,
+    Variant,
 )
 from gateway.core.errors import RemoteProtocolError
 
@@ -113,6 +114,18 @@ class TypeFinder:
                 return  # the tag reports the reason
             else:
                 return
+
+    def type_of(self, variant: Variant | None) -> NodeType | None:
+        """Return the type that a value shows, with any rank, or None if finding it needs a request."""
+        if variant is None or not variant.type:
+            return None
+        if variant.type != BuiltInType.EXTENSION_OBJECT:
+            return NodeType(variant.type, variant.is_array)
+        first = next(iter(variant.value), None) if variant.is_array else variant.value
+        if not isinstance(first, ExtensionObject):
+            return None
+        structure = _standard(first.type_id) or self._types.get(first.type_id)
+        return NodeType(structure, variant.is_array) if isinstance(structure, StructureType) else None
 
     async def node_type(self, node: NodeId) -> NodeType:
         """Return the type in which a variable is written.

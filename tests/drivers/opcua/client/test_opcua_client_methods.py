@@ -62,6 +62,8 @@ def test_command_calls_method_and_returns_outputs(tmp_path):
                     "stage: cannot convert 'x' to the server's type INT16",
                 ),
             ):
+                early_reason = client.driver.validate_command(client.command(tag, value))
+                assert bool(early_reason) == (cause is RefusalCause.VALUE)
                 rejected = await client.write(tag, value)
                 assert (rejected.outcome, rejected.cause) == (Outcome.REJECTED, cause)
                 assert rejected.reason.startswith(reason)

@@ -81,8 +81,30 @@ def test_mismatched_value_is_rejected_with_server_type(tmp_path):
         async with machine() as server, reading(tmp_path, server.url, TAGS) as client:
             await client.until(lambda: len(client.shown.points) == 6)
             for tag, value, reason in REFUSED:
+                assert client.driver.validate_command(client.command(tag, value)).startswith(reason)
                 result = await client.write(tag, value)
                 assert (result.outcome, result.cause) == (Outcome.REJECTED, RefusalCause.VALUE)
                 assert result.reason.startswith(reason)
+
+    asyncio.run(scenario())
+
+
+def test_the_check_before_a_recipe_uses_the_current_type_of_the_node(tmp_path):
+    async def scenario() -> None:
+        async with machine() as server:
+            from asyncua import ua
+
+            node = await server.node("Press").add_variable(server.space, "Count", 1, ua.VariantType.Int16)
+            await node.set_writable()
+            async with reading(tmp_path, server.url, "n: {at: /Press/Count, type: int, write: {}}") as client:
+                await client.until(lambda: client.value("n") == (1, "good"))
+                assert "INT16: -32768 to 32767" in client.driver.validate_command(client.command("n", 70000))
+                assert (await client.write("n", 32767)).outcome is Outcome.SENT
+                # A new program widens the variable. asyncua allows no write that changes the type.
+                stored = server.server.iserver.aspace[node.nodeid].attributes[ua.AttributeIds.Value]
+                stored.value = ua.DataValue(ua.Variant(0, ua.VariantType.Int32))
+                await node.write_value(2, ua.VariantType.Int32)
+                await client.until(lambda: client.value("n") == (2, "good"))
+                assert (await client.write("n", 70000)).outcome is Outcome.SENT
 
     asyncio.run(scenario())
