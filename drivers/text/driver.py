@@ -12,7 +12,7 @@ import msgspec
 from drivers.text.lines import Line, LineSession
 from drivers.text.link_plan import LinkPlan
 from drivers.text.models import TextLink
-from gateway.aio.endpoint import Endpoint, Opener, pause
+from gateway.aio.endpoint import Endpoint, Opener, Reopen, pause
 from gateway.aio.link_report import link_report
 from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.serial import SerialOpener
@@ -39,6 +39,7 @@ HELD_MAX: Final = 10_000
 _DROPPED: Final = "lines dropped"
 _POLLED_WARNING_NS: Final = 60 * 10**9  # later responses replace a dropped one, so its warning ends early
 _TICK_S: Final = 0.25
+_REOPEN_CHECK_S: Final = 0.01
 _RETRY_TIMEOUTS: Final = 5  # a silent device leaves the link to the others for this many timeouts
 
 
@@ -73,7 +74,10 @@ class TextDriver:
         self._devices: dict[str, PushingDevice] = {}
         self._due_ns: dict[str, int] = {}  # by device: when its next request is due
         self._adapted: Final = asyncio.Event()
-        self._responded: Final = asyncio.Event()
+        self._request_ended: Final = asyncio.Event()  # by a response, or because it must be repeated
+        self._is_repeat = self._must_repeat = False  # both describe the last request
+        self._has_response = False  # a line has followed a request on this connection
+        self._was_close_expected = False  # of the last connection
         self._asked, self._request = "", b""  # the device whose response is awaited, and its request
         self._doubted: Final[set[str]] = set()  # devices that may misread the response to a replaced request
         self._echo: list[bytes] = []  # the lines of the last request that have not come back
@@ -110,7 +114,8 @@ class TextDriver:
             self._doubted.update(self._devices.keys() - kept)
         if self._lost_reason and not self._session.is_ready:
             self._on_lost(self._lost_reason)
-        self._endpoint.set_probing(is_enabled=len(parts.requests) < len(self._devices))
+        self._session.is_polled = parts.is_polled
+        self._endpoint.set_probing(is_enabled=not parts.is_polled)
         self._adapted.set()
 
     async def run(self) -> None:
@@ -128,12 +133,11 @@ class TextDriver:
             self._held.clear()
 
     def _tick(self) -> None:
-        is_polled = len(self._parts.requests) == len(self._devices)
-        if is_polled and self._clock.monotonic_ns() - self._dropped_ns > _POLLED_WARNING_NS:
+        if self._parts.is_polled and self._clock.monotonic_ns() - self._dropped_ns > _POLLED_WARNING_NS:
             self._ignored.clear_warning(_DROPPED)
         for name, device in self._devices.items():
             if self._session.is_ready and name not in self._parts.requests:
-                device.lost_reason = ""  # it may have nothing to send
+                device.note_connected()
         if self._release():
             now, batches = self._now(), list[Batch]()
             for name, device in self._devices.items():
@@ -146,32 +150,41 @@ class TextDriver:
     async def _poll(self) -> None:
         while True:
             name = min(self._due_ns, key=self._due_ns.__getitem__, default=None)
-            if name is None or not (self._session.is_ready and self._release()):
+            if self._was_close_expected and not self._session.is_ready:
+                await asyncio.sleep(_REOPEN_CHECK_S)
+            elif name is None or not (self._session.is_ready and self._release()):
                 await asyncio.sleep(_TICK_S)
-            elif (wait_ns := self._due_ns[name] - self._clock.monotonic_ns()) > 0:
+            elif (wait_ns := self._wait_ns(name)) > 0:
                 await pause(wait_ns / 1e9, unless=self._adapted)
             else:
                 await self._ask(name)
+
+    def _wait_ns(self, name: str) -> int:
+        return max(self._due_ns[name], self._session.next_request_ns) - self._clock.monotonic_ns()
 
     async def _ask(self, name: str) -> None:
         """Send a device's request, and wait for the response, also across a reload."""
         device, timeout_ns = self._devices[name], self._parts.model.timeout_ns
         self._asked, (self._request, every_ns) = name, self._parts.requests[name]
-        self._due_ns[name] = self._clock.monotonic_ns() + every_ns
+        due_ns, self._due_ns[name] = self._due_ns[name], self._clock.monotonic_ns() + every_ns
+        self._is_repeat, self._must_repeat = self._must_repeat, False
         self._requests += 1
         self._echo = self._session.echo_of(self._request)
-        self._session.outgoing.append(self._request)
+        self._session.send_request(self._request)
         self._endpoint.flush()
-        await pause(timeout_ns / 1e9, unless=self._responded)
+        await pause(timeout_ns / 1e9, unless=self._request_ended)
         while not self._release():  # noqa: ASYNC110 - no event; the response may be among the held lines
             await asyncio.sleep(_TICK_S)
         self._asked, rest_ns = "", 0
         self._doubted.clear()
         if self._devices.get(name) is not device:
             return
-        if not self._responded.is_set():
+        if self._must_repeat:
+            self._due_ns[name] = due_ns
+            return
+        if not self._request_ended.is_set():
             rest_ns = _RETRY_TIMEOUTS * timeout_ns if len(self._parts.requests) > 1 else 0
-            if self._session.is_ready:
+            if self._session.is_ready or self._was_close_expected:
                 self._timeouts += 1
                 reason = f"no readable response to `request` within {timeout_ns / 1e9:g} s"
                 self._store(device.lose(reason, **self._now()))
@@ -187,15 +200,36 @@ class TextDriver:
             elif line.fault or len(self._held) >= HELD_MAX:
                 self._drop(line, line.fault or "the storage is full")
             else:
+                self._has_response |= bool(self._asked)
                 self._held.append((line, self._now()))
                 self._release()
 
     def _on_closed(self, reason: str) -> None:
-        if self._endpoint.close_cause is not CloseCause.STOPPING:
+        if self._endpoint.close_cause is not CloseCause.STOPPING and not self._reopen():
             self._on_lost(reason)
+        self._has_response = False
+
+    def _reopen(self) -> bool:
+        """Reconnect at once if a responding device has closed the connection. Return False for a loss.
+
+        Only polled devices miss nothing meanwhile. A request that crossed the close is repeated once.
+        """
+        if not (self._parts.is_polled and self._parts.model.host and self._endpoint.close_cause.is_by_peer):
+            return False
+        is_unanswered = bool(self._asked) and not self._request_ended.is_set() and not self._held
+        has_failed_twice = is_unanswered and self._is_repeat
+        if not self._has_response and (has_failed_twice or not self._was_close_expected):
+            return False
+        if not self._endpoint.reopen(Reopen.AT_ONCE, made_progress=self._has_response):
+            return False
+        self._lost_reason, self._was_close_expected = "", True
+        if is_unanswered and not self._is_repeat:
+            self._must_repeat = True
+            self._request_ended.set()
+        return True
 
     def _on_lost(self, reason: str) -> None:
-        self._lost_reason = reason
+        self._lost_reason, self._was_close_expected = reason, False
         for device in self._devices.values():
             device.lost_reason = reason
         if not self._held or isinstance(self._held[-1][0], Line):
@@ -234,7 +268,7 @@ class TextDriver:
                 for name in names:
                     is_selected, self.last_lines[name] = True, line.data
                     if name == self._asked:
-                        self._responded.set()
+                        self._request_ended.set()
                     self._invalid_at_ns.pop(name, None)
                     batches += self._devices[name].read(record, is_listed=is_listed, **now)
         if errors and len(errors) == len(self._parts.routers):
@@ -262,6 +296,7 @@ class TextDriver:
 
     def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - required by the interface
         """Return the link's status."""
+        self._ignored.follow("bytes between lines", "", total=self._session.skipped_bytes)
         wire = WireCounts(requests=self._requests, timeouts=self._timeouts)
         report = link_report(self._endpoint, wire, self._devices.values(), points_read=self._points_read)
         return self._ignored.apply_to(msgspec.structs.replace(report, is_passive=not self._parts.requests))

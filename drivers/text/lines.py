@@ -10,6 +10,10 @@ from drivers.text.models import TextLink, to_bytes
 from gateway.core.session import Address
 
 _QUIET_NS: Final = 200_000_000  # a new connection that is silent for this long is between two lines
+# A prompt such as `>` or `scpi> `. It cannot end inside a number, so skipping it never shortens one.
+_PROMPT: Final = re.compile(rb"(?:[A-Za-z][\w.-]{0,31} ?|[=-])?[>#$*?]{1,3}")
+_PROMPT_QUIET_NS: Final = 50_000_000  # a line that only begins like a prompt continues within this time
+_CHECKSUM_BYTES: Final = 4  # enough for a CRC-16 in hexadecimal
 
 
 class Line(NamedTuple):
@@ -29,6 +33,9 @@ class LineSession:
         self.session: Final = self
         self.outgoing: list[bytes] = []
         self.is_ready = False  # connected, and past the first moment, so that a response will be whole
+        self.is_polled = False  # every line is a response, so a prompt may precede the next request
+        self.skipped_bytes = 0  # prompts and checksums
+        self.next_request_ns = 0  # the earliest time for a request, before which a prompt may become a line
         self._link: Final = link
         self._on_lines: Final = on_lines
         self._on_lost: Final = on_lost
@@ -58,14 +65,45 @@ class LineSession:
         lines = []
         for text in complete:
             if text and not self._is_skipping:
-                lines += self._checked(text)
+                lines += self._checked(self._skip_to_start(text))
             self._is_skipping = self._may_be_cut = False
         if len(self._buffer) > self._link.max_line + self._overlap:
             lines += [] if self._is_skipping else self._checked(self._buffer)
             self._is_skipping, self._buffer = True, self._buffer[len(self._buffer) - self._overlap :]
-        is_inside_line = self._is_skipping or self._buffer.strip(b"\r\n")
+        is_at_prompt = self._is_at_prompt()
+        self.next_request_ns = now_ns + _PROMPT_QUIET_NS if is_at_prompt else 0
+        is_inside_line = self._is_skipping or (self._buffer.strip(b"\r\n") and not is_at_prompt)
         self.is_ready, self._deadline_ns = True, now_ns + self._link.timeout_ns if is_inside_line else None
         return lines
+
+    def send_request(self, request: bytes) -> None:
+        """Queue a request. After a prompt, its response begins a new line."""
+        if self._is_at_prompt():
+            self._skip(self._buffer)
+            self._buffer, self._may_be_cut = b"", False
+        self.outgoing.append(request)
+
+    def _is_at_prompt(self) -> bool:
+        if not self.is_polled or self._start or self._is_skipping:
+            return False
+        return bool(_PROMPT.fullmatch(self._buffer.strip()))
+
+    def _is_between_lines(self, data: bytes) -> bool:
+        """Return whether bytes before a `start` are a checksum or a prompt. A checksum may equal `start`."""
+        if not self._start or data.partition(self._start)[2]:
+            return False
+        return len(data.strip()) <= _CHECKSUM_BYTES or bool(_PROMPT.fullmatch(data.strip()))
+
+    def _skip_to_start(self, text: bytes) -> bytes:
+        """Return a line without the checksum or prompt that precedes its `start`."""
+        before = text.rpartition(self._start)[0] if self._start else b""
+        if not before or not self._is_between_lines(before):
+            return text
+        self._skip(before)
+        return text[len(before) :]
+
+    def _skip(self, data: bytes) -> None:
+        self.skipped_bytes += len(data.strip(b"\r\n"))
 
     def echo_of(self, request: bytes) -> list[bytes]:
         """Return the lines that arrive if a device or an adapter echoes a request."""
@@ -101,6 +139,10 @@ class LineSession:
         return self._abandon("it did not end within `timeout`; check `delimiter`")
 
     def _abandon(self, reason: str) -> list[Line]:
-        lines = [Line(self._buffer, reason)] if self._buffer.strip() and not self._is_skipping else []
+        lines = []
+        if self._is_at_prompt() or self._is_between_lines(self._buffer):
+            self._skip(self._buffer)
+        elif self._buffer.strip() and not self._is_skipping:
+            lines.append(Line(self._buffer, reason))
         self._buffer, self._is_skipping, self._deadline_ns = b"", False, None
         return lines

@@ -53,6 +53,11 @@ class LinkPlan:
         if len({request for request, _ in self.requests.values()}) > 1:
             self._check_responses_differ()
 
+    @property
+    def is_polled(self) -> bool:
+        """Whether every device has a request."""
+        return len(self.requests) == len(self.devices)
+
     def with_scans(self, scans: Mapping[str, ScanClass]) -> Self:
         """Return a copy whose `with_devices` uses these scan classes."""
         plan = copy.copy(self)

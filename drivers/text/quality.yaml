@@ -11,7 +11,14 @@ reading:
   delimiters, start marks, and overlong or partial lines: {status: done, proof: *lines}
   requests, several devices, equal lines and a full storage: {status: done, proof: *driver}
   columns and patterns: {status: done, proof: [tests/kit/messages/test_message_model.py]}
-  lines without a delimiter, checksums, acknowledgements, flow control: {status: todo, why: "not implemented"}
+  prompts, checksum bytes, and devices that close after each response:
+    {status: done, proof: [tests/drivers/text/test_text_instruments.py]}
+  a record for every line, and alarms after a reconnect or an overload:
+    {status: done, proof: [tests/features/records/test_scanner_records.py]}
+  a prompt that arrives after the next request: {status: todo, why: "it becomes the start of the response; use it as the delimiter"}
+  connecting in the middle of a line that has a start: {status: todo, why: "its rest is reported as a dropped line"}
+  a record with an acknowledgement after a reconnect: {status: todo, why: "it is degraded until the next line"}
+  lines without a delimiter, verifying checksums, acknowledgements, flow control: {status: todo, why: "not implemented"}
   parity and framing errors: {status: exempt, why: "a pseudo-terminal cannot produce them; only the port's settings are tested"}
   the echo of a request without a line end: {status: todo, why: "it becomes the start of the response"}
   a space after the sign, without columns or a pattern: {status: todo, why: "the tag is bad/invalid; name one column"}

@@ -7,7 +7,9 @@ from typing import Any, Final
 from gateway.core.batch import Batch
 from gateway.core.driver import DeviceState
 from gateway.core.quality import Quality
-from gateway.kit.messages.reader import COMM_LOST, Age, MessageReader, expire_all
+from gateway.kit.messages.reader import COMM_LOST, Age, MessageReader
+
+_OVERDUE: Final = "no values within `stale_after`"
 
 
 class PushingDevice:
@@ -21,17 +23,24 @@ class PushingDevice:
         self.lost_reason = ""  # set from `lose` until the device can send again
         self._readers: Final = readers
         self._noun: Final = noun
-        self._has_expired = False
+        self._has_expired = self._was_lost = False  # since its last values
 
     def read(self, record: Any, *, is_listed: bool, wall_ns: int, now_ns: int) -> list[Batch]:
         """Return the batches of a record that has just arrived. See `Router.route`."""
         self.scan_count += 1
         self.lost_reason, age = "", Age.LISTED if is_listed else Age.LIVE
-        return [
+        batches = [
             batch
             for reader in self._readers
             for batch in reader.read_decoded(record, received_ns=wall_ns, monotonic_ns=now_ns, age=age)
         ]
+        if batches:
+            self._has_expired = self._was_lost = False
+        return batches
+
+    def note_connected(self) -> None:
+        """Record that the device can send again. It may have nothing to send, but only for `stale_after`."""
+        self.lost_reason = _OVERDUE if self._was_lost and self._has_expired else ""
 
     def set_default_stale_after(self, default_ns: int) -> None:
         """Set the `stale_after` of the tags for which none is configured."""
@@ -45,13 +54,16 @@ class PushingDevice:
 
     def expire(self, *, wall_ns: int, now_ns: int) -> list[Batch]:
         """Return the batches that mark stale tags as bad."""
-        batches = expire_all(self._readers, now_ns, received_ns=wall_ns)
-        self._has_expired |= bool(batches)
+        batches = []
+        for reader in self._readers:
+            before = reader.values_expired
+            batches += reader.expire(now_ns, received_ns=wall_ns)
+            self._has_expired |= reader.values_expired > before
         return batches
 
     def lose(self, reason: str, *, wall_ns: int, now_ns: int) -> list[Batch]:
         """Return the batches that mark all tags as `bad/comm-lost`."""
-        self.lost_reason = reason
+        self.lost_reason, self._was_lost = reason, True
         return self.mark_bad(COMM_LOST, wall_ns=wall_ns, now_ns=now_ns)
 
     def mark_bad(self, quality: Quality, *, wall_ns: int, now_ns: int) -> list[Batch]:
@@ -79,7 +91,7 @@ class PushingDevice:
         problems = "; ".join([problem for reader in self._readers for problem in reader.problems][:3])
         if all(reader.is_silent and not reader.lacks_records for reader in self._readers):
             if self._has_expired:
-                return "demoted", problems or "no values within `stale_after`"
+                return "demoted", problems or _OVERDUE
             if not problems:
                 return "unknown", f"waiting for a {self._noun}"
         return "degraded" if problems else "ok", problems

@@ -67,7 +67,7 @@ class MessageReader:
     """Reads the tags of one layout, or some of them, from messages. It does no I/O.
 
     `deadline_ns` is the monotonic time before which `expire` returns nothing. `values_taken` counts the
-    fields that were read.
+    fields that were read, and `values_expired` those that reached their `stale_after`, even while lost.
     """
 
     def __init__(
@@ -123,7 +123,7 @@ class MessageReader:
         } or None
         self._newest_ns = 0  # the latest own time of any message
         self.deadline_ns = now_ns + self._shortest_ns
-        self.values_taken = 0
+        self.values_taken = self.values_expired = 0
 
     def read(
         self, payload: bytes, *, received_ns: int, monotonic_ns: int, age: Age = Age.LIVE
@@ -197,6 +197,7 @@ class MessageReader:
             if state.due_ns > now_ns:
                 continue
             state.due_ns = NEVER_NS
+            self.values_expired += 1
             is_missing = self._has_messages and not state.read_ns
             quality = MISSING.quality if is_missing else _EXPIRED
             if state.quality in {COMM_LOST, quality}:

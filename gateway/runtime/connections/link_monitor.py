@@ -28,7 +28,7 @@ from gateway.core.health.components import Component, ComponentState
 from gateway.core.health.metrics import Family, Sample
 from gateway.core.health.rates import Rates, StateTimes
 from gateway.core.point import Layout
-from gateway.core.quality import BAD, COMM_LOST, INVALID, NOT_YET_READ, Quality
+from gateway.core.quality import BAD, COMM_LOST, DEVICE_FAILURE, INVALID, NOT_YET_READ, Quality
 from gateway.core.service import Part
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import Compiled, Link
@@ -181,7 +181,9 @@ class LinkMonitor(Part):
             report = msgspec.structs.replace(report, warning=warning)
         image = self._image()
         layouts = filter(image.has, link.parts.layouts)
-        return effective_report(report, (image.snapshot(layout).quality for layout in layouts))
+        qualities = (image.snapshot(layout).quality for layout in layouts)
+        has_messages = getattr(link.parts, "delivers_messages", False)  # see `MessageLink`
+        return effective_report(report, qualities, has_messages=has_messages)
 
     def _link_status(self, name: str, link: Link, clock_warning: str, report: LinkReport) -> LinkStatus:
         report = self._effective(link, report)
@@ -266,11 +268,14 @@ def _devices(report: LinkReport, specs: Mapping[str, DeviceSpec], driver: object
     )
 
 
-def effective_report(report: LinkReport, qualities: Iterable[Quality | tuple[Quality, ...]]) -> LinkReport:
+def effective_report(
+    report: LinkReport, qualities: Iterable[Quality | tuple[Quality, ...]], *, has_messages: bool = False
+) -> LinkReport:
     """Return the report, with another state and a reason if the connection is open but delivers nothing.
 
     `qualities` has the current quality of each of the link's layouts. It is read only if no device is `ok`.
     A passive link stays up while it waits for a device; its driver decides when the device is overdue.
+    An invalid value shows that a device delivers data. So does a failure that it reports in a message.
     """
     if not report.is_up or not report.devices:
         return report
@@ -283,10 +288,10 @@ def effective_report(report: LinkReport, qualities: Iterable[Quality | tuple[Qua
         return _with_state(
             report, LinkState.DOWN, "connected, but no device is responding", devices[0].reason
         )
-    is_lost = False
+    is_lost, delivered = False, INVALID | DEVICE_FAILURE if has_messages else INVALID
     for quality in qualities:
         for bits in set(quality) if isinstance(quality, tuple) else (quality,):
-            if not bits & BAD or bits & INVALID:  # an invalid value still shows that the device delivers data
+            if not bits & BAD or bits & delivered:
                 return report
             is_lost = is_lost or bool(bits & COMM_LOST)
     if all(device.reason for device in devices):

@@ -192,6 +192,8 @@ def test_a_device_is_offline_only_while_it_does_not_respond(tmp_path):
             assert driver.offline_reason("d") == ""
             writer.close()
             await asyncio.sleep(0.01)
-            assert "closed" in driver.offline_reason("d")
+            assert driver.offline_reason("d") == ""
+            await asyncio.sleep(5)  # the new connection gets no response
+            assert "no readable response" in driver.offline_reason("d")
 
     in_virtual_time(main)
