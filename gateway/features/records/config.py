@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Annotated, ClassVar, Final, Literal
+from typing import Annotated, ClassVar, Final, Literal, TypeAlias
 
 import msgspec
 from pydantic import Field
@@ -20,6 +20,9 @@ TAGS_MAX: Final = 1000
 # Limit (Records): Triggered records in one configuration.
 # Beyond: `gateway check` rejects the configuration.
 RECORDS_MAX: Final = 1000
+
+TriggerKind: TypeAlias = Literal["rise", "change", "message"]
+_VERBS: Final = {"rise": "rises", "change": "changes", "message": "arrives"}
 
 
 class Record(Model):
@@ -44,9 +47,10 @@ class Record(Model):
 
     name: Name = Field(description="Name of the record. Rules match it like a device: `cycle/*`.")
     trigger: Text = Field(description="The tag that starts a record, as device/tag.")
-    on: Literal["rise", "change"] = Field(
+    on: TriggerKind = Field(
         "rise",
-        description="rise: the trigger goes from false or 0 to another value; change: it gets any new value.",
+        description="rise: the trigger goes from false or 0 to another value; change: it gets any new value; "
+        "message: it arrives in a message or line, even with the same value.",
     )
     match: Patterns = Field(description="Patterns of device/tag: the tags that are read after the trigger.")
     latest: Patterns | None = Field(
@@ -73,6 +77,9 @@ class Record(Model):
                 "a separate tag: if the device set the trigger again between two scans, it would be lost"
             )
             yield Problem(("acknowledge",), "the trigger as its own acknowledgement", expected)
+        elif self.acknowledge is not None and self.on == "message":
+            expected = "on: rise or on: change: it could not show which of two equal messages is stored"
+            yield Problem(("acknowledge",), "an acknowledgement with on: message", expected)
 
 
 class RecordField(msgspec.Struct, frozen=True, kw_only=True):
@@ -88,15 +95,25 @@ class RecordSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     trigger: str
-    is_on_rise: bool
+    on: TriggerKind
     fields: tuple[RecordField, ...]
     acknowledge: str  # "" without one
     timeout_ns: int
 
     @property
+    def is_on_rise(self) -> bool:
+        """Whether the trigger's level is a boolean, of which only a rise fires."""
+        return self.on == "rise"
+
+    @property
+    def verb(self) -> str:
+        """The verb for the event that fires the trigger, such as "rises"."""
+        return _VERBS[self.on]
+
+    @property
     def condition(self) -> str:
         """A description of when the trigger fires."""
-        return f"when {self.trigger} {'rises' if self.is_on_rise else 'changes'}"
+        return f"when {self.trigger} {self.verb}"
 
 
 class RecordsSpec(msgspec.Struct, frozen=True):

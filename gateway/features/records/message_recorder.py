@@ -121,7 +121,7 @@ class MessageRecorder:
     def check_journal(self) -> None:
         """Report a trigger that cannot be observed, and a state that cannot be saved."""
         quality = self._ports.reader.current(self.plan.trigger.column).quality
-        if quality & (q.BAD | MANUAL) and not quality & q.NOT_YET_READ:
+        if quality & (q.BAD | MANUAL) and not self._is_awaited(quality):
             self._interrupt(quality)
         else:
             self.progress.interruption = ""
@@ -129,6 +129,13 @@ class MessageRecorder:
             self.progress.fail("cannot save the trigger of a record", self._file.problem)
         else:
             self.progress.obstacle = ""
+
+    def _is_awaited(self, quality: q.Quality) -> bool:
+        """Return whether the trigger is bad only because nothing was sent since the start or a reconnect."""
+        if quality == q.BAD | q.COMM_LOST and self.plan.is_from_lines:
+            devices = (column.layout.device for column in self.plan.trigger.reads)
+            return not any(map(self._ports.hub.offline_reason, devices))
+        return bool(quality & q.NOT_YET_READ)
 
     def _initial_state(self, saved: TriggerState | None) -> TriggerState:
         plan = self.plan
@@ -189,6 +196,8 @@ class MessageRecorder:
 
     def _fires(self, trigger: Sample, message: Message, samples: dict[Column, Sample]) -> bool:
         """Follow the trigger's level, and return whether this message gets a record."""
+        if self.plan.spec.on == "message":
+            return self._is_new_message(trigger, message)
         state, level, is_on_rise = self._state, self._level_of(trigger), self.plan.spec.is_on_rise
         if level is None:
             self._interrupt(trigger.quality)
@@ -214,6 +223,16 @@ class MessageRecorder:
             if is_older:
                 return not take_expected(state, time_ns, values)
             expect_history(state, StateRecord(last_ns, time_ns, values))
+        return True
+
+    def _is_new_message(self, trigger: Sample, message: Message) -> bool:
+        """Return whether a message fires `on: message`. Report one whose trigger has no usable value."""
+        if message.is_state:
+            return False
+        if self._level_of(trigger) is None:
+            self._close()  # its other fields do not belong to the previous record
+            self.progress.miss(f"{self.plan.spec.trigger} is {q.describe(trigger.quality)} in a message")
+            return False
         return True
 
     def _accepts_retained(self, level: Value, message: Message) -> bool:

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 import msgspec
 
+from gateway.config.load import ConfigErrors
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.site import Site
+from gateway.core.driver import CompiledLink, MessageLink
+from gateway.core.errors import Problem
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
 from gateway.features.records.config import RecordSpec, RecordsSpec
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.partial_layouts import message_layouts
-from gateway.pipeline.plan.planners import Planner
+from gateway.pipeline.plan.planners import PlanInput, Planner
 
 
 class Column(NamedTuple):
@@ -54,11 +57,13 @@ class RecordPlan(msgspec.Struct, frozen=True, kw_only=True):
     pushed: frozenset[Layout]  # the layouts of its device tags that arrive in messages
     lasting: frozenset[Layout]  # those of them whose messages omit unchanged values
     is_from_messages: bool  # only messages change the trigger
+    is_from_lines: bool  # only text devices do, which cannot report `comm-lost` themselves
 
     @property
     def trigger_identity(self) -> str:
         """A text that is equal for two plans if the last level of one applies to the other."""
-        return repr((*self.trigger_key, self.spec.is_on_rise, self.trigger.column.point.type.value))
+        kind = "message" if self.spec.on == "message" else self.spec.is_on_rise  # as in saved states
+        return repr((*self.trigger_key, kind, self.trigger.column.point.type.value))
 
 
 def plan_records(compiled: Compiled) -> tuple[RecordPlan, ...] | None:
@@ -82,6 +87,7 @@ def plan_records(compiled: Compiled) -> tuple[RecordPlan, ...] | None:
         is_pushed = bool(trigger.reads) and pushed.issuperset(
             causes.get(spec.trigger, [trigger.column.layout])
         )
+        drivers = {compiled.site.devices[column.layout.device].driver for column in trigger.reads}
         return RecordPlan(
             spec=spec,
             layout=layouts[spec.name],
@@ -92,6 +98,7 @@ def plan_records(compiled: Compiled) -> tuple[RecordPlan, ...] | None:
             pushed=read & pushed,
             lasting=read & lasting,
             is_from_messages=is_pushed,
+            is_from_lines=drivers == {"text"},
         )
 
     return tuple(map(plan, section.records))
@@ -136,8 +143,7 @@ def _columns(site: Site) -> Mapping[str, Mapping[str, str]]:
     section = site.section(RecordsSpec)
     roles: dict[str, list[str]] = {}
     for spec in () if section is None else section.records:
-        verb = "rises" if spec.is_on_rise else "changes"
-        roles.setdefault(spec.trigger, []).append(f"triggers {spec.name} when it {verb}")
+        roles.setdefault(spec.trigger, []).append(f"triggers {spec.name} when it {spec.verb}")
         if spec.acknowledge:
             roles.setdefault(spec.acknowledge, []).append(f"acknowledges {spec.name}")
         for field in spec.fields:
@@ -145,4 +151,25 @@ def _columns(site: Site) -> Mapping[str, Mapping[str, str]]:
     return {"record": {name: "; ".join(texts) for name, texts in roles.items()}} if roles else {}
 
 
-PLANNER: Final = Planner(columns=_columns)
+def _check_message_triggers(compiled: PlanInput) -> None:
+    """Raise `ConfigErrors` for an `on: message` that can never fire. Only the compiled links show that."""
+    site, section = compiled.site, compiled.site.section(RecordsSpec)
+    specs = [spec for spec in section.records if spec.on == "message"] if section else []
+    if not specs:
+        return
+    links = [cast("CompiledLink", link) for link in compiled.links if isinstance(link, MessageLink)]
+    pushed = LayoutIndex(list(message_layouts(links)))
+    problems = [
+        Problem(
+            (*site.devices[spec.name].path, "trigger"),
+            f"{spec.trigger}, which does not arrive in messages",
+            "a field of a text, MQTT, webhook or Sparkplug device, or on: rise or change",
+        )
+        for spec in specs
+        if pushed.find_point(spec.trigger) is None
+    ]
+    if problems:
+        raise ConfigErrors(site.located(problems))
+
+
+PLANNER: Final = Planner(plan=_check_message_triggers, columns=_columns)

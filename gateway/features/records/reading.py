@@ -97,6 +97,7 @@ class _Entry:
         trigger = self._find("trigger", model.trigger)
         if trigger is not None:
             self._check_trigger(trigger.point.type)
+            self._check_sender(self._site.devices[model.trigger.partition("/")[0]], trigger)
         if model.acknowledge is not None and (tag := self._find("acknowledge", model.acknowledge)):
             self._check_acknowledgement(tag, trigger)
         fields = self._fields()
@@ -105,7 +106,7 @@ class _Entry:
         return RecordSpec(
             name=model.name,
             trigger=model.trigger,
-            is_on_rise=model.on == "rise",
+            on=model.on,
             fields=fields,
             acknowledge=model.acknowledge or "",
             timeout_ns=model.timeout_ns,
@@ -129,9 +130,21 @@ class _Entry:
     def _check_trigger(self, kind: ValueType) -> None:
         found = f"{self._model.trigger}, which is {kind.value}"
         if self._model.on == "rise" and kind not in _LEVELS:
-            self._error(("trigger",), found, "a boolean or a number, or on: change")
+            self._error(("trigger",), found, "a boolean or a number, or on: change or message")
         elif self._model.on == "change" and self._model.acknowledge is not None and kind not in _EXACT:
             self._error(("trigger",), found, "a boolean, an integer or a string, which can be acknowledged")
+
+    def _check_sender(self, device: DeviceSpec, trigger: TagSpec) -> None:
+        """Report an `on` that does not fit what an equal message of the trigger's device means."""
+        model = self._model
+        if model.on == "message" and getattr(device.model, "format", None) == "gateway":
+            found = f"{model.trigger} from another gateway, which also resends unchanged values"
+            self._error(("on",), found, "on: change, or this record on that gateway")
+        sends_lines = device.driver == "text" and getattr(device.model, "request", None) is None
+        if model.on == "change" and sends_lines and trigger.model.is_message_field and not model.acknowledge:
+            found = f"on: change, which makes no record for a line that repeats the last {model.trigger}"
+            expected = "on: message, or a calculated copy of the tag as the trigger if that is intended"
+            self._site.faults.warn((locate(self._node, ("on",), self._node.place), found, expected))
 
     def _check_acknowledgement(self, tag: TagSpec, trigger: TagSpec | None) -> None:
         name, kind, path = tag.point.name, tag.point.type, ("acknowledge",)

@@ -264,3 +264,30 @@ def test_a_bad_trigger_is_reported_and_makes_no_record(tmp_path):
             assert not (await line.status()).get("problem")
 
     run(story())
+
+
+def test_each_message_makes_a_record_but_no_retained_copy_does(tmp_path):
+    async def story():
+        async with running(tmp_path, on="message") as line:
+            part = {"serial": 1, "force": 10}
+            await line.send(part, part, {"force": 11})
+            line.session.retained = json.dumps(part).encode()
+            await line.restart("kill")
+            await line.send({"serial": 1}, {"serial": None, "force": 20})
+            assert line.values() == [(1, 10), (1, 10), (1, None)]
+            assert (await line.status())["missed_total"] == 1
+
+    run(story())
+
+
+def test_a_birth_is_not_a_message(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Node, on="message") as node:
+            for serial in 1, 2:
+                node.seq = -1
+                for kind in "NBIRTH", "NDATA", "NDATA":
+                    node.publish(kind, {"serial": serial, "force": 5})
+                    await asyncio.sleep(1)
+            assert node.values() == [(1, 5), (1, 5), (2, 5), (2, 5)]
+
+    run(story())
