@@ -434,18 +434,10 @@ def test_one_seed_decides_everything() -> None:
     """A run is reproducible, also in a process with a different hash seed."""
     code = "from tests.simulation.campaign import ALGORITHMS, run_seed; print(run_seed(4, steps=600))"
     root = Path(__file__).parents[2]
-    outputs = {
-        subprocess.run(
-            [sys.executable, "-c", code],
-            cwd=root,
-            env={"PYTHONHASHSEED": order},
-            capture_output=True,
-            text=True,
-            check=True,
-        ).stdout
-        for order in ("1", "2")
-    }
-    assert outputs == {f"{run_seed(4, steps=600)}\n"}
+    output = subprocess.check_output(
+        [sys.executable, "-c", code], cwd=root, env={"PYTHONHASHSEED": "random"}, text=True
+    )
+    assert output == f"{run_seed(4, steps=600)}\n"
 
 
 def test_member_with_missing_snapshots_does_not_start() -> None:

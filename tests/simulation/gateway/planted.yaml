@@ -139,6 +139,11 @@ cursor-advances-when-sent:
     - file: gateway/pipeline/flow/outbox.py
       old: "after, hole.after = hole.after, record.position"
       new: "after, hole.after = hole.after, record.position; self._cursor.acknowledge(after, record.position)"
+backlog-expires-early:
+  edits:
+    - file: gateway/pipeline/journal/bounds.py
+      old: "<= elapsed_ns - cursor.keep_ns:"
+      new: "<= elapsed_ns - cursor.keep_ns // 4:"
 loss-saved-only-at-stop:
   with: [camera]
   edits:

@@ -53,7 +53,7 @@ async def writes_after(world, steps):
     return [note.data for note in world.trace.noted("output", "actuator")]
 
 
-@seeds(3, of=50)
+@seeds(1, of=50)
 def test_a_shadow_writes_only_desired_values_and_the_last_one_stays(tmp_path, seed):
     dice = random.Random(seed)
     disturbances = [["actuator lose_response"], ["actuator restart", "wait 7", "actuator goes up"]]

@@ -32,6 +32,7 @@ def test_a_generated_story_obeys_the_laws(seed):
     assert run(story)[1] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", sorted(HERE.glob("stories/*.yaml")), ids=lambda path: path.stem)
 def test_a_saved_story_obeys_the_laws(path):
     assert run(Story.parse(path.read_text()))[1] == []
@@ -43,23 +44,20 @@ def test_the_story_in_the_manual_runs():
     assert run(Story.parse(text))[1] == []
 
 
-@pytest.mark.parametrize("has_changes", [False, True])
-def test_two_processes_produce_the_same_trace(tmp_path, has_changes):
+@pytest.mark.slow
+def test_two_processes_produce_the_same_trace(tmp_path):
     steps = "wait 2,cloud goes refuse,disk fill,wait 2,disk free,gateway reload,gateway power_cut".split(",")
-    story = Story(
-        1, {name: {} for name, part in PARTS.items() if part.share and name != "lever"}, tuple(steps)
-    )
-    if has_changes:
-        story = Story.parse((HERE / "stories/changes_rolled_back.yaml").read_text())
-    (tmp_path / "story.yaml").write_text(str(story))
-    command = [sys.executable, "-m", "tests.simulation.gateway", "--trace", "--shrink=0", "--story"]
+    site = {name: {} for name, part in PARTS.items() if part.share and name != "lever"}
+    paths = [tmp_path / "story.yaml", HERE / "stories/changes_rolled_back.yaml"]
+    paths[0].write_text(str(Story(1, site, tuple(steps))))
     output = subprocess.check_output(
-        [*command, tmp_path / "story.yaml"],
+        [sys.executable, "-m", "tests.simulation.gateway", "--trace", "--shrink=0", "--story", *paths],
         cwd=HERE.parents[2],
         env=os.environ | {"PYTHONHASHSEED": "random"},
         text=True,
     )
-    assert re.findall(r"^digest (.*)", output, re.MULTILINE) == [run(story)[0].digest()]
+    digests = [run(Story.parse(path.read_text()))[0].digest() for path in paths]
+    assert re.findall(r"^digest (.*)", output, re.MULTILINE) == digests
 
 
 def test_the_oracle_notices_a_falsified_trace():

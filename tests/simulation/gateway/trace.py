@@ -64,6 +64,7 @@ class Arrival(NamedTuple):
     is_historical: bool = False  # flagged so that it does not replace the current value
     scale: float = 1  # by which `number` was multiplied
     topic: str | None = None  # on a changing site, the first level; empty for an uplink without topics
+    missing: int | None = None  # the reported number of values that were thinned out before this one
 
 
 @dataclass

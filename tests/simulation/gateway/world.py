@@ -129,6 +129,9 @@ class World:
                 origin = "device" if point["time_origin"] == "device" else None
                 self.arrive_row("api", point, origin=origin, is_response=True)
         health, status = await self.get("/healthz"), await self.get("/v1/status")
+        for uplink in status["uplinks"]:
+            if thinned := uplink.get("thinned_values_total"):
+                self.note(uplink["name"], "thinned values", thinned)
         self.trace.samples.append(
             Sample(
                 self.now_s(),

@@ -111,4 +111,22 @@ def set_points_follow(timeline: Timeline) -> Iterator[Violation]:
             )
 
 
-LAWS = (each_operation_has_its_own_edge, edges_arrive, set_points_follow)
+def set_points_change_with_their_source(timeline: Timeline) -> Iterator[Violation]:
+    """Between working devices, a set-point is written once for each change, unless a newer one follows."""
+    states, writes = _states(timeline), _writes(timeline, "set_point")
+
+    def is_undisturbed(from_s: float, to_s: float) -> bool:
+        is_rewired = timeline.faults("bridge", from_s - QUEUE_S, to_s)
+        return is_working(timeline, (states[0].source, "follower"), from_s, to_s) and not is_rewired
+
+    for (from_s, previous), (at_s, value) in pairwise(writes):
+        if value <= previous and is_undisturbed(from_s, at_s):
+            yield Violation("set-point repeated or reverted", f"{value} after {previous} at {at_s:.3f} s")
+    for state in states:
+        due_s = state.from_s + QUEUE_S
+        is_written = any(at_s < due_s and value >= state.number for at_s, value in writes)
+        if not is_written and is_undisturbed(state.from_s, due_s) and not _looks_buffered(timeline, state):
+            yield Violation("change lost for set_point", str(state))
+
+
+LAWS = (each_operation_has_its_own_edge, edges_arrive, set_points_follow, set_points_change_with_their_source)

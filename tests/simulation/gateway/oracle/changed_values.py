@@ -17,6 +17,7 @@ UNITS = {"W": ("power", 1), "kW": ("power", 1e3), "MW": ("power", 1e6), "bar": (
 EVENT_SERVERS = ("dispatch", "utility")
 SET_ASIDE = re.compile("set aside|waiting for|rejected")
 TRANSIT_S = 0.2
+RECONNECT_S = 20  # for a client to return and fetch its events
 
 
 def values_keep_their_meaning(timeline: Timeline) -> Iterator[Violation]:
@@ -24,7 +25,7 @@ def values_keep_their_meaning(timeline: Timeline) -> Iterator[Violation]:
     trace, editions = timeline.trace, Editions(timeline.trace)
     for arrival in trace.arrivals:
         receiver, value = arrival.receiver, trace.values.get(arrival.number)
-        if value is None or not value.sent_s:
+        if value is None or not value.sent_s or arrival.at_s < value.sent_s[0]:
             yield Violation(f"wrong value at {receiver}", str(arrival))
             continue
         held = value.sent_s[0], min(arrival.at_s, _superseded_s(timeline, value))
@@ -56,6 +57,46 @@ def values_keep_their_meaning(timeline: Timeline) -> Iterator[Violation]:
             for mark, rule in edition.rules.items()
         ):
             yield Violation(f"unselected value at {receiver}", detail)
+
+
+def readings_arrive_as_read(timeline: Timeline) -> Iterator[Violation]:
+    """A value of a working device is good, and has the time of a reading."""
+    for arrival in timeline.trace.arrivals:
+        value = timeline.trace.values.get(arrival.number)
+        if value is None or not value.sent_s or arrival.is_response or arrival.receiver == "archive":
+            continue
+        from_s, to_s = value.sent_s[0], min(arrival.at_s, _superseded_s(timeline, value))
+        if arrival.time_s is not None and not from_s - TRANSIT_S <= arrival.time_s <= to_s + TRANSIT_S:
+            yield Violation(f"wrong time at {arrival.receiver}", f"{arrival} for {value}")
+        if arrival.quality != "good" and not timeline.faults("pumps", from_s - 1, to_s):
+            yield Violation(f"sound value is not good at {arrival.receiver}", str(arrival))
+
+
+def values_arrive_once(timeline: Timeline) -> Iterator[Violation]:
+    """Without a change or a fault, a value arrives once for each rule or address."""
+    trace, editions = timeline.trace, Editions(timeline.trace)
+    for name, deliveries in timeline.deliveries.items():
+        for number, arrivals in deliveries.items() if name not in {"api", "archive"} else ():
+            value = trace.values.get(number)
+            if len(arrivals) == 1 or value is None or not value.sent_s:
+                continue
+            from_s, to_s = value.sent_s[0] - 1, arrivals[-1].at_s
+            if name in EVENT_SERVERS:  # they repeat their current values after events that were set aside
+                from_s -= RECONNECT_S
+            edition, *later = editions.during(from_s, to_s)
+            routes = sum(
+                rule.receiver == name and value.tag in rule.points for rule in edition.rules.values()
+            )
+            routes += sum(
+                server == name and point == value.tag for (server, _), point in edition.served.items()
+            )
+            if (
+                len(arrivals) > routes
+                and not later
+                and timeline.run_at(from_s) is timeline.run_at(to_s)
+                and not any(timeline.faults(part, from_s, to_s) for part in ("pumps", name))
+            ):
+                yield Violation(f"value repeated at {name}", str(arrivals))
 
 
 def _superseded_s(timeline: Timeline, value: Value) -> float:
@@ -116,8 +157,8 @@ def _topics(editions: Editions, mark: str, value: Value) -> set[str]:
 def _accepted(timeline: Timeline, editions: Editions) -> Iterator[tuple[Value, list[Edition]]]:
     """Yield each accepted value, and the editions under one of which it was accepted."""
     for value in timeline.trace.values.values():
-        if value.made_s <= timeline.trace.healed_s and (at_s := timeline.accepted_s(value)) < math.inf:
-            possible = editions.during(value.sent_s[0], at_s - COMMIT_S + 0.1)
+        if timeline.is_due(value):
+            possible = editions.during(value.sent_s[0], timeline.accepted_s(value) - COMMIT_S + 0.1)
             if all(value.tag in edition.points for edition in possible):
                 yield value, possible
 
@@ -252,6 +293,8 @@ def nothing_is_dropped(timeline: Timeline) -> Iterator[Violation]:
 
 LAWS = (
     values_keep_their_meaning,
+    readings_arrive_as_read,
+    values_arrive_once,
     waiting_values_arrive,
     history_continues,
     addresses_stay,

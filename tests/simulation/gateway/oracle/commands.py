@@ -100,6 +100,12 @@ def each_write_has_its_own_command(timeline: Timeline) -> Iterator[Violation]:
         unused.remove(min(causes, key=lambda o: min(o.end_s, timeline.run_at(o.sent_s[-1]).exited_s)))
 
 
+def inputs_are_not_written(timeline: Timeline) -> Iterator[Violation]:
+    """A device without a writable tag gets no write."""
+    for note in timeline.trace.noted("write"):
+        yield Violation(f"write to the read-only {note.part}", f"{note.data} at {note.at_s:.3f} s")
+
+
 def _oldest_s(timeline: Timeline, command: Command, at_s: float) -> float:
     """Return the earliest transmission of a command that the gateway may still execute."""
     received_s = at_s - VALUE_S * len(command.values)
@@ -206,6 +212,7 @@ def pulses_end(timeline: Timeline) -> Iterator[Violation]:
 
 LAWS = (
     each_write_has_its_own_command,
+    inputs_are_not_written,
     confirmed_commands_arrived,
     a_failure_stops_the_rest,
     commands_succeed_or_fail_visibly,

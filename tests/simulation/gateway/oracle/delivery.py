@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import math
-import re
 from collections import Counter
 from collections.abc import Iterator
 
+from tests.simulation.gateway.oracle.backlog import Backlog
 from tests.simulation.gateway.oracle.timeline import COMMIT_S, RECOVERY_S, Timeline, Violation
 from tests.simulation.gateway.trace import Value
 
@@ -16,47 +16,27 @@ RESERVE_S = 60
 FILES_PER_LIMIT = 32  # a history with `max` has files of this fraction of it
 
 
-def undelivered(timeline: Timeline, name: str) -> list[Value]:
-    """Return the values that were accepted for a receiver before the last repair, and have not arrived."""
-    trace = timeline.trace
-    receiver, arrived = trace.receivers[name], timeline.first_arrivals[name]
-    return [
-        value
-        for number, value in trace.values.items()
-        if number not in arrived
-        and value.tag in receiver.tags
-        and value.made_s <= trace.healed_s
-        and timeline.accepted_s(value, spills=receiver.spills) < math.inf
-        and _is_reported(timeline, value, receiver.min_s)
-    ]
-
-
-def _is_reported(timeline: Timeline, value: Value, min_s: float) -> bool:
-    """Return whether `report` certainly selects a value: it stayed current for the minimum interval."""
-    if not min_s:
-        return True
-    from_s = value.sent_s[0]
-    to_s = from_s + min_s + COMMIT_S
-    return (
-        to_s < value.replaced_s < math.inf
-        and timeline.is_calm(timeline.trace.tags[value.tag].device, from_s, to_s)
-        and not timeline.may_pause(from_s, to_s)
-    )
-
-
 def accepted_values_arrive(timeline: Timeline) -> Iterator[Violation]:
     """Each accepted value arrives, unless its receiver's own limit was reached and the drop was counted."""
     trace = timeline.trace
     for name, receiver in trace.receivers.items():
         if receiver.kind == "history":
             continue
-        missing = undelivered(timeline, name)
+        backlog = Backlog(timeline, name)
+        missing = list(backlog.undelivered())
+        thinned = backlog.thinned(missing)
+        missing = [value for value in missing if value.number not in thinned]
         for value in missing:
-            if not _may_drop(timeline, name, value):
+            if not backlog.may_drop(value):
                 yield Violation(f"value lost for {name}", f"{value}, one of {len(missing)}")
-        records = _records_min(timeline, missing)
-        if receiver.full != "thin" and (counted := _dropped(timeline, name)) < records:
-            yield Violation(f"drop not counted for {name}", f"{counted} of {records} records: {missing[0]}")
+        missing = backlog.unthinnable(missing)
+        # A drop excuses only a value that was beyond a limit when the drop was counted.
+        for at_s in (0, *(sample.at_s for sample in trace.samples)):
+            if not (missing := [value for value in missing if not backlog.may_drop(value, at_s)]):
+                break
+            if (counted := backlog.dropped(at_s)) < (records := _records_min(timeline, missing)):
+                detail = f"{counted} of {records} records after {at_s:.1f} s: {missing[0]}"
+                yield Violation(f"drop too early or not counted for {name}", detail)
 
 
 def _records_min(timeline: Timeline, values: list[Value]) -> int:
@@ -67,43 +47,13 @@ def _records_min(timeline: Timeline, values: list[Value]) -> int:
     by_tag, by_device, closed_s = Counter[str](), Counter[str](), dict[str, float]()
     for value in values:
         tag = timeline.trace.tags[value.tag]
-        if tag.scan_s or value.sent_s[0] > closed_s.get(value.tag, -1):
+        if not tag.scan_s and value.acknowledged_s == math.inf:  # it may share any record of its device
+            by_device[tag.device] = max(by_device[tag.device], 1)
+        elif tag.scan_s or value.sent_s[0] > closed_s.get(value.tag, -1):
             closed_s[value.tag] = value.acknowledged_s
             by_tag[value.tag] += 1
             by_device[tag.device] = max(by_device[tag.device], by_tag[value.tag])
     return by_device.total()
-
-
-def _may_drop(timeline: Timeline, name: str, value: Value) -> bool:
-    receiver, end_s = timeline.trace.receivers[name], timeline.trace.runs[-1].to_s
-    if receiver.full != "block" and timeline.may_overflow(
-        name, end_s, 0 if receiver.full == "thin" else value.made_s
-    ):
-        return True
-    if timeline.running_s(value.made_s, end_s) < receiver.keep_s:
-        return False
-    accepted_s = timeline.accepted_s(value)
-    return not timeline.is_calm(name, accepted_s - COMMIT_S, accepted_s + COMMIT_S) or timeline.may_pause(
-        value.made_s, accepted_s
-    )
-
-
-def _dropped(timeline: Timeline, name: str) -> int:
-    """Return the drops of all runs. Those during a stop, after the last sample, are only in the log."""
-    last = {
-        (timeline.run_at(sample.at_s).from_s, account["name"]): account["dropped"]
-        for sample, account in timeline.accounts(name)
-    }
-    counted: Counter[float] = Counter()
-    for (run, _), records in last.items():
-        counted[run] += records
-    logged: Counter[float] = Counter()
-    for log in timeline.trace.logs:
-        if "the disk could not be written" in log.message:
-            continue  # these were never committed, so they excuse no missing value
-        if match := re.match(rf"records dropped .*receiver={name}\b.* records=(\d+)", log.message):
-            logged[timeline.run_at(log.at_s - 1e-9).from_s] += int(match[1])
-    return (counted | logged).total()
 
 
 def accounts_balance(timeline: Timeline) -> Iterator[Violation]:
@@ -182,7 +132,7 @@ def history_is_complete(timeline: Timeline) -> Iterator[Violation]:
                     deleted.append(value)
                 else:
                     yield Violation("value missing from history", f"at {note.at_s:.1f} s: {value}")
-        if (counted := _dropped(timeline, "history")) < (records := _records_min(timeline, deleted)):
+        if (counted := Backlog(timeline, "history").dropped()) < (records := _records_min(timeline, deleted)):
             detail = f"at {note.at_s:.1f} s, {counted} of {records} records are counted: {deleted[0]}"
             yield Violation("value missing from history", detail)
 

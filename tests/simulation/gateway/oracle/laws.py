@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from tests.simulation.gateway.oracle import (
     alarms,
     bridges,
@@ -17,6 +19,7 @@ from tests.simulation.gateway.oracle import (
     pair_outputs,
     pair_values,
     records,
+    repetition,
     truth,
 )
 from tests.simulation.gateway.oracle.pair_facts import Facts
@@ -28,6 +31,7 @@ LAWS = (
     truth.values_are_genuine,
     truth.nothing_frozen_is_good,
     truth.sound_values_are_good,
+    truth.readings_are_not_stale,
     truth.working_devices_are_alive,
     delivery.accepted_values_arrive,
     delivery.accounts_balance,
@@ -42,6 +46,7 @@ LAWS = (
     health.faults_are_named,
     health.working_parts_are_healthy,
     health.everything_recovers,
+    *repetition.LAWS,
     *commands.LAWS,
     *overrides.LAWS,
     *bridges.LAWS,
@@ -55,11 +60,16 @@ LAWS_OF_CHANGES = (health.nothing_crashes, *changed_values.LAWS, *changed_state.
 
 def check(trace: Trace) -> list[Violation]:
     """Return the first violation of each law."""
+    return list(violations(trace))
+
+
+def violations(trace: Trace) -> Iterator[Violation]:
+    """Yield the first violation of each law. A law is checked only when its result is needed."""
     if "pair" in trace.site:
         index, laws = Facts(trace), (*pair_outputs.LAWS, *pair_values.LAWS)
     else:
         index, laws = Timeline(trace), LAWS_OF_CHANGES if "engineer" in trace.site else LAWS
-    return [violation for law in laws if (violation := next(iter(law(index)), None))]
+    return (violation for law in laws if (violation := next(iter(law(index)), None)))
 
 
 def is_settled(trace: Trace) -> bool:

@@ -12,6 +12,7 @@ from tests.simulation.gateway.trace import Trace
 ABSENCES = frozenset({"kill", "power_cut", "stop", "pause"})
 PARTITIONS = frozenset({"members", "all"})
 FAULTS = ABSENCES | PARTITIONS | {"plc", "meter", "broker", "disk"}
+CALM_S = 45  # after an upset, for the longest reconnect and a takeover
 
 
 class Reading(NamedTuple):
@@ -113,6 +114,12 @@ class Facts:
             and from_s <= upset.to_s
             and member in {None, upset.member}
         ]
+
+    def is_undisturbed(self, from_s: float, to_s: float) -> bool:
+        """Return whether the pair was ready and had recovered from every upset throughout a period."""
+        return from_s > self.ready_s and not any(
+            upset.from_s <= to_s and from_s <= upset.to_s + CALM_S for upset in self._upsets
+        )
 
     def isolations(self) -> Iterator[tuple[float, float]]:
         """Yield the periods in which a gateway, after a fault, has reported that it has no majority."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from itertools import pairwise
 
 from tests.simulation.gateway.oracle.pair_facts import ABSENCES, FAULTS, PARTITIONS, Facts, Request
 from tests.simulation.gateway.oracle.timeline import Violation
@@ -57,6 +58,20 @@ def commands_run_once(facts: Facts) -> Iterator[Violation]:
         if earlier and _could_know(facts, earlier, write):
             yield Violation("command executed twice", f"{earlier} and {write}")
         first[write.value] = write
+
+
+def the_bridge_follows(facts: Facts) -> Iterator[Violation]:
+    """It writes only counts that its gateway has read. If nothing holds it up, it writes each one once."""
+    read_s = {(r.member, r.value): r.at_s for r in reversed(facts.readings) if r.device == "meter"}
+    writes = [write for write in facts.requests if write.output == "follower"]
+    for write in writes:
+        if write.at_s < read_s.get((write.member, write.value), math.inf):
+            yield Violation("bridged value was never read", str(write))
+    if "write_s" in facts.trace.site["pair"] or any(i.output == "follower" for i in facts.all("inhibit")):
+        return
+    for before, write in pairwise(writes):
+        if write.value != before.value + 1 and facts.is_undisturbed(before.at_s, write.at_s):
+            yield Violation("bridge skips or repeats a count", f"{write} after {before}")
 
 
 def replies_are_true(facts: Facts) -> Iterator[Violation]:
@@ -141,6 +156,7 @@ LAWS = (
     nothing_crashes,
     one_gateway_writes,
     commands_run_once,
+    the_bridge_follows,
     replies_are_true,
     inhibits_hold,
     the_role_moves_for_a_reason,

@@ -50,6 +50,17 @@ def values_are_genuine(facts: Facts) -> Iterator[Violation]:
             yield Violation("value was never read", str(message))
 
 
+def readings_arrive_once(facts: Facts) -> Iterator[Violation]:
+    """After deduplication, only a takeover, a change or a fault makes a gateway publish a value again."""
+    first_s: dict[object, float] = {}
+    for message in facts.messages:
+        key = message.member, message.device, message.value
+        if key not in first_s:
+            first_s[key] = message.at_s
+        elif facts.is_undisturbed(first_s[key], message.at_s):
+            yield Violation(f"value of {message.device} repeated", str(message))
+
+
 def both_gateways_read(facts: Facts) -> Iterator[Violation]:
     """A gateway scans a shared link whatever its role, and with or without a majority."""
     for member in (1, 2):
@@ -65,8 +76,9 @@ def there_is_no_gap(facts: Facts) -> Iterator[Violation]:
     """Each count that a gateway accepted arrives. For `plc`, the partner's nearest scan may stand in."""
     arrived = {(message.device, message.value) for message in facts.messages}
     times = [reading.at_s for reading, _ in _delivered(facts)]
+    due_s = max(facts.trace.healed_s, facts.end_s - facts.scan_s - 0.5)
     for reading in facts.readings:
-        if reading.at_s > facts.trace.healed_s or (reading.device, reading.value) in arrived:
+        if reading.at_s > due_s or (reading.device, reading.value) in arrived:
             continue
         is_covered = reading.device == "plc" and any(
             abs(t - reading.at_s) < 0.75 * facts.scan_s + 0.1 for t in times
@@ -151,6 +163,7 @@ def retained_values_recover(facts: Facts) -> Iterator[Violation]:
 EVENTUAL = (there_is_no_gap, retained_values_recover)
 LAWS = (
     values_are_genuine,
+    readings_arrive_once,
     both_gateways_read,
     the_overlap_is_short,
     backlog_is_not_retained,

@@ -51,8 +51,9 @@ def each_message_is_recorded(timeline: Timeline) -> Iterator[Violation]:
     for name in filter(trace.site.__contains__, ("tool", "gauge")):
         deliveries = Counter(note.data for note in trace.noted("sent", name))
         acknowledged = {note.data for note in trace.noted("acknowledged", name)}
-        records = {(item["e"], item["n"]): item["v"] for _, item in messages(timeline, f"record/{name}-part")}
-        for values in records.values():
+        received = [item for _, item in messages(timeline, f"record/{name}-part")]
+        records = {(item["e"], item["n"]): item["v"] for item in received}
+        for values in (item["v"] for item in received):
             serial = values["serial"]
             if (
                 serial not in deliveries

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from tests.simulation.gateway.trace import Arrival, ClockSetting, Fault, Run, Sample, Trace, Value
 
 COMMIT_S = 2.5  # a value is on disk after this time, also with `spill` or after a full disk
+TRANSIT_S = 1.5  # from the gateway to a working receiver, including the wait for a batch
 RECOVERY_S = 100  # the longest backoff, and a timeout before it
 STARTUP_S = 20  # until the clients have noticed a restart and reconnected
 HEARTBEAT_S = 5
@@ -93,20 +94,43 @@ class Timeline:
         return account["name"].removeprefix("server ").replace("/", " ").split()[0]
 
     @cached_property
-    def first_arrivals(self) -> dict[str, dict[int, Arrival]]:
-        """The first delivery of each value to each receiver. A response to a request is no delivery."""
-        first: dict[str, dict[int, Arrival]] = defaultdict(dict)
+    def deliveries(self) -> dict[str, dict[int, list[Arrival]]]:
+        """The deliveries of each value to each receiver. A response to a request is no delivery."""
+        deliveries: dict[str, dict[int, list[Arrival]]] = defaultdict(dict)
         for arrival in self.trace.arrivals:
             if not arrival.is_response:
-                first[arrival.receiver].setdefault(arrival.number, arrival)
+                deliveries[arrival.receiver].setdefault(arrival.number, []).append(arrival)
+        return deliveries
+
+    @cached_property
+    def first_arrivals(self) -> dict[str, dict[int, Arrival]]:
+        """The first delivery of each value to each receiver."""
+        first: dict[str, dict[int, Arrival]] = defaultdict(dict)
+        for name, deliveries in self.deliveries.items():
+            first[name] = {number: arrivals[0] for number, arrivals in deliveries.items()}
         return first
+
+    @property
+    def end_s(self) -> float:
+        """The time of the last observation of the running gateway."""
+        return self.trace.samples[-1].at_s
+
+    def is_due(self, value: Value, *, spills: bool = False) -> bool:
+        """Return whether a value was accepted, and cannot still be on its way when the story ends."""
+        accepted_s, tag = self.accepted_s(value, spills=spills), self.trace.tags[value.tag]
+        if value.made_s <= self.trace.healed_s:
+            return accepted_s < math.inf
+        if tag.scan_s:
+            return accepted_s - COMMIT_S + TRANSIT_S < self.end_s
+        return value.made_s + tag.poll_s + TRANSIT_S < self.end_s  # its acknowledgement may come later
 
     def accepted_s(self, value: Value, *, spills: bool = False) -> float:
         """Return when a value was certainly accepted, or infinity."""
         if value.acknowledged_s < math.inf:
             return self.stored_s(value.acknowledged_s) if spills else value.acknowledged_s
         tag = self.trace.tags[value.tag]
-        if not tag.scan_s:
+        is_interrogated = not value.made_s and not value.size  # a device has no event for its first value
+        if not tag.scan_s and not is_interrogated:
             return math.inf
         shown_s = self._shown_s.get(value.number, math.inf)
         for sent_s in value.sent_s:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator
 
+from tests.simulation.gateway.oracle.backlog import Backlog
 from tests.simulation.gateway.oracle.timeline import RECOVERY_S, Timeline, Violation
 from tests.simulation.gateway.trace import Arrival, Value
 
@@ -23,12 +24,19 @@ def values_are_genuine(timeline: Timeline) -> Iterator[Violation]:
             yield Violation(f"quality contradicts value at {where}", str(arrival))
         elif arrival.number is None:
             continue
-        elif value is None or value.tag != arrival.tag:
+        elif value is None or value.tag != arrival.tag or not _was_sent(timeline, value, arrival.at_s):
             yield Violation(f"wrong value at {where}", str(arrival))
         elif arrival.unit not in {None, tag.unit}:
             yield Violation(f"wrong unit at {where}", str(arrival))
         elif arrival.time_s is not None and not _has_right_time(timeline, arrival, value):
             yield Violation(f"wrong {arrival.origin or 'event'} time at {where}", f"{arrival} for {value}")
+
+
+def _was_sent(timeline: Timeline, value: Value, by_s: float) -> bool:
+    """Return whether the gateway can have had a value. The DNP3 device records its transmissions late."""
+    if timeline.trace.tags[value.tag].poll_s:
+        return value.made_s <= by_s
+    return bool(value.sent_s) and value.sent_s[0] <= by_s
 
 
 def _has_right_time(timeline: Timeline, arrival: Arrival, value: Value) -> bool:
@@ -111,6 +119,30 @@ def sound_values_are_good(timeline: Timeline) -> Iterator[Violation]:
                 and all(abs(clock.offset_s) < 60 for clock in timeline.clocks(from_s, read_s))
             ):
                 yield Violation(f"sound value is not good at {name}", str(arrival))
+
+
+def readings_are_not_stale(timeline: Timeline) -> Iterator[Violation]:
+    """A value that arrives as stale also arrives as it was accepted, unless it was deferred or dropped."""
+    trace = timeline.trace
+    for name, receiver in trace.receivers.items():
+        for number, arrivals in timeline.deliveries[name].items():
+            value = trace.values.get(number)
+            if (
+                value is not None
+                and all("stale" in arrival.quality for arrival in arrivals)
+                and timeline.is_due(value, spills=receiver.spills)
+                and not (receiver.min_s and trace.tags[value.tag].scan_s)
+                and not Backlog(timeline, name).dropped()
+                and not (
+                    receiver.kind == "history" and _may_have_left_history(timeline, value, arrivals[0].at_s)
+                )
+            ):
+                yield Violation(f"value arrives only as stale at {name}", str(arrivals[0]))
+
+
+def _may_have_left_history(timeline: Timeline, value: Value, at_s: float) -> bool:
+    is_old = timeline.running_s(value.made_s, at_s) >= timeline.trace.receivers["history"].keep_s
+    return is_old or timeline.may_overflow("history", at_s, value.made_s)
 
 
 def working_devices_are_alive(timeline: Timeline) -> Iterator[Violation]:

@@ -16,7 +16,7 @@ REPORTS = {
 }
 CHOICES = {
     "report": tuple(REPORTS),
-    "keep": (10, 30),  # seconds
+    "keep": (10, 30, 60, 300),  # seconds
     "max": (1,),  # MB
     "full": ("block", "block", "thin"),
     "spill": (True,),

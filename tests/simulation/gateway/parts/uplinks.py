@@ -45,7 +45,8 @@ class Uplink(Remote):
                 field[tag] if isinstance(field, dict) else field for field in (message["t"], message["ts"])
             )
             quality = message.get("q", {}).get(tag, "good")
-            self.arrive(f"{device}/{tag}", number, quality, time_ms=time_ms, origin=origin)
+            missing = message.get("m", {}).get(tag, 0)
+            self.arrive(f"{device}/{tag}", number, quality, time_ms=time_ms, origin=origin, missing=missing)
 
 
 class BrokerUplink(Uplink):
@@ -81,7 +82,7 @@ class Cloud(BrokerUplink):
     choices: ClassVar = {**BrokerUplink.choices, "per_scan": (True,), "retain": (True,)}
 
     def configure(self, config: Config) -> None:
-        fields = {"v": "value", "q": "quality", "t": "time", "ts": "time_origin", "u": "unit"}
+        fields = {"v": "value", "q": "quality", "t": "time", "ts": "time_origin", "u": "unit", "m": "missing"}
         rule = {"topic": "plant/{device}/{tag}", "fields": fields}
         if "per_scan" in self.options:
             rule = {"topic": "plant/{device}"}
@@ -97,7 +98,8 @@ class Cloud(BrokerUplink):
             return False
         data = json.loads(payload)
         if "/" in name:
-            self.arrive(name, data["v"], data["q"], time_ms=data["t"], origin=data["ts"], unit=data["u"])
+            fields = {"origin": data["ts"], "unit": data["u"], "missing": data.get("m", 0)}
+            self.arrive(name, data["v"], data["q"], time_ms=data["t"], **fields)
         else:
             self.receive_scan(name, data)
         return True
