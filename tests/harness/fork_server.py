@@ -6,6 +6,8 @@ the client closes the socket.
 
 from __future__ import annotations
 
+import atexit
+import contextlib
 import gc
 import importlib.util
 import io
@@ -101,12 +103,32 @@ def run_command(command: list[str]) -> None:
     exec(spec.loader.get_code(spec.name), vars(module))  # runpy warns about a preloaded module
 
 
+class QuickExit:
+    """The last exit handler. It skips freeing the modules, which would copy all of the server's memory."""
+
+    code: object = None  # anything but an integer leaves the exit to the interpreter
+
+    def __call__(self) -> None:
+        if isinstance(self.code, int):
+            gc.collect()
+            with contextlib.suppress(OSError, ValueError):  # the interpreter deals with a closed stream
+                sys.stdout.flush()
+                sys.stderr.flush()
+                os._exit(self.code)
+
+
 def main() -> None:
     """Preload the modules and serve requests."""
+    quick_exit = atexit.register(QuickExit())
     preload(sys.argv[2:])
     with socket.socket(fileno=int(sys.argv[1])) as link:
         request = serve(link)
-    run_command(request["command"])
+    try:
+        run_command(request["command"])
+    except SystemExit as stop:
+        quick_exit.code = 0 if stop.code is None else stop.code
+        raise
+    quick_exit.code = 0
 
 
 if __name__ == "__main__":
