@@ -66,7 +66,7 @@ class Bucket(msgspec.Struct, frozen=True, gc=False):
     states: tuple[State, ...] = ()  # states of the requested aggregate functions
     has_nan: bool = False  # whether NaN held for a part of the good time
     is_out_of_order: bool = False  # the clock was set back across its bounds, so a counter's rise is unsure
-    is_redefined: bool = False  # with `delta`: it compares readings from before and after a redefinition
+    is_redefined: bool = False  # with `delta`: the step to a changed input is left out
 
 
 class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):

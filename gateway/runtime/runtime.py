@@ -491,7 +491,10 @@ class Gateway:
         self._active.site = compiled.site
         self._store.history_limits.reload(compiled.site)
         tags = ConfiguredTags(compiled.site, compiled.journal_layouts)
-        self._ports.host(HistoryService).use_tags(tags, self._store.recorded_tags)
+        backfills = compiled.windows is not None and compiled.windows.backfills_counters
+        self._ports.host(HistoryService).use_tags(
+            tags, self._store.recorded_tags, backfills_counters=backfills
+        )
         self._core.apply(compiled, self.services.connect)
         self._active.compiled = compiled
         self._active.own_layouts = compiled.internal_layouts

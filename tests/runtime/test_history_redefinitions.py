@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.pipeline.status.history import HistoryService
 from tests.runtime.history_plant import A, B, device, play
 
 pytestmark = pytest.mark.slow
@@ -38,11 +39,11 @@ def test_a_redefinition_is_not_a_rise(tmp_path, change, restarts):
         await plant.use(**devices())
         await plant.use(**changed)
         rows = await plant.rows("tag=*/*&from=-18s&every=500ms&with=delta")
-        assert {row["more"]["delta"] for row in rows} <= {0, None}
-        unknown = [row for row in rows if row["more"]["delta"] is None]
-        assert {row["quality"] for row in unknown} <= {"uncertain/partial"}
-        names = {row["name"] for row in unknown}
-        assert names == redefined if restarts else names <= redefined  # a reload records only changes
+        assert {row["more"]["delta"] for row in rows} == {0}
+        names = set(plant.gateway._ports.host(HistoryService)._names._lineage.redefinitions)
+        assert names == redefined
+        if restarts:  # a reload records only changes
+            assert redefined <= {row["name"] for row in rows if row["quality"] == "uncertain/partial"}
         assert {(row["more"]["delta"], row["quality"]) for row in rows[-5:]} == {(0, "good")}
 
     play(tmp_path, story, restarts=restarts)

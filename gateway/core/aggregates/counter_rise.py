@@ -79,6 +79,8 @@ def _bursts(values: Sequence[Any], start: int) -> tuple[Step, ...]:
 def join_rise(older: Any, newer: Any) -> tuple[Any, ...]:
     """Return the state of two periods that follow each other."""
     first, left, rise, is_doubtful, second, previous, has_value, bursts, peak, trough = older
+    if previous == left or (newer[4] == newer[0] and newer[6]):  # see `ended_rise` and `rebased_rise`
+        return _join_without_step(Rise(*older), Rise(*newer))
     if not has_value and second == first:  # see `outdated_rise`
         step = join_rise(Rise(*older)._replace(second=None), _initial_state(newer[0]))
         return join_rise(carry_rise(step, is_stale=False), newer)
@@ -88,11 +90,12 @@ def join_rise(older: Any, newer: Any) -> tuple[Any, ...]:
     if later_second is not None and later_second > right:
         steps = ((right, later_second), *steps)
     triples: tuple[tuple[Any, Any, Any], ...]
-    if previous is None:
-        second = later_second if left == right else right
+    is_flat = previous is None and peak is None
     if left == right:
+        second = later_second if is_flat else second
         triples = ((previous, left, later_second),)
     else:
+        second = right if is_flat else second
         if left < right:
             steps = ((left, right), *steps)
             is_plausible = not is_leap(left, right)
@@ -126,9 +129,43 @@ def join_rise(older: Any, newer: Any) -> tuple[Any, ...]:
             is_doubtful = True
     previous = previous if later_previous is None else later_previous
     if later_peak is not None:
-        peak, trough = later_peak, later_trough
+        previous, peak, trough = later_previous, later_peak, later_trough
     is_doubtful, has_value = is_doubtful or is_later_doubtful, has_value or has_later_value
     return first, last, rise, is_doubtful, second, previous, has_value, bursts, peak, trough
+
+
+def _join_without_step(older: Rise, newer: Rise) -> tuple[Any, ...]:
+    """Join the states of two inputs. No later reading is compared with one of `older`."""
+    if not newer.has_value:  # its level may still be that of the older input
+        return tuple(older)
+    if newer.peak is None:  # a decrease of zero displaces those of the older input
+        newer = newer._replace(peak=newer.first, trough=newer.first)
+    return tuple(
+        newer._replace(
+            first=older.first,
+            rise=older.rise + newer.rise,
+            is_doubtful=True,
+            second=older.second if older.has_value else None,
+            bursts=older.bursts,
+        )
+    )
+
+
+def ended_rise(state: Any) -> tuple[Any, ...]:
+    """Return a state that keeps its rise, and takes the next reading as that of another input.
+
+    It is marked by a `previous` that equals `last`, which older releases can read.
+    """
+    old = Rise(*state)
+    return tuple(old._replace(previous=old.last))
+
+
+def rebased_rise(value: Any) -> tuple[Any, ...]:
+    """Return the state of the first reading of another input.
+
+    It is marked by `has_value` and a `second` that equals `first`.
+    """
+    return tuple(Rise(value, value, 0, is_doubtful=True, second=value, peak=value, trough=value))
 
 
 def carry_rise(state: Any, is_stale: bool) -> tuple[Any, ...]:  # noqa: FBT001 - see `Function.carry`

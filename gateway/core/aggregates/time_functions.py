@@ -19,9 +19,11 @@ import msgspec
 from gateway.core.aggregates.counter_rise import (
     Rise,
     carry_rise,
+    ended_rise,
     is_rise_doubtful,
     join_rise,
     outdated_rise,
+    rebased_rise,
     rise_result,
     rise_state,
 )
@@ -176,6 +178,16 @@ def carry_state(function: Function, state: State, *, is_stale: bool) -> State:
 def forget_level(function: Function, state: State) -> State:
     """Return the state with which a span starts if the change since `state` does not belong to it."""
     return outdated_rise(state) if state is not None and function.carry is carry_rise else None
+
+
+def end_input(function: Function, state: State) -> State:
+    """Return a state after its input has changed: `delta` leaves out the step to the next value."""
+    return ended_rise(state) if state is not None and function.carry is carry_rise else state
+
+
+def begin_input(function: Function, state: State, value: float | None) -> State:
+    """Return a state before the first `value` of a changed input is added: `delta` continues from it."""
+    return join_states(function, state, rebased_rise(value)) if function.carry is carry_rise else state
 
 
 def is_doubtful(function: Function, state: State) -> bool:

@@ -53,7 +53,7 @@ class Bar(msgspec.Struct, frozen=True, kw_only=True):
     value: Annotated[float | None, about("Null if the total is unknown.")] = None
     quality: str = describe(BAD)
     good: Annotated[float, about("The fraction of the elapsed time that had a good value.")] = 0
-    is_redefined: Annotated[bool, about("The tag's address or scaling changed, so there is no total.")] = (
+    is_redefined: Annotated[bool, about("The tag's address or scaling changed. That step is left out.")] = (
         False
     )
 
@@ -167,9 +167,8 @@ def _totals(
     for start_ns, end_ns in pairwise(bounds):
         bar = Bar(from_=local(start_ns), to=local(end_ns))
         bucket = by_start.get(start_ns)
-        if bucket is not None and bucket.is_redefined:
-            bar = msgspec.structs.replace(bar, is_redefined=True)
-        elif bucket is not None:
+        if bucket is not None:
+            bar = msgspec.structs.replace(bar, is_redefined=bucket.is_redefined)
             value = function_results(query.functions, bucket)[function]
             quality = span_quality(query.functions, bucket)
             if value is not None and (bucket.good_ns or bucket.count):

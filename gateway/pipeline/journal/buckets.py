@@ -16,7 +16,16 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.aggregates.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
+from gateway.core.aggregates.time_functions import (
+    FUNCTIONS,
+    Function,
+    State,
+    Times,
+    begin_input,
+    carry_state,
+    end_input,
+    join_states,
+)
 from gateway.core.changes.past_points import PastPoint
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Moment
@@ -78,27 +87,46 @@ class SpanRedefinitions:
         self._latest: Sample | None = None
         self._before_outage: Sample | None = None
 
-    def add(self, sample: Sample) -> None:
-        """Add the tag's next value."""
-        self._latest = self._step(self._latest, sample)
+    def add(self, sample: Sample) -> bool:
+        """Add the tag's next value, and return whether it is the first reading of a changed input."""
+        if not _is_reading(sample) or sample.time_ns >= self._spans.to_ns:
+            return False
+        previous, self._latest = self._latest, sample
+        return self._check_step(previous, sample)
 
     def start_outage(self) -> None:
         """Note that stored events may later be inserted after the latest value."""
         self._before_outage = self._latest
 
-    def fill_outage(self, sample: Sample) -> None:
-        """Add a stored event from the latest outage."""
-        self._before_outage = self._step(self._before_outage, sample)
+    def fill_outage(self, sample: Sample) -> bool:
+        """As `add`, for a stored event from the latest outage."""
+        if not _is_reading(sample):
+            return False
+        previous, self._before_outage = self._before_outage, sample
+        return self._check_step(previous, sample)
 
-    def _step(self, previous: Sample | None, sample: Sample) -> Sample | None:
-        if not is_usable(sample) or to_number(sample.value) is None:
-            return previous
-        point, spans = sample.point, self._spans
-        if previous and isinstance(point, PastPoint) and spans.from_ns <= sample.time_ns < spans.to_ns:
-            low_ns, high_ns = sorted((previous.received_ns, sample.received_ns))
-            if any(low_ns < at_ns <= high_ns for at_ns in point.redefinitions_ns):
-                self.indexes.add(spans.index(sample.time_ns))
-        return sample
+    def is_outdated(self) -> bool:
+        """Return whether the input has changed between its latest reading and the end of the spans."""
+        latest = self._latest
+        return latest is not None and _is_redefined(latest.point, latest.received_ns, self._spans.to_ns)
+
+    def _check_step(self, previous: Sample | None, sample: Sample) -> bool:
+        if previous is None or not _is_redefined(sample.point, previous.received_ns, sample.received_ns):
+            return False
+        if self._spans.from_ns <= sample.time_ns < self._spans.to_ns:
+            self.indexes.add(self._spans.index(sample.time_ns))
+        return True
+
+
+def _is_reading(sample: Sample) -> bool:
+    return is_usable(sample) and to_number(sample.value) is not None
+
+
+def _is_redefined(point: Point, one_ns: int, other_ns: int) -> bool:
+    """Return whether a tag's input changed between two times, which may be in either order."""
+    return isinstance(point, PastPoint) and any(
+        (one_ns < at_ns) != (other_ns < at_ns) for at_ns in point.redefinitions_ns
+    )
 
 
 def is_late(current: Sample, sample: Sample) -> bool:
@@ -199,7 +227,10 @@ class Track:
     def _add_prior_value(self, sample: Sample) -> None:
         if self._prior is not None and sample.is_stored and is_late(self._prior, sample):
             return  # it belongs to an outage that ended before the first span
-        self._prior, number = sample, to_number(sample.value)
+        prior, number = self._prior, to_number(sample.value)
+        if prior is not None and _is_redefined(sample.point, prior.received_ns, sample.received_ns):
+            self._before = list(map(end_input, self._functions, self._before))
+        self._prior = sample
         for index, function in enumerate(self._functions):
             if function.carry is not None and number is not None:
                 state = function.of((number,), Times((0.0,)), ())
@@ -234,8 +265,8 @@ class Track:
     def _start(self, sample: Sample) -> None:
         self.held = sample
         self.restarts.resume(sample)
-        if self._redefinitions is not None:
-            self._redefinitions.add(sample)
+        if self._redefinitions is not None and self._redefinitions.add(sample):
+            self._before = list(map(end_input, self._functions, self._before))
         if not is_outage(sample.quality):
             self._outage.end_ns = sample.time_ns
 
@@ -265,8 +296,8 @@ class Track:
                 self._hold(self._later, current, end_ns, sample)
         if self._order is not None:
             self._order.visit(sample, sample.time_ns)
-        if self._redefinitions is not None:
-            self._redefinitions.add(sample)
+        if self._redefinitions is not None and self._redefinitions.add(sample):
+            self._begin_input(self._later, sample)
         is_delayed = sample.is_device_time and self.restarts.holds_from_ns(sample) > sample.time_ns
         is_superseded = is_delayed and outage.last is not None and is_late(outage.last, sample)
         self._record(self._later, sample, is_late=is_superseded)
@@ -338,6 +369,12 @@ class Track:
         first, last = summary.first if count else summary.held, summary.last if count else summary.held
         good = 1.0 if good_ns >= length_ns > 0 else min(1.0, good_ns / max(1, length_ns))
         states = tuple(self._merge_carried_states(index, summary) if self._carries else summary.states)
+        if (
+            self._redefinitions is not None
+            and end_ns >= self._spans.to_ns
+            and self._redefinitions.is_outdated()
+        ):
+            states = tuple(map(end_input, self._functions, states))  # a window may continue from them
         has_nan = summary.number_ns < good_ns and isinstance(summary.held, float)
         is_out_of_order = self._order is not None and index in self._order.out_of_order
         is_redefined = self._redefinitions is not None and index in self._redefinitions.indexes
@@ -388,11 +425,18 @@ class Track:
         if outage.last is not None:
             end_ns = sample.time_ns if outage.is_filled else min(sample.time_ns, outage.start_ns)
             self._hold(self._earlier, outage.last, end_ns, sample)
-        if self._redefinitions is not None:
-            self._redefinitions.fill_outage(sample)
+        if self._redefinitions is not None and self._redefinitions.fill_outage(sample):
+            self._begin_input(self._earlier, sample)
         self._record(self._earlier, sample, is_late=False)
         self.restarts.fill(sample)
         outage.last, outage.is_filled = sample, True
+
+    def _begin_input(self, summaries: dict[int, Summary], sample: Sample) -> None:
+        """Leave out the step to the first reading of a changed input."""
+        if self._spans.from_ns <= sample.time_ns < self._spans.to_ns:
+            summary, number = self._summary_at(summaries, sample.time_ns), to_number(sample.value)
+            pairs = zip(self._functions, summary.states, strict=True)
+            summary.states = [begin_input(function, state, number) for function, state in pairs]
 
     def _summary_at(self, summaries: dict[int, Summary], time_ns: int) -> Summary:
         index, start_ns, end_ns = self._span

@@ -63,12 +63,15 @@ class HistoryService(Service[JournalSection]):
         self._steps = 0  # completed by the worker thread
         self._left_behind: dict[str, int] = {}  # identities that a rename has dropped, and since when
 
-    def use_tags(self, tags: ConfiguredTags, file: RecordedTags) -> None:
-        """Answer all later queries with the names and units of a new configuration."""
+    def use_tags(self, tags: ConfiguredTags, file: RecordedTags, *, backfills_counters: bool) -> None:
+        """Answer all later queries with the names and units of a new configuration.
+
+        With `backfills_counters`, the tags are stored even if the site keeps no history.
+        """
         now_ns, is_kept = self._clock.wall_ns(), self._journal.retention is not None
 
         def update() -> Lineage:
-            lineage = file.update(tags, now_ns, may_create=is_kept)
+            lineage = file.update(tags, now_ns, may_create=is_kept or backfills_counters)
             self._names = tags.names(lineage)
             if self._historian is not None:
                 self._historian.use_names(self._names)

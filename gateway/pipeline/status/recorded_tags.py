@@ -20,12 +20,18 @@ from gateway.config.tags.virtual import VirtualTag
 from gateway.core.changes.outline import DeviceOutline, Outline, Succession, TagOutline
 from gateway.core.errors import StorageError
 from gateway.core.identity import Entry, Uids
-from gateway.core.matching.pattern import glob
 from gateway.core.point import Layout, Point
-from gateway.core.values.scale import Scale
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_file import StateFile, as_json
+from gateway.pipeline.plan.calculated.input_origins import (
+    DECODING_DIGITS,
+    InputOrigins,
+    Scaling,
+    matching_tags,
+    references,
+    scaling_of,
+)
 from gateway.pipeline.plan.calculated.signatures import Signatures, digest
 from gateway.pipeline.translate.stored_units import convert_stored
 from gateway.pipeline.views.history_names import HistoryNames
@@ -36,15 +42,6 @@ _log = logging.getLogger("gateway.history")
 FILE: Final = "history-tags"  # in the journal directory
 _NO_TAGS: Final = DeviceOutline("", "", "", {})
 _decode_tags: Final = msgspec.json.Decoder(dict[str, TagOutline]).decode
-_DECODING_KEYS: Final = ("type", "order", "encoding", "expr", "convert")
-
-
-class Scaling(NamedTuple):
-    """The conversion of a tag's raw value. This is a stored format."""
-
-    factor: float = 1.0
-    offset: float = 0.0
-    decoding: str = ""  # a digest of the other settings
 
 
 class _Device(NamedTuple):
@@ -58,21 +55,18 @@ class _Device(NamedTuple):
 
 def scalings_of(specs: Mapping[str, TagSpec]) -> dict[str, Scaling]:
     """Return the scalings of the tags that are read from a device."""
-    scalings = {}
-    for name, spec in specs.items():
-        if isinstance(spec.model, VirtualTag):
-            continue
-        scale, factor, offset = spec.model.scale, 1.0, 0.0
-        if isinstance(scale, Scale):
-            factor, offset, scale = scale.numerator / scale.denominator, scale.shift / scale.denominator, None
-        # The `repr` of a type can contain memory addresses, which change at a restart.
-        settings = "\n".join(map(str, (scale, *map(vars(spec.model).get, _DECODING_KEYS))))
-        scalings[name] = Scaling(factor, offset, hashlib.sha256(settings.encode()).hexdigest()[:8])
-    return scalings
+    return {
+        name: scaling_of(spec.model) for name, spec in specs.items() if not isinstance(spec.model, VirtualTag)
+    }
 
 
-def _redefined_tags(old: Mapping[str, _Device], new: Mapping[str, _Device]) -> Iterator[str]:
-    """Yield the identities of the tags with another address or scaling."""
+def _redefined_tags(
+    old: Mapping[str, _Device], new: Mapping[str, _Device], *, digits: int | None
+) -> Iterator[str]:
+    """Yield the identities of the tags with another origin, allowing for the conversion of recorded units.
+
+    `digits` is how much of `Scaling.decoding` was stored in `old`, or None for all of it.
+    """
     by_identity = {device.uid or name: device for name, device in old.items()}
     tags, scalings = cache(_decode_tags), cache(msgspec.json.Decoder(dict[str, Scaling]).decode)
     for device, after in new.items():
@@ -88,8 +82,10 @@ def _redefined_tags(old: Mapping[str, _Device], new: Mapping[str, _Device]) -> I
             ratio = 1.0 if old_tag.unit == tag.unit else convert_stored(1.0, old_tag.unit, tag.unit)
             if ratio is None:  # the history keeps such units in separate series
                 continue
+            scaling = new_scalings.get(name, Scaling())
+            scaling = scaling._replace(decoding=scaling.decoding[:digits])
             if (before.place, old_tag.address) != (after.place, tag.address) or not _is_equivalent(
-                old_scalings.get(old_name, Scaling()), new_scalings.get(name, Scaling()), ratio
+                old_scalings.get(old_name, Scaling()), scaling, ratio
             ):
                 yield f"{after.uid or device}/{tag.uid or name}"
 
@@ -107,22 +103,28 @@ class Calculations:
 
     def __init__(self, site: Site) -> None:
         self.digests: Final[dict[str, str]] = {}  # of each calculation, and its inputs with their units
+        self.origins: Final[dict[str, str]] = {}
         self._dependents: Final[dict[str, list[str]]] = {}
         self._points: Final = FieldPoints(site)
         signatures, units_of = Signatures(self._points), cache(self._units_of)
+        origins = InputOrigins(self._points)
         for device, spec in site.devices.items():
-            for tag, model, references in summary_of(spec.tags, _calculated):
+            for tag, model, texts in summary_of(spec.tags, _calculated):
                 identity = self._points.identity(f"{device}/{tag}")
-                patterns = {text if "/" in text else f"{device}/{text}" for text in references}
+                patterns = {text if "/" in text else f"{device}/{text}" for text in texts}
                 inputs = sorted({item for pattern in patterns for item in units_of(pattern)})
                 formula = "".join(signatures.of(model.expr, device).by_identity.split())
                 self.digests[identity] = digest(f"{formula} {model.convert} {inputs}")
+                self.origins[identity] = digest(origins.of(f"{device}/{tag}"))
                 for source, _ in inputs:
                     self._dependents.setdefault(source, []).append(identity)
 
-    def redefined(self, old_digests: Mapping[str, str], others: Iterable[str]) -> list[str]:
+    def redefined(self, old: _Tags, others: Iterable[str]) -> list[str]:
         """Return the redefined tags: `others`, those with another calculation, and their dependents."""
-        found = {*others, *(tag for tag, new in self.digests.items() if old_digests.get(tag, new) != new)}
+        before, after = (
+            (old.calculations, self.digests) if old.origins is None else (old.origins, self.origins)
+        )
+        found = {*others, *(tag for tag, new in after.items() if before.get(tag, new) != new)}
         pending = list(found)
         while pending:
             dependents = set(self._dependents.get(pending.pop(), ())) - found
@@ -132,35 +134,16 @@ class Calculations:
 
     def _units_of(self, pattern: str) -> list[tuple[str, str]]:
         """Return the identity and unit of each tag that matches a name or pattern."""
-        points, (device, _, tag) = self._points, pattern.partition("/")
-        names = [
-            f"{owner}/{name}"
-            for owner in _matching(device, points.devices)
-            for name in _matching(tag, points.devices[owner].tags)
-        ]
+        points, names = self._points, matching_tags(self._points, pattern)
         return [(points.identity(name), spec.point.unit) for name in names if (spec := points.tag(name))]
 
 
-def _matching(pattern: str, names: Mapping[str, object]) -> Iterable[str]:
-    if "*" in pattern:
-        return filter(glob(pattern).fullmatch, names)
-    return [pattern] if pattern in names else []
-
-
-def _calculated(specs: Mapping[str, TagSpec]) -> list[tuple[str, VirtualTag, list[str]]]:
+def _calculated(specs: Mapping[str, TagSpec]) -> list[tuple[str, VirtualTag, tuple[str, ...]]]:
     return [
-        (name, spec.model, _references(spec.model.expr))
+        (name, spec.model, references(spec.model.expr))
         for name, spec in specs.items()
         if isinstance(spec.model, VirtualTag)
     ]
-
-
-def _references(expression: str) -> list[str]:
-    from gateway.pipeline.translate.expressions.expression_tags import replace_references
-
-    found: dict[str, str] = {}
-    replace_references(expression, lambda text: found.setdefault(text, text))
-    return list(found)
 
 
 class _Tags(msgspec.Struct, frozen=True):
@@ -170,7 +153,8 @@ class _Tags(msgspec.Struct, frozen=True):
     templates: list[msgspec.Raw] = []  # `TagOutline` by name
     devices: dict[str, tuple[str, str, str, int]] = {}  # uid, link, station and template
     scalings: dict[int, msgspec.Raw] = {}  # `Scaling` by name, for each template
-    calculations: dict[str, str] = {}  # see `Calculations.digests`
+    calculations: dict[str, str] = {}  # see `Calculations.digests`; releases up to 0.3.0 compare these
+    origins: dict[str, str] | None = None  # of the calculated tags; None if such a release stored the file
 
     def encoded_devices(self) -> dict[str, _Device]:
         peers = {link.name: link.address for link in self.links}
@@ -196,7 +180,8 @@ def _lineage_after(
     pairs = Succession(old.outline(without_tags=before), new.outline(without_tags=after)).devices
     same = {name for name, now in pairs.items() if name == now and before[name] == after[name]}
     lineage = lineage.after(Succession(old.outline(same), new.outline(same)), now_ns)
-    redefined = calculated.redefined(old.calculations, _redefined_tags(before, after))
+    digits = DECODING_DIGITS if old.origins is None else None
+    redefined = calculated.redefined(old, _redefined_tags(before, after, digits=digits))
     return lineage.with_redefined(redefined, now_ns)
 
 
@@ -246,12 +231,14 @@ class ConfiguredTags:
         encoded = {
             name: (device.tags, device.scalings)
             for name, device in old.encoded_devices().items()
-            if source is not None and source.inputs_of(name) == self.inputs_of(name)
+            if source is not None
+            and old.origins is not None
+            and source.inputs_of(name) == self.inputs_of(name)
         }
         changed = outline_of(self._site, self._uids.keys() - encoded.keys())
         devices = outline_without_tags(self._site).devices | changed.devices
         calculations = Calculations(self._site)
-        stored = _Tags(changed.links, calculations=calculations.digests)
+        stored = _Tags(changed.links, calculations=calculations.digests, origins=calculations.origins)
         firsts, numbers = dict[tuple[int, ...], str](), dict[tuple[bytes, bytes], int]()
         for name, uids in self._uids.items():
             device, spec = devices.get(name, _NO_TAGS), self._site.devices.get(name)

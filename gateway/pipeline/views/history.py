@@ -236,7 +236,7 @@ def function_results(functions: Sequence[FunctionCall], row: Bucket) -> dict[str
     results = {}
     for call, state in zip(functions, row.states, strict=True):
         fits = call.name not in BOOLEAN_FUNCTIONS or row.point.type is ValueType.BOOL
-        is_known = state is not None and fits and not (row.is_redefined and call.name == "delta")
+        is_known = state is not None and fits
         value = FUNCTIONS[call.name].result(state, call.argument) if is_known else None
         results[str(call)] = value if value is None or math.isfinite(value) else None
     return results

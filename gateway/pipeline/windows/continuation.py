@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, upgrade_state
+from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, end_input, upgrade_state
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.quality import SPAN_START
@@ -15,7 +15,7 @@ from gateway.pipeline.windows.group import SpanGroup
 from gateway.pipeline.windows.kept import KeptSpans
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan
-from gateway.pipeline.windows.reloading import PreviousSources, can_continue, has_other_scaling
+from gateway.pipeline.windows.reloading import PreviousSources, can_continue
 from gateway.pipeline.windows.saved import (
     SavedSpans,
     SavedTag,
@@ -64,7 +64,7 @@ class Continuation:
             held.aggregate_until(monotonic_ns)
         for group, (old, columns) in origins.items():
             keys, old_keys = group.plan.state_keys(), old.plan.state_keys()
-            if any(has_other_scaling(old_keys[was], keys[at]) for at, was in columns.items()):
+            if any(keys[at].is_input_changed(old_keys[was]) for at, was in columns.items()):
                 tags = dict(enumerate(tags_to_save(old, monotonic_ns)))
                 saved = {at: tags[was] for at, was in columns.items() if was in tags}
                 for column in self._rewind(group.plan, saved):
@@ -78,13 +78,13 @@ class Continuation:
             )
         for group in self._groups:
             self._adopt_group(
-                group, origins.get(group), before.plan, wall_ns=wall_ns, now_ns=monotonic_ns, is_sure=is_sure
+                group, origins.get(group), wall_ns=wall_ns, now_ns=monotonic_ns, is_sure=is_sure
             )
 
     def _rewind(self, plan: WindowGroup, saved: Mapping[int, SavedTag]) -> list[int]:
         """Return the columns that return to an earlier scaling. See `KeptSpans.rescale`."""
         keys = plan.state_keys()
-        changes = {at: (tag, keys[at]) for at, tag in saved.items() if has_other_scaling(tag.key, keys[at])}
+        changes = {at: (tag, keys[at]) for at, tag in saved.items() if keys[at].is_input_changed(tag.key)}
         rewound = self.kept.rescale(plan.identity, changes.values()) if changes else set()
         columns = [column for column in changes if keys[column].identity in rewound]
         self.rewound.update((plan.layout, column) for column in columns)
@@ -94,13 +94,12 @@ class Continuation:
         self,
         group: Group,
         origin: tuple[Group, dict[int, int]] | None,
-        previous: WindowPlan,
         *,
         wall_ns: int,
         now_ns: int,
         is_sure: bool,
     ) -> None:
-        """Continue from a group of `previous`, given with its column for each column, and from kept spans."""
+        """Continue from a previous group, given with its column for each column, and from kept spans."""
         old, columns = origin or (None, {})
         if returned := self._take_kept(group, None if old is None else old.start_ns, columns):
             group.restore(returned, wall_ns, now_ns, stopped_ns=0, from_history=(), is_sure=is_sure)
@@ -113,10 +112,10 @@ class Continuation:
         for column in returned:
             group.mark_partial(column)
         if old is not None:
-            for column, before in columns.items():
-                definition = self.plan.definition(group.plan.input_of(column))
-                if definition != previous.definition(old.plan.input_of(before)):
-                    group.mark_partial(column)
+            keys, old_keys = group.plan.state_keys(), old.plan.state_keys()
+            changed = [at for at, was in columns.items() if keys[at].is_input_changed(old_keys[was])]
+            if changed:
+                group.change_inputs(changed, wall_ns)
             old.pack()
         group.pack()
 
@@ -125,16 +124,23 @@ class Continuation:
         if start_ns is None and group.plan.condition is None:
             start_ns = group.start_ns
         tags = self.kept.take(group.plan, start_ns, running)
-        return {column: _upgraded(group.plan, column, tag) for column, tag in tags.items()}
+        upgraded = {column: _upgraded(group.plan, column, tag) for column, tag in tags.items()}
+        return _for_current_inputs(group.plan, upgraded)
 
     def _adopt_sources(self, before: Continuation, omitted: Container[Layout]) -> None:
         """Continue from the values read so far. Otherwise the next scan would count as the first one."""
-        replaced = [source for layout, source in before._sources.items() if layout not in self._sources]
+        unchanged = {
+            layout
+            for layout, source in self._sources.items()
+            if layout in before._sources
+            and all(self.plan.origin(point) == before.plan.origin(point) for point in source.used_points())
+        }
+        replaced = [source for layout, source in before._sources.items() if layout not in unchanged]
         previous = PreviousSources(replaced, before.plan)
         for layout, source in self._sources.items():
             if layout in omitted:
                 continue
-            if layout in before._sources:
+            if layout in unchanged:
                 source.adopt(before._sources[layout])
             else:
                 source.adopt_columns(previous.origins(layout, self.plan))
@@ -175,7 +181,7 @@ class Continuation:
             for column in self._rewind(plan, saved_by_column):
                 del saved_by_column[column]
             returned = self._take_kept(group, start_ns, saved_by_column)
-            saved_by_column |= returned
+            saved_by_column = _for_current_inputs(plan, saved_by_column) | returned
             recorded = []
             # after a crash
             if stopped_ns > max([tag.until_ns for tag in saved_by_column.values()], default=0):
@@ -208,6 +214,16 @@ class Continuation:
 def tags_to_save(group: Group, monotonic_ns: int) -> Iterator[SavedTag]:
     """Return the state of each tag of a group, with the key under which it is stored."""
     return map(SavedTag.with_key, group.states_to_save(monotonic_ns), group.plan.state_keys())
+
+
+def _for_current_inputs(plan: WindowGroup, tags: Mapping[int, SavedTag]) -> dict[int, SavedTag]:
+    """Return saved tags, by column, that do not compare a changed input with its earlier readings."""
+    keys, current = plan.state_keys() if tags else (), dict(tags)
+    for column, tag in tags.items():
+        if keys[column].is_input_changed(tag.key):
+            state = end_input(TAG_FUNCTIONS[plan.tags[column].function], tag.state)
+            current[column] = msgspec.structs.replace(tag, state=state)
+    return current
 
 
 def _upgraded(plan: WindowGroup, column: int, tag: SavedTag) -> SavedTag:

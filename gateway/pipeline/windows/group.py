@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 
-from gateway.core.aggregates.time_functions import carry_state
+from gateway.core.aggregates.time_functions import carry_state, end_input
 from gateway.core.batch import Batch
 from gateway.pipeline.windows.clock_steps import is_long, saved_level, span_ahead, survives_step
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
@@ -89,6 +89,14 @@ class SpanGroup(SteppedCycle):
         """Mark the current span of one tag as partial."""
         self.running[column].is_partial = True
 
+    def change_inputs(self, columns: Collection[int], _wall_ns: int) -> None:
+        """Continue the spans of tags whose inputs have changed, as partial and without the step."""
+        for column in columns:
+            self.running[column].change_input()
+        if (left := self._left) is not None:
+            ended = {at: end_input(self.running[at].function, left.states.get(at)) for at in columns}
+            self._left = left._replace(states={**left.states, **ended})
+
     def packed_state(self, monotonic_ns: int, names: int) -> SavedPackedGroup | None:
         """Return the state to save, like `counts`, without unpacking the tags.
 
@@ -99,6 +107,7 @@ class SpanGroup(SteppedCycle):
             return None
         return SavedPackedGroup(
             names=names,
+            place=self.plan.place,
             start_ns=self.start_ns,
             until_ns=max(self._covered_ns, monotonic_ns + self.clock_offset_ns),
             befores=packed[0],

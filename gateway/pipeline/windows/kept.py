@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.virtual_plan import StateKey
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan
-from gateway.pipeline.windows.reloading import can_continue, has_other_scaling
+from gateway.pipeline.windows.reloading import can_continue
 from gateway.pipeline.windows.saved import SavedTag, group_record, read_tags
 
 KEPT: Final = "kept tags over time"
@@ -32,16 +32,16 @@ class KeptSpans:
             self._write(device, {tag.key: tag for tag in (*self._read(device), *tags)}.values())
 
     def rescale(self, device: str, changes: Iterable[tuple[SavedTag, StateKey]]) -> set[str]:
-        """Handle spans whose inputs get another scaling. Return the tags that must continue from `take`.
+        """Handle spans whose inputs get another origin. Return the tags that must continue from `take`.
 
-        The state before such a change is kept. If a rollback returns to its scaling, the span continues from
+        The state before such a change is kept. If a rollback returns to its origin, the span continues from
         that state, without the values in between.
         """
         kept, rewound = self._read(device), set[str]()
-        by_scaling = {(tag.tag, tag.scaling): tag for tag in kept}
+        by_origin = {(tag.tag, tag.origin): tag for tag in kept}
         additions = []
         for tag, key in changes:
-            earlier = by_scaling.get((key.identity, key.scaling))
+            earlier = by_origin.get((key.identity, key.origin))
             if earlier is not None and can_continue(earlier.key, key):
                 state = earlier.state if earlier.start_ns == tag.start_ns else None
                 additions.append(replace(tag, state=state).with_key(earlier.key))
@@ -66,7 +66,7 @@ class KeptSpans:
             if column is None or not can_continue(tag.key, keys[column]):
                 others.append(tag)
                 continue
-            is_rescaled = has_other_scaling(tag.key, keys[column])
+            is_rescaled = keys[column].is_input_changed(tag.key)
             if is_rescaled:
                 others.append(tag)
             if column not in running and not (is_rescaled and column in taken):

@@ -19,6 +19,7 @@ from gateway.core.aggregates.time_functions import (
     TAG_FUNCTIONS,
     State,
     carry_state,
+    end_input,
     forget_level,
     join_states,
 )
@@ -77,7 +78,8 @@ class LateGroup:
         self._spans: deque[OpenSpan] = deque()  # newest last
         self._changed_ns = NEVER_NS  # when a finished span is next republished
         self._published: dict[int, SpanResult] = {}
-        self._spans_until_ns: dict[int, int] = {}  # start of the last inner span that a previous run included
+        # samples up to this time are ignored: a previous run included them, or the input has changed since
+        self._spans_until_ns: dict[int, int] = {}
         # times of the first values, until the history is queried for the time before
         self._first_ns: dict[int, int] = {}
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
@@ -288,6 +290,7 @@ class LateGroup:
         }
         self._spans.clear()
         self._before_outage_ns.clear()
+        self._spans_until_ns = {at: ns for at, ns in self._spans_until_ns.items() if self._is_of_spans(at)}
         self._changed_ns = NEVER_NS
         if end_ns is None:
             self._start_span(wall_ns, is_partial=True)
@@ -367,6 +370,7 @@ class LateGroup:
                     old._quality[before],
                 )
             self._before_outage_ns[column] = old._before_outage_ns.get(before, 0)
+            self._spans_until_ns[column] = old._spans_until_ns.get(before, -1)
             if before in old._published:
                 self._published[column] = old._published[before]
         self._changed_ns = old._changed_ns
@@ -375,6 +379,26 @@ class LateGroup:
     def mark_partial(self, column: int) -> None:
         """As `SpanGroup.mark_partial`."""
         self._spans[-1].partial_columns.add(column)
+
+    def change_inputs(self, columns: Collection[int], wall_ns: int) -> None:
+        """As `SpanGroup.change_inputs`. A counter accepts no more late values from before the change."""
+        newest = self._spans[-1]
+        newest.partial_columns.update(columns)
+        counters = [column for column in columns if self.plan.tags[column].function == "delta"]
+        for column in counters:
+            newest.before[column] = end_input(TAG_FUNCTIONS["delta"], self._state(newest, column, wall_ns)[0])
+            if self._is_of_spans(column):
+                self._spans_until_ns[column] = self._until_ns(column)
+                continue
+            if (current := self._current_samples.get(column)) is not None:
+                unread = msgspec.structs.replace(
+                    current, time_ns=wall_ns, received_ns=wall_ns, value=None, quality=BAD | NOT_YET_READ
+                )
+                self._add_sample(column, unread)
+            self._spans_until_ns[column] = wall_ns - 1
+        empty = self._span(min(newest.start_ns, wall_ns), newest.end_ns, is_partial=True)
+        for column in counters:
+            newest.values[column] = empty.values[column]
 
     def mark_partial_since(self, column: int, wall_ns: int) -> None:
         """Mark the spans of one tag that end after a time as partial."""

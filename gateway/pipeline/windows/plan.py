@@ -77,6 +77,7 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     late_ns: int = 0  # how long a finished span can still be corrected
     description: str  # description, such as `every 15m`
     owner: str = ""  # the identity of the device
+    place: str = ""  # of the device, for the origins in `keys`
     keys: tuple[StateKey, ...] = ()  # by column, with identities within the device; shared by a template
 
     @property
@@ -85,7 +86,11 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
         return self.owner or self.layout.device
 
     def state_keys(self) -> Sequence[StateKey]:
-        """Return what identifies the state of each column, by default its name and text."""
+        """Return what identifies the state of each column."""
+        return [key.at_place(self.place) for key in self.shared_keys()]
+
+    def shared_keys(self) -> Sequence[StateKey]:
+        """Return the keys without the device's place, by default each tag's name and text."""
         return self.keys or [StateKey(point.tag, tag.text) for point, tag in self.named_tags()]
 
     def input_of(self, column: int) -> Point:
@@ -118,8 +123,8 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
         return min(SO_FAR_NS, length_ns) if self.so_far else length_ns
 
 
-def _no_definition(_point: Point) -> None:
-    return None
+def _no_origin(_point: Point) -> str:
+    return ""
 
 
 class WindowPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,7 +145,15 @@ class WindowPlan(msgspec.Struct, frozen=True, kw_only=True):
     # columns for which the history records every reading
     recorded_each_scan: Mapping[Layout, Collection[int]] = {}
     derived: Mapping[Layout, Sequence[Derived]] = {}  # calculated sources, by the layout of their input
-    # returns the configuration that determines a point's value
-    definition: Callable[[Point], object] = _no_definition
+    origin: Callable[[Point], str] = _no_origin  # see `InputOrigins`
     identity: Callable[[str], str] = str  # returns the identity of a device or point
     zone: tzinfo
+
+    @property
+    def backfills_counters(self) -> bool:
+        """Whether a `delta` can be backfilled from the journal, which must then know when inputs changed."""
+        return any(
+            tag.function == "delta" and tag.column in self.recorded.get(group.sources[tag.source], ())
+            for group in self.groups
+            for tag in group.tags
+        )

@@ -21,11 +21,6 @@ def can_continue(old: StateKey, new: StateKey) -> bool:
     return new.is_same_calculation(old.signature, old.basis) and not is_any_unit_changed(old.units, new.units)
 
 
-def has_other_scaling(old: StateKey, new: StateKey) -> bool:
-    """Return whether the inputs of a tag are known to be defined differently."""
-    return bool(old.scaling) and old.scaling != new.scaling
-
-
 def moved_results(batches: Iterable[Batch], plan: WindowPlan, previous: WindowPlan) -> Iterator[Batch]:
     """Yield unpublished results of `previous` in the layouts of `plan`, the only ones that the hub accepts.
 
@@ -78,6 +73,6 @@ class PreviousSources:
                 origins_by_source.setdefault(source, {})
                 before = source.layout.points[old]
                 is_alike = point.type is before.type and not is_unit_changed(before.unit, point.unit)
-                if is_alike and plan.definition(point) == self._plan.definition(before):
+                if is_alike and plan.origin(point) == self._plan.origin(before):
                     origins_by_source[source][column] = old
         return origins_by_source

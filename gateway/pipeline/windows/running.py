@@ -14,6 +14,7 @@ from gateway.core.aggregates.time_functions import (
     State,
     Times,
     carry_state,
+    end_input,
     is_doubtful,
     join_states,
 )
@@ -218,6 +219,14 @@ class RunningTag:
         if self._has_value_at(begins_ns):
             self.known_from_ns = self.first_ns = None
 
+    def change_input(self) -> None:
+        """Make the span partial, and leave out a counter's step to its next reading."""
+        self.is_partial = True
+        if self.state is None:
+            self.before = end_input(self.function, self.before)
+        else:
+            self.state = end_input(self.function, self.state)
+
     def _has_value_at(self, now_ns: int) -> bool:
         """Return whether the first value had arrived by `now_ns`.
 
@@ -331,6 +340,14 @@ class LongRunningTag(RunningTag):
             self.spans_until_ns = max(self.spans_until_ns, self.spans.until_ns)
             self.spans = InnerSpans(self.function, self.span_s)
             self.is_partial |= bool(self.quality & (SUBSTITUTED | BLOCKED))  # an override hides spans
+
+    def change_input(self) -> None:
+        """As `RunningTag.change_input`. With `over`, the `delta` of inner spans starts again."""
+        if self.spans is not None and self.tag.function == "delta":
+            self.before = None if self.partials else self.combined_state()
+            self.spans_until_ns = max(self.spans_until_ns, self.spans.until_ns)
+            self.spans = InnerSpans(self.function, self.span_s)
+        super().change_input()
 
     def rewind(self, wall_ns: int) -> None:
         """Accept inner spans whose times repeat earlier ones, because the clock was set back to `wall_ns`."""

@@ -18,7 +18,7 @@ from gateway.core.history import Moment
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.pipeline.flow.calculated.counters import Count
-from gateway.pipeline.flow.calculated.virtual_plan import StateKey
+from gateway.pipeline.flow.calculated.virtual_plan import StateKey, complete_origin
 from gateway.pipeline.windows.packed_tags import unpacked
 from gateway.pipeline.windows.plan import WindowGroup
 
@@ -56,17 +56,17 @@ class SavedTag(msgspec.Struct, frozen=True, array_like=True):
     told: SpanResult | None
     basis: str = ""  # this and the following are as in `StateKey`
     units: tuple[str, ...] = ()
-    scaling: str = ""
+    origin: str = ""
 
     @property
     def key(self) -> StateKey:
         """The key of the tag at the time of saving."""
-        return StateKey(self.tag, self.text, self.basis, self.units, self.scaling)
+        return StateKey(self.tag, self.text, self.basis, self.units, self.origin)
 
     def with_key(self, key: StateKey) -> SavedTag:
         """Return the state as it is stored for a tag."""
         return msgspec.structs.replace(
-            self, tag=key.identity, text=key.signature, basis=key.basis, units=key.units, scaling=key.scaling
+            self, tag=key.identity, text=key.signature, basis=key.basis, units=key.units, origin=key.origin
         )
 
 
@@ -106,7 +106,7 @@ class Names(msgspec.Struct, frozen=True, array_like=True):
     functions: Sequence[str]
     bases: Sequence[str] = ()
     units: Sequence[tuple[str, ...]] = ()
-    scalings: Sequence[str] = ()
+    origins: Sequence[str] = ()
 
 
 class SavedPackedGroup(msgspec.Struct, frozen=True, array_like=True):
@@ -118,22 +118,23 @@ class SavedPackedGroup(msgspec.Struct, frozen=True, array_like=True):
     befores: bytes  # this and `states` are as `RunningTags.packed_states` returns them
     states: bytes
     told: GroupResult | None
+    place: str = ""  # as in `WindowGroup`
 
     def each(self, names: Names) -> Iterator[SavedTag]:
         """Yield the unpacked state of each tag."""
         states = unpacked(self.befores, self.states, names.functions)
         results = repeat(None) if self.told is None else self.told.each()
-        for tag, text, state, result, basis, units, scaling in zip(
+        for tag, text, state, result, basis, units, origin in zip(
             names.tags,
             names.texts,
             states,
             results,
             names.bases or repeat(""),
             names.units or repeat(()),
-            names.scalings or repeat(""),
+            [complete_origin(origin, self.place) for origin in names.origins] or repeat(""),
             strict=False,
         ):
-            yield SavedTag(tag, text, self.start_ns, self.until_ns, -1, state, result, basis, units, scaling)
+            yield SavedTag(tag, text, self.start_ns, self.until_ns, -1, state, result, basis, units, origin)
 
 
 class SavedMeter(msgspec.Struct, frozen=True, array_like=True):
@@ -159,14 +160,14 @@ def read_meters(counts: Iterable[Count]) -> Iterator[list[SavedMeter]]:
 
 def names_record(number: int, group: WindowGroup) -> Count:
     """Return the record for a set of names. Store it once, before the groups that refer to it by `number`."""
-    keys = group.state_keys()
+    keys = group.shared_keys()
     names = Names(
         [key.identity for key in keys],
         [key.signature for key in keys],
         [tag.function for tag in group.tags],
         [key.basis for key in keys],
         [key.units for key in keys],
-        [key.scaling for key in keys],
+        [key.origin for key in keys],
     )
     return Count(str(number), NAMES, _compress(msgspec.msgpack.encode(names)))
 

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, Times
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S
-from gateway.core.point import Layout, Value, ValueType
+from gateway.core.point import Layout, Point, Value, ValueType, with_device
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, STALE, UNCERTAIN, Quality, of_value, worst
 from gateway.pipeline.journal.span_summary import is_outage
 from gateway.pipeline.windows.folding import Row, fold, fold_cells, pack_values
@@ -131,6 +131,11 @@ class Source:
         if old._outages is not None:
             self._outages = self._outages or Outages()
             self._outages.adopt(old._outages, columns)
+
+    def used_points(self) -> list[Point]:
+        """Return the points that window tags use."""
+        points, device = self.layout.declared_points, self.layout.device
+        return [with_device(points[column], device) for column in self._used]
 
     def has_current_value(self, column: int) -> bool:
         """Return whether the rows have the current value of a column. Unused columns miss their events."""

@@ -33,10 +33,11 @@ gateway: {name: gw1, time_zone: UTC}
 links: {plc: {driver: modbus, host: 127.0.0.1}%s}
 devices:
 """
+ENERGY = 'at: "hr:2", type: uint32'
 _READ = [
     'load: {at: "hr:0", type: uint16}',
     'peak: {at: "hr:1", type: uint16}',
-    'energy: {at: "hr:2", type: uint32}',
+    "energy: {%s}",
     'running: {at: "di:0"}',
 ]
 
@@ -56,16 +57,19 @@ class SpanSite:
         self._records: list[Any] = []
         self.alarm_changes: list[tuple[float, Any]] = []
         self.step_ns = 0  # by which the wall clock has been set
+        self.energy_keys = dict.fromkeys(METERS, ENERGY)  # this and `stations` apply to the next edit
+        self.stations = {meter: unit for unit, meter in enumerate(METERS, 1)}
         self._compile(tags)
         self.start(0)
 
     def _compile(self, tags: dict[str, str], **options: Any) -> None:
-        devices = defaultdict(list, {meter: list(_READ) for meter in METERS})
+        devices = defaultdict(list, {meter: [", ".join(_READ) % self.energy_keys[meter]] for meter in METERS})
         for name, keys in tags.items():
             device, tag = name.split("/")
             devices[device].append(f"{tag}: {{{keys}}}")
         text = _HEAD % (", s7: {driver: s7, host: 127.0.0.1}" if "s7" in devices else "")  # it has arrays
-        for unit, (device, lines) in enumerate(devices.items(), 1):
+        for device, lines in devices.items():
+            unit = self.stations.get(device)
             link = (
                 f"link: plc, unit: {unit}, " if device in METERS else "link: s7, " if device == "s7" else ""
             )
@@ -118,6 +122,11 @@ class SpanSite:
 
     def restart(self, off_s: float = 0) -> None:
         self.start(self.now_s + off_s, self.saved(), [alarm.state for alarm in self.alarms.all()])
+
+    def edit_while_stopped(self, tags: dict[str, str]) -> None:
+        saved = self.saved()
+        self._compile(tags)
+        self.start(self.now_s, saved)
 
     def reload(self, tags: dict[str, str]) -> None:
         self._compile(tags, layouts_known=self.compiled.layouts)

@@ -69,6 +69,6 @@ def test_saving_does_not_unpack_and_stores_the_same_state(tmp_path: Path) -> Non
     assert len(restored) == len(TAGS)
     for saved in group.states_to_save(monotonic_ns):  # each state individually
         assert msgspec.json.encode(
-            msgspec.structs.replace(restored[saved.tag], basis="", units=(), scaling="")
+            msgspec.structs.replace(restored[saved.tag], basis="", units=(), origin="")
         ) == msgspec.json.encode(saved)
         assert saved.told is not None

@@ -12,6 +12,7 @@ from statistics import mean
 import pytest
 
 from gateway.core.batch import Cause
+from gateway.core.quality import PARTIAL
 from tests.pipeline.windows.span_rig import METERS, SpanSite
 
 pytestmark = pytest.mark.slow
@@ -239,3 +240,87 @@ def test_figures_agree_with_the_complete_series(tmp_path: Path, seed: int) -> No
             total += result.value
             assert final["x/total"][start].value == pytest.approx(total)
     assert {(state.name, state.is_active) for _, state in site.alarm_changes} == {("x/still:state", True)}
+
+
+class EditedMeter:
+    """The meter `a`, whose configuration is edited three times, and what may be counted in each second."""
+
+    EDITS = ("scale", "address", "type", "station", "unrelated")
+
+    def __init__(self, seed: int) -> None:
+        self.random = rng = random.Random(seed)
+        times = [start + rng.choice([0, 1, 5, 9]) for start in (20, 50, 60)]
+        self.edits = {at: self.EDITS[(seed + index) % len(self.EDITS)] for index, at in enumerate(times)}
+        self.gaps = {at + second for at in times for second in range(*rng.choice([(0, 0), (0, 0), (-2, 13)]))}
+        self.steps: dict[int, int] = {}
+        self.omitted: set[int] = set()  # the times of the first readings of a changed input
+
+    def _edit(self, site: SpanSite, second: int) -> None:
+        edit, keys = self.edits[second], site.energy_keys["a"]
+        site.stations["a"] += 10 * (edit == "station")
+        site.energy_keys["a"] = {
+            "scale": keys + ", scale: 10",
+            "address": keys.replace("hr:2", "hr:12"),
+            "type": keys.replace("uint32", "int32"),
+            "station": keys,
+            "unrelated": keys + ", description: Main, invalid: [7], unit: kWh",
+        }[edit]
+
+    def play(self, site: SpanSite, apply) -> None:
+        reading, previous = 50_000, None
+        for second in range(111):
+            if second in self.edits:
+                self._edit(site, second)
+                apply()
+                site.wait_until(second)
+                if self.edits[second] != "unrelated":
+                    reading, previous = int(reading * self.random.choice([0.3, 0.95, 1, 1.2, 3])), None
+            reading += self.random.choice([0, 5, 20])
+            site.read("a", None if second in self.gaps else {"energy": reading})
+            site.read("b", {"energy": 1000 + second, "running": second < 105})
+            if second not in self.gaps:
+                if previous is None:
+                    self.omitted.add(second)
+                else:
+                    self.steps[second] = reading - previous
+                previous = reading
+            site.wait_until(second + 1)
+
+    def used(self, start: float, end: float) -> int:
+        return sum(step for at, step in self.steps.items() if start <= at < end)
+
+
+@pytest.mark.parametrize("is_stopped", [False, True], ids=["reload", "stop"])
+@pytest.mark.parametrize("seed", range(10))
+def test_only_the_step_to_a_changed_input_is_left_out(tmp_path: Path, seed: int, is_stopped: bool) -> None:
+    tags = {
+        "a/span": f"expr: delta(energy), every: {SPAN}s",
+        "x/late": f"expr: delta(a/energy), every: {SPAN}s, late: 1m",
+        "x/argument": f"expr: delta(a/energy + 5), every: {SPAN}s",
+        "x/shifted": "expr: a/energy + 5",
+        "y/indirect": f"expr: delta(x/shifted), every: {SPAN}s",
+        "x/other": f"expr: delta(b/energy), every: {SPAN}s",
+        "a/day": "expr: delta(energy), every: day, so_far: true",
+        "x/batch": "expr: delta(a/energy), while: b/running",
+        "x/sliding": "expr: delta(a/energy), over: 20s",
+        "x/total": "expr: prev + a/energy - prev(a/energy), start: 0",
+        "x/of-spans": "expr: prev + a/span, start: 0",
+    }
+    model, site = EditedMeter(seed), SpanSite(tmp_path, tags)
+    model.play(site, lambda: (site.edit_while_stopped if is_stopped else site.reload)(tags))
+    for name in ("a/span", "x/late", "x/argument", "y/indirect"):
+        spans = {int(start): outcome for start, *outcome in site.series(name)}
+        for start in range(SPAN, 110, SPAN):
+            value, quality = spans[start]
+            assert (value or 0) == model.used(start, start + SPAN), (name, start)
+            if model.omitted.intersection(range(start, start + SPAN)):
+                assert quality & PARTIAL, (name, start)
+            elif not (is_stopped or model.gaps.intersection(range(start - 1, start + SPAN))):
+                assert not quality, (name, start)
+    assert {value for start, value, _ in site.series("x/other") if start} == {SPAN}
+    assert site.current("a/day")[0] == site.current("x/of-spans")[0] == model.used(0, 110)
+    assert site.current("x/batch")[0] == model.used(0, 105)
+    is_right = operator.le if is_stopped else operator.eq  # `over` and `prev(tag)` are not saved
+    for end, value, _ in site.series("x/sliding"):
+        assert is_right(abs(value or 0), model.used(end - 20, end)), end
+    assert is_right(abs(site.current("x/total")[0]), model.used(0, 111))

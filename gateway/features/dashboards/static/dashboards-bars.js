@@ -25,9 +25,9 @@ function describe(bar, amount, until) {
   const hours = (Date.parse(end) - Date.parse(bar.from)) / 3600000;
   const length = bar.from.slice(19) === end.slice(19) ? "" : ` (${Number(hours.toFixed(1))} h: the clocks changed)`;
   const period = `${dayOf(bar.from)} ${clockOf(bar.from)} to ${dayOf(end) === dayOf(bar.from) ? "" : `${dayOf(end)} `}${clockOf(end)}${length}`;
-  if (bar.is_redefined) return `${period}: no total, the tag's address or scaling changed`;
   if (bar.value === null) return `${period}: no data`;
-  const reason = bar.good < 1 ? `values for ${Math.floor(bar.good * 1000) / 10 || "less than 0.1"} % of the time` : "a jump or an earlier gap in the values";
+  const gap = bar.good < 1 ? `values for ${Math.floor(bar.good * 1000) / 10 || "less than 0.1"} % of the time` : "a jump or an earlier gap in the values";
+  const reason = bar.is_redefined ? "the tag's address or scaling changed" : gap;
   return `${period}: ${amount}${until ? " so far" : ""}${stateOf(bar) === "estimate" ? `, an estimate (${reason})` : ""}`;
 }
 

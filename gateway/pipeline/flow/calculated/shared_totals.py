@@ -19,6 +19,7 @@ class Total(msgspec.Struct, frozen=True, array_like=True):
     inputs: tuple[Any, ...] | None = None
     age_ns: int | None = None
     source_ns: int | None = None
+    origin: str = ""  # as in `StateKey`; the partner may still have another configuration
 
 
 def total_of(tag: CalculatedTag, value: float | str, now_ns: int) -> Total:
@@ -28,8 +29,17 @@ def total_of(tag: CalculatedTag, value: float | str, now_ns: int) -> Total:
         return Total(count)
     sample = memory.sample
     return Total(
-        count, not memory.is_interrupted, sample.values, now_ns - sample.monotonic_ns, sample.source_ns
+        count,
+        not memory.is_interrupted,
+        sample.values,
+        now_ns - sample.monotonic_ns,
+        sample.source_ns,
+        _origin(tag),
     )
+
+
+def _origin(tag: CalculatedTag) -> str:
+    return "" if tag.point.key is None else tag.point.key.origin
 
 
 def adopt_total(tag: CalculatedTag, total: Total, now: UpdateContext) -> bool:
@@ -43,7 +53,11 @@ def adopt_total(tag: CalculatedTag, total: Total, now: UpdateContext) -> bool:
             memory.sample = msgspec.structs.replace(
                 memory.sample, monotonic_ns=now.monotonic_ns - total.age_ns, source_ns=total.source_ns
             )
-    elif total.inputs is not None and len(total.inputs) == len(tag.slots):
+    elif (
+        total.inputs is not None
+        and len(total.inputs) == len(tag.slots)
+        and total.origin in {"", _origin(tag)}
+    ):
         # With this gateway's older `prev(tag)`, the rise of a counter since then would be added twice.
         sample = Sample(total.inputs, total.source_ns, now.received_ns, now.monotonic_ns, is_held=False)
         tag.memory = Memory(tag.point, value, sample)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
@@ -18,6 +18,12 @@ if TYPE_CHECKING:  # a site without calculated tags does not load them
 
 Source: TypeAlias = Layout | str
 """A trigger of calculated tags: a batch of a layout, or the name of a scan class."""
+AT_PLACE: Final = "@"  # separates the settings in an origin from its place; see `InputOrigins`
+
+
+def complete_origin(origin: str, place: str) -> str:
+    """Add a device's place to an origin that omits it, so that the devices of a template can share it."""
+    return origin + place if origin.endswith(AT_PLACE) else origin
 
 
 class StateKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -27,7 +33,15 @@ class StateKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
     signature: str  # the calculation, with the identities of its inputs
     basis: str = ""  # digest of the calculation, with the addresses of its inputs
     units: tuple[str, ...] = ()  # of the inputs
-    scaling: str = ""  # of a time window: digest of the settings that determine the numbers of its inputs
+    origin: str = ""  # of a time window's input, or of each `prev(tag)`
+
+    def at_place(self, place: str) -> StateKey:
+        """Return a template's key for one device."""
+        return msgspec.structs.replace(self, origin=complete_origin(self.origin, place))
+
+    def is_input_changed(self, old: StateKey) -> bool:
+        """Return whether an input is known to have another origin. Releases up to 0.3.0 stored none."""
+        return AT_PLACE in old.origin and old.origin != self.origin
 
     def is_same_calculation(self, signature: str, basis: str) -> bool:
         """Return whether stored state comes from this calculation, although inputs may have been renamed."""
@@ -45,9 +59,9 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     start: Value = None  # initial value of `prev`
     sources: frozenset[Source]
     key: StateKey | None = None  # set if it is stateful
-    # if it is stateful: identity and unit of each input, and the origin of each `prev(tag)`
+    # if it is stateful: the identity of each input, with its unit, or for `prev(tag)` its origin
     input_keys: tuple[tuple[str, str, str], ...] = ()
-    origin: str = ""  # if a `prev(tag)` depends on it: digest of the field points and settings behind it
+    origin: str = ""  # see `InputOrigins`; empty if it is stateful or has a `grid`
     grid: SpanGrid | None = None  # set if it is calculated once for each span
     spans_kept: int = 0  # how many of those spans can still be corrected
 
@@ -57,7 +71,8 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
         key, shown = self.key, self.shown
         if key is None:
             return shown.point.name, shown.expression.source, self.origin
-        return key.identity, key.signature, key.units, shown.point.unit
+        units = () if key.origin and self.detector is None else key.units  # `input_keys` decide instead
+        return key.identity, key.signature, units, shown.point.unit
 
     @property
     def is_total(self) -> bool:

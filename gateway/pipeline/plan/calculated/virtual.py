@@ -22,6 +22,7 @@ from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.flow.calculated.redundant import RedundancyRule, redundancy_rule
 from gateway.pipeline.flow.calculated.virtual_plan import Source, StateKey, VirtualPlan, VirtualPoint
 from gateway.pipeline.flow.expressions import TagExpression
+from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.calculated.signatures import Signatures, digest
 from gateway.pipeline.translate.expressions.expression import DETECTORS, KIND_OF, ExpressionError, Kind
 from gateway.pipeline.translate.expressions.expression_tags import Calculation, compile_over_tags
@@ -66,7 +67,7 @@ def compile_virtual(
     sources: dict[str, frozenset[Source]] = {}
     points: list[VirtualPoint] = []
     signatures = Signatures(FieldPoints(site))
-    origins = _origins(compiled_tags, order, signatures)
+    origins = InputOrigins(signatures.points)
     window_grids = {group.layout: (group.grid, group.spans_kept) for group in windows}
     grids = {name: window_grids.get(layout, (None, 0)) for name, layout in layout_of.items()}
     for name in order:
@@ -87,8 +88,8 @@ def compile_virtual(
             if len(set(input_grids)) == 1:
                 point = msgspec.structs.replace(point, grid=input_grids[0], spans_kept=max(kept))
         grids[name] = point.grid, point.spans_kept
-        if name in origins:
-            point = msgspec.structs.replace(point, origin=origins[name])
+        if point.grid is None and not point.is_stateful:
+            point = msgspec.structs.replace(point, origin=origins.of(name))
         points.append(_with_key(point, signatures, origins) if point.is_stateful else point)
     used = {
         source for tag_sources in sources.values() for source in tag_sources if isinstance(source, Layout)
@@ -294,40 +295,15 @@ def _point(
     )
 
 
-def _origins(
-    compiled_tags: Mapping[str, _CompiledTag], order: Sequence[str], signatures: Signatures
-) -> dict[str, str]:
-    """Return a digest of the field points and settings behind each tag on which a `prev(tag)` depends."""
-    needed = set[str]()
-    for name in reversed(order):
-        needed.update(
-            [i.tag for i in compiled_tags[name].calculation.inputs if i.is_before or name in needed]
-        )
-    if not needed:
-        return {}
-    from gateway.pipeline.plan.calculated.window_identity import (
-        Definitions,  # lazy import: it loads the window plan
-    )
-
-    definitions, origins = Definitions(signatures.points), dict[str, str]()
-    for name in (*needed.difference(order), *filter(needed.__contains__, order)):
-        if name in compiled_tags:
-            behind = sorted([origins[i.tag] for i in compiled_tags[name].calculation.inputs])
-        else:
-            place = signatures.points.of(name)
-            behind = [] if place is None else [place.link.address, place.station, place.address]
-        spec = signatures.points.tag(name)
-        origins[name] = digest(repr((behind, None if spec is None else definitions.for_point(spec.point))))
-    return origins
-
-
-def _with_key(point: VirtualPoint, signatures: Signatures, origins: Mapping[str, str]) -> VirtualPoint:
+def _with_key(point: VirtualPoint, signatures: Signatures, origins: InputOrigins) -> VirtualPoint:
     """Add what identifies the state of a tag. The signature's text is a stored format."""
     points, device = signatures.points, point.shown.point.device.removeprefix(INTERNAL_PREFIX)
     source = point.shown.expression.source
     signature = signatures.of(source, device)
     inputs = [
-        (points.identity(i.tag), tag.point.unit, origins[i.tag] if i.is_before else "")
+        (points.identity(i.tag), "", origins.of(i.tag))
+        if i.is_before
+        else (points.identity(i.tag), tag.point.unit, "")
         for i in point.inputs
         if (tag := points.tag(i.tag))
     ]
@@ -337,7 +313,8 @@ def _with_key(point: VirtualPoint, signatures: Signatures, origins: Mapping[str,
         learned = f", learned in {point.detector.learn_s:g} s of "
         text += learned + " ".join([identity for identity, _, _ in inputs])
         basis += learned + " ".join([signatures.of(i.tag, device).by_address for i in point.inputs])
-    key = StateKey(points.identity(point.shown.point.name), text, digest(basis), signature.units)
+    compared = " ".join([origin for _, _, origin in inputs if origin])
+    key = StateKey(points.identity(point.shown.point.name), text, digest(basis), signature.units, compared)
     return msgspec.structs.replace(point, key=key, input_keys=tuple(inputs))
 
 

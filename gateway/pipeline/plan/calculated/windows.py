@@ -22,6 +22,7 @@ from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.expressions import TagExpression
 from gateway.pipeline.flow.image import stale_after_ns
+from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.calculated.signatures import Signatures
 from gateway.pipeline.plan.calculated.summed_meters import summed_meters
 from gateway.pipeline.plan.calculated.window_groups import (
@@ -30,7 +31,7 @@ from gateway.pipeline.plan.calculated.window_groups import (
     span_settings,
     window_model,
 )
-from gateway.pipeline.plan.calculated.window_identity import Definitions, WindowKeys
+from gateway.pipeline.plan.calculated.window_identity import WindowKeys
 from gateway.pipeline.plan.calculated.window_order import WindowOrder
 from gateway.pipeline.plan.history_rule import journaled_columns, recorded_each_scan
 from gateway.pipeline.windows.plan import READING_FUNCTIONS, ValuePosition, WindowGroup, WindowPlan, WindowTag
@@ -83,6 +84,7 @@ def compile_windows(
                     late_ns=group.key.late_ns or 0,
                     description=_describe_window(group.key),
                     owner=points.identity(group.key.device),
+                    place=keys.origins.place(group.key.device),
                     keys=keys.of(group.key.device, group.alike.specs, resolved.tags),
                 )
             )
@@ -116,7 +118,7 @@ def compile_windows(
         counted=counted,
         recorded_each_scan=recorded_each_scan(site, counted),
         derived=derived_sources(groups, virtual, layout_index),
-        definition=Definitions(points).for_point,
+        origin=InputOrigins(points).of_point,
         identity=points.identity,
         zone=load_zone(site.time_zone),
     )

@@ -20,6 +20,9 @@ _OWNERLESS: Final = (
     f"Their state is kept for {KEEP_DAYS} days. After a rename, add `uid: OLD-NAME`.",
 )
 _RESTARTED: Final = ("These {} start again, because their calculation or the unit of an input changes.", "")
+_STEP_LEFT_OUT: Final = (
+    "An input of these tags changes. The step between its last old reading and its first new one is left out."
+)
 _MISCOUNTED: Final = (
     "These {} continue with the same expression, although a unit changes.",
     "Check that the expression gives the unit of the total. Changing the expression restarts it at `start`.",
@@ -30,6 +33,7 @@ class _Group(msgspec.Struct, frozen=True, array_like=True):
     subject: str
     keys: dict[str, StateKey]  # by tag name
     devices: dict[str, str]  # the devices that have these tags: identity by name
+    places: dict[str, str] = {}  # as in `WindowGroup`, by device name
 
 
 class CalculationFacts(msgspec.Struct, frozen=True):
@@ -40,7 +44,10 @@ class CalculationFacts(msgspec.Struct, frozen=True):
     def by_identity(self) -> dict[tuple[str, str, str], tuple[str, StateKey]]:
         """Return the name and key of each tag, by subject and the identities of device and tag."""
         return {
-            (group.subject, owner, key.identity): (f"{device}/{tag}", key)
+            (group.subject, owner, key.identity): (
+                f"{device}/{tag}",
+                key.at_place(group.places.get(device, "")),
+            )
             for group in self.groups
             for device, owner in group.devices.items()
             for tag, key in group.keys.items()
@@ -55,6 +62,7 @@ def calculation_facts(compiled: Compiled) -> CalculationFacts | None:
         if key not in shared:
             shared[key] = _Group("open windows", dict(zip(group.layout.index, group.keys, strict=True)), {})
         shared[key].devices[group.layout.device] = group.identity
+        shared[key].places[group.layout.device] = group.place
     for virtual in compiled.virtual.points:
         point, subject = virtual.shown.point, _TOTALS if virtual.detector is None else "detectors"
         if virtual.key is not None and virtual.is_saved and not point.device.startswith(INTERNAL_PREFIX):
@@ -66,7 +74,7 @@ def calculation_facts(compiled: Compiled) -> CalculationFacts | None:
 
 
 def calculation_consequences(change: Change) -> Iterator[Consequence]:
-    """Yield the state that loses its tag, starts again or changes its unit."""
+    """Yield the state that loses its tag, starts again, changes its unit or leaves out a step."""
     old, new = change.old(CalculationFacts), change.new(CalculationFacts) or CalculationFacts([])
     if old is None:
         return
@@ -74,6 +82,7 @@ def calculation_consequences(change: Change) -> Iterator[Consequence]:
     changed = CalculationFacts([group for group in old.groups if group.subject == _TOTALS or not is_same])
     remaining = new.by_identity() if changed.groups else {}
     items: dict[tuple[str, tuple[str, str]], list[str]] = {}
+    counters: list[str] = []
     for identity, (old_name, old_key) in changed.by_identity().items():
         subject = identity[0]
         if identity not in remaining:
@@ -86,6 +95,12 @@ def calculation_consequences(change: Change) -> Iterator[Consequence]:
             items.setdefault((subject, _RESTARTED), []).append(name)
         elif subject == _TOTALS and (units := [*units, *_own_unit_change(change, old_name, name)]):
             items.setdefault((subject, _MISCOUNTED), []).append(f"{name}: {', '.join(units)}")
+        elif key.is_input_changed(old_key) and (subject == _TOTALS or key.signature.startswith("delta")):
+            counters.append(name)
+    if counters:
+        yield Consequence(
+            subject="counters", impact=Impact.NOTE, summary=_STEP_LEFT_OUT, items=tuple(counters)
+        )
     for (subject, (summary, remedy)), names in items.items():
         yield Consequence(
             subject=subject,

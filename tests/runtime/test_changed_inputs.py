@@ -1,0 +1,166 @@
+"""Windows, totals and the history of a whole gateway agree on what a meter counted when its input changes."""
+
+import asyncio
+import re
+from pathlib import Path
+
+import pytest
+
+from gateway.change.packed import unpack
+from gateway.config.load import load
+from gateway.core.changes.change_plan import Change
+from gateway.pipeline.plan.changes.calculation_changes import calculation_consequences
+from gateway.pipeline.plan.changes.change_facts import describe
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+from tests.runtime.history_plant import KEEP, A, Plc, device, play, text
+from tests.simulation.gateway.network import HOST
+
+pytestmark = [pytest.mark.slow, pytest.mark.integration]
+
+MANUAL = (Path(__file__).parents[2] / "docs/connect/windows.md").read_text()
+FIGURES = ("year", "sliding", "summed", "total")
+
+
+def devices(name="energy", port=5030, *, enabled=True, **keys):
+    tags = {
+        name: A | keys,
+        "both": {"expr": f"{name} + idle/a"},
+        "year": {"expr": f"delta({name})", "every": "year", "so_far": True},
+        "sliding": {"expr": f"delta({name})", "over": "5m"},
+        "summed": {"expr": "delta(both)", "every": "year", "so_far": True},
+        "total": {"expr": f"prev + {name} - prev({name})", "start": 0},
+    }
+    return {"idle": device(a=A), "meter": device(**tags) | {"host": f"127.0.0.1:{port}", "enabled": enabled}}
+
+
+class Meter:
+    """A counter that responds on two ports."""
+
+    reading = 12_000
+
+    async def start(self):
+        meter = self
+
+        class Connection(Plc):
+            def data_received(self, data):
+                self.transport.write(data[:4] + bytes([0, 5, data[6], 3, 2]) + meter.reading.to_bytes(2))
+
+        for port in (5030, 5031):
+            await asyncio.get_running_loop().create_server(Connection, HOST, port)
+        return self
+
+    async def count(self, amount):
+        self.reading += amount
+        await asyncio.sleep(12)
+
+
+def figures(plant):
+    return {name: plant.gateway._core.read("meter", name).value for name in FIGURES}
+
+
+async def recorded(plant, name="energy"):
+    rows = await plant.rows(f"tag=meter/{name}&from=-5m&every=1h&with=delta")
+    return sum(row["more"]["delta"] or 0 for row in rows)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(("change", "used"), [({"scale": 10}, 37), ({"port": 5031}, 10)])
+def test_all_figures_leave_out_the_same_step(tmp_path, change, used, restarts):
+    async def story(plant):
+        meter = await Meter().start()
+        await plant.use(**devices())
+        await meter.count(7)
+        await plant.use(**devices(enabled="scale" in change))
+        meter.reading += 0 if "scale" in change else 20_000
+        await plant.use(**devices(**change))
+        await meter.count(3)
+        assert figures(plant) == dict.fromkeys(FIGURES, used)
+        assert await recorded(plant) == await recorded(plant, "both") == used
+
+    play(tmp_path, story, restarts=restarts)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_corrected_unit_adds_nothing_to_what_the_history_converts(tmp_path, restarts):
+    async def story(plant):
+        meter = await Meter().start()
+        await plant.use(**devices())
+        await meter.count(7)
+        await plant.use(**devices(unit="kW"))
+        await meter.count(3)
+        counted = [figures(plant)["year"], figures(plant)["sliding"], await recorded(plant)]
+        assert counted == pytest.approx([3.007] * 3)
+
+    play(tmp_path, story, restarts=restarts)
+
+
+@pytest.mark.parametrize("history", [KEEP, None], ids=["history", "only published"])
+def test_a_backfill_after_a_crash_leaves_out_the_step(tmp_path, history):
+    def site(**change):
+        uplinks = '"uplinks": {"cloud": {"kind": "mqtt", "url": "mqtt://127.0.0.1:1883"}}'
+        publish = '"publish": [{"uplink": "cloud", "topic": "{device}/{tag}"}]'
+        return f"{text(history, **devices(**change))[:-1]}, {uplinks}, {publish}}}"
+
+    async def story(plant):
+        meter = await Meter().start()
+        plant.configure(site())
+        assert not await plant.start()
+        await asyncio.sleep(65)  # the spans are saved
+        await meter.count(7)
+        await plant.kill()
+        plant.configure(site(scale=10))
+        await asyncio.sleep(3)
+        assert not await plant.start()
+        await asyncio.sleep(5)
+        await meter.count(3)
+        assert [figures(plant)[name] for name in ("year", "sliding", "summed")] == [37] * 3
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("keys", [{}, {"uid": "energy"}], ids=["by hand", "uid"])
+def test_a_rename_is_not_a_change(tmp_path, keys):
+    async def story(plant):
+        meter = await Meter().start()
+        await plant.use(**devices())
+        assert await plant.stop() == 0
+        await meter.count(7)
+        await plant.use(**devices("renamed", description="Main meter", **keys))
+        await meter.count(3)
+        assert figures(plant)["year"] == figures(plant)["summed"] == await recorded(plant, "both") == 10
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_procedure_for_a_used_meter_at_the_same_address(tmp_path, restarts):
+    offset = int(re.search(r"`scale: {factor: 1, offset: (-\d+)}`", MANUAL)[1])
+
+    async def story(plant):
+        meter = await Meter().start()
+        await plant.use(**devices())
+        await meter.count(7)
+        await plant.use(**devices(enabled=False))
+        meter.reading = 50_400  # the offset is not exact
+        await plant.use(**devices(scale={"factor": 1, "offset": offset}))
+        await meter.count(3)
+        await plant.use(**devices())
+        await meter.count(1)
+        assert figures(plant) == dict.fromkeys(FIGURES, 11)
+        assert await recorded(plant) == 11
+
+    play(tmp_path, story, restarts=restarts)
+
+
+def test_the_plan_names_the_tags_that_leave_out_a_step(tmp_path):
+    def description(**change):
+        (tmp_path / "gateway.yaml").write_text(text(**devices(**change)))
+        return unpack(describe(compile_site(load(tmp_path, kinds()))))
+
+    old = description()
+    for change in ({"scale": 10}, {"port": 5031}, {"at": "hr:4"}, {"type": "int16"}):
+        [entry] = calculation_consequences(Change(old, description(**change)))
+        assert (entry.subject, set(entry.items)) == ("counters", {f"meter/{name}" for name in FIGURES})
+    for change in ({"name": "renamed"}, {"deadband": 5}, {"enabled": False}):
+        assert not list(calculation_consequences(Change(old, description(**change))))
