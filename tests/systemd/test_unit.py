@@ -146,3 +146,8 @@ def test_only_the_installer_enrolment_and_reset_may_write_releases() -> None:
     writers = sorted(unit.name for unit in SYSTEMD.glob("*.service") if writes.search(unit.read_text()))
     assert writers == [f"edge-gateway-{name}.service" for name in ("enrol", "installer", "reset")]
     assert "\nPrivateNetwork=yes\n" in (SYSTEMD / writers[1]).read_text()
+
+
+def test_no_unit_needs_a_writable_disk_for_its_devices() -> None:
+    """systemd 252 prepares a private /dev in /tmp."""
+    assert [unit.name for unit in SYSTEMD.glob("*.service") if "PrivateDevices=" in unit.read_text()] == []
