@@ -36,6 +36,7 @@ from gateway.core.errors import GatewayError, RemoteProtocolError
 _log = logging.getLogger("gateway.link")
 
 RECONNECT_DELAY_S: Final = 1.0
+GATEWAY_START_S: Final = 60.0  # the gateway may open its socket this long after this program has started
 RESPONSE_TIMEOUT_S: Final = 60.0
 BACKUP_TIMEOUT_S: Final = 1800.0  # time for the gateway to read a backup of several gigabytes
 NOTES_MAX: Final = 1000  # maximum audit entries that are queued while the gateway is unavailable
@@ -88,6 +89,7 @@ class GatewayLink(asyncio.Protocol):
         self._state: ConsoleState | StorageState | None = None
         self._notes: Final[deque[AccessEvent]] = deque(maxlen=NOTES_MAX)
         self.reason = "this program has just started"  # why the gateway is not connected
+        self._logged_reason = ""
 
     @property
     def is_up(self) -> bool:
@@ -107,13 +109,17 @@ class GatewayLink(asyncio.Protocol):
     async def run(self) -> None:
         """Connect to the gateway and keep reconnecting, until cancelled."""
         loop = asyncio.get_running_loop()
+        expected_s = loop.time() + GATEWAY_START_S
         while True:
             self._closed.clear()
             try:
                 with socket_address(self._path) as address:
                     await loop.create_unix_connection(lambda: self, address)
             except OSError as error:
-                self._set_reason(f"{self._path}: {error.strerror or error}")
+                self.reason = f"{self._path}: {error.strerror or error}"
+                is_absent = isinstance(error, FileNotFoundError | ConnectionRefusedError)
+                if not is_absent or loop.time() >= expected_s:
+                    self._log_reason()
             else:
                 await self._closed.wait()
             await asyncio.sleep(RECONNECT_DELAY_S)
@@ -200,7 +206,8 @@ class GatewayLink(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         was_up, self._transport, self.welcome = self.is_up, None, None
-        self._set_reason("the gateway closed the connection" if exc is None else str(exc))
+        self.reason = "the gateway closed the connection" if exc is None else str(exc)
+        self._log_reason()
         for future in self._waiting.values():
             if not future.done():
                 future.set_exception(
@@ -239,6 +246,7 @@ class GatewayLink(asyncio.Protocol):
                     "restart both"
                 )
             self.welcome = message
+            self._logged_reason = ""
             self.connected.set()
             _log.info("connected to the gateway", extra={"gateway": message.gateway})
             if self._is_subscribed:
@@ -257,7 +265,7 @@ class GatewayLink(asyncio.Protocol):
         if self._transport is not None:
             self._transport.write(encode_frame(message))
 
-    def _set_reason(self, reason: str) -> None:
-        if reason != self.reason:
-            self.reason = reason
-            _log.warning("gateway unavailable", extra={"reason": reason})
+    def _log_reason(self) -> None:
+        if self.reason != self._logged_reason:
+            self._logged_reason = self.reason
+            _log.warning("gateway unavailable", extra={"reason": self.reason})
