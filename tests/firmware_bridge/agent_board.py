@@ -30,17 +30,30 @@ SOURCES = [
 ]
 POSIX = AGENT / "ports" / "posix"
 STRICT = ["-std=c11", "-Wall", "-Wextra", "-Werror", "-pedantic"]
+SANITISERS = ["-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
 KEY = "5f" * 32
 
 
 @cache
-def built() -> Path:
+def _build_folder() -> Path:
     folder = Path(mkdtemp(prefix="board"))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    program = folder / "board"
-    sources = [*SOURCES, POSIX / "port.c", POSIX / "board.c"]
-    checks = ["-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
-    subprocess.run([require("gcc"), *STRICT, *checks, "-o", program, *sources, "-lpthread"], check=True)
+    return folder
+
+
+@cache
+def object_file(source: Path) -> Path:
+    """Compile one of `SOURCES`, which are the same for all ports."""
+    target = _build_folder() / f"{source.stem}.o"
+    subprocess.run([require("gcc"), *STRICT, *SANITISERS, "-c", "-o", target, source], check=True)
+    return target
+
+
+@cache
+def built() -> Path:
+    program = _build_folder() / "board"
+    sources = [*map(object_file, SOURCES), POSIX / "port.c", POSIX / "board.c"]
+    subprocess.run([require("gcc"), *STRICT, *SANITISERS, "-o", program, *sources, "-lpthread"], check=True)
     return program
 
 

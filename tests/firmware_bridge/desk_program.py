@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from tests.firmware_bridge.agent_board import AGENT, SOURCES, STRICT
+from tests.firmware_bridge.agent_board import AGENT, SANITISERS, SOURCES, STRICT, object_file
 from tests.support.peers import require
 from tests.system.waiting import ROOT
 
@@ -16,7 +16,10 @@ def desk_program(folder: Path, name: str, *, without: str) -> Path:
     `without` is the source file that the program includes directly, to access its internals.
     """
     program = folder / name
-    sources = [DESK / f"{name}.c", DESK / "port.c", *(path for path in SOURCES if path.name != without)]
-    checks = ["-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all", f"-I{AGENT}"]
-    subprocess.run([require("gcc"), *STRICT, *checks, "-o", program, *sources], check=True)
+    sources = [
+        DESK / f"{name}.c",
+        DESK / "port.c",
+        *(object_file(path) for path in SOURCES if path.name != without),
+    ]
+    subprocess.run([require("gcc"), *STRICT, *SANITISERS, f"-I{AGENT}", "-o", program, *sources], check=True)
     return program

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.firmware_bridge.agent_board import AGENT, SOURCES, STRICT
+from tests.firmware_bridge.agent_board import AGENT, SANITISERS, SOURCES, STRICT, object_file
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
@@ -29,9 +29,8 @@ def test_port_compiles_and_runs_on_a_stand_in(system, tmp_path):
         headers,
         "-Wl,--wrap=open",
     ]
-    checks = ["-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
-    sources = [headers / "standin.c", *(AGENT / "ports" / system).glob("*.c"), *SOURCES]
+    sources = [headers / "standin.c", *(AGENT / "ports" / system).glob("*.c"), *map(object_file, SOURCES)]
     program = tmp_path / system
-    subprocess.run([require("gcc"), *STRICT, *options, *checks, "-o", program, *sources], check=True)
+    subprocess.run([require("gcc"), *STRICT, *options, *SANITISERS, "-o", program, *sources], check=True)
     done = subprocess.run([program], capture_output=True, text=True, timeout=scaled_timeout(20), check=False)
     assert not done.returncode, done.stderr

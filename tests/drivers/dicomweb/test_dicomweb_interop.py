@@ -105,7 +105,8 @@ def peak_bytes(site: WebSite) -> int:
 
 
 @pytest.mark.cold_start
-def test_large_object_passes_two_gateways_over_tls_in_constant_memory(tmp_path) -> None:
+@pytest.mark.parametrize("megabytes", [70, pytest.param(200, marks=pytest.mark.long)])
+def test_large_object_passes_two_gateways_over_tls_in_constant_memory(tmp_path, megabytes) -> None:
     authority = Authority(tmp_path, "ca")
     (cert, key), (client_cert, client_key) = authority.issue("archive"), authority.issue("edge")
     archive = WebSite(tmp_path / "archive", cert=str(cert), key_file=str(key), ca=str(authority.file))
@@ -114,7 +115,7 @@ def test_large_object_passes_two_gateways_over_tls_in_constant_memory(tmp_path) 
         "ca": str(authority.file), "cert": str(client_cert), "key_file": str(client_key),
     }  # fmt: skip
     edge = WebSite(tmp_path / "edge", documents={"destinations": {"pacs": destination}})
-    enlarge(IMAGE, large := tmp_path / "large.dcm", 200_000_000)
+    enlarge(IMAGE, large := tmp_path / "large.dcm", megabytes * 1_000_000)
     with archive.running(), edge.running():
         edge.store(image())
         until(archive.delivered, lambda: str(edge.queue("pacs")))
@@ -126,7 +127,7 @@ def test_large_object_passes_two_gateways_over_tls_in_constant_memory(tmp_path) 
         (url,) = values(edge.get("/instances?SOPInstanceUID=1.2.3.4").json(), "00081190")
         path = url.removeprefix(edge.url)
         assert len(edge.get(path, Accept="application/dicom").body) == large.stat().st_size
-        assert edge.get(f"{path}/frames/6000").parts()[0][1] == bytes(32_768)
+        assert edge.get(f"{path}/frames/{30 * megabytes}").parts()[0][1] == bytes(32_768)
         growth = [peak_bytes(site) - start for site, start in zip((edge, archive), before, strict=True)]
     assert max(growth) < 30_000_000
 

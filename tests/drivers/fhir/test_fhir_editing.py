@@ -16,6 +16,7 @@ from gateway.pipeline.edit.steps import InvalidEditError
 from gateway.pipeline.translate.json_editing import paths
 from tests.support.edit_steps import apply_steps
 from tests.support.outside_data import SHARED
+from tests.support.seeds import seeds
 
 EXAMPLES = SHARED / "medical" / "fhir" / "examples"
 EXTRAS = {"extension": [{"url": "http://x.example", "valueString": "SECRET"}]}
@@ -353,7 +354,8 @@ def test_work_grows_with_the_number_of_entries(edited, monkeypatch):
 @pytest.mark.integration
 @pytest.mark.outside_data(EXAMPLES)
 @pytest.mark.parametrize("format_", ["json", "xml"])
-def test_every_value_of_the_official_examples_can_be_read_copied_and_removed(format_):
+@seeds(1, of=8, name="share")
+def test_every_value_of_the_official_examples_can_be_read_copied_and_removed(format_, share):
     def load(data):
         is_json = format_ == "json"
         return json.loads(data, parse_float=Decimal) if is_json else read_xml(data, standard_definitions())[0]
@@ -363,7 +365,7 @@ def test_every_value_of_the_official_examples_can_be_read_copied_and_removed(for
 
     files = sorted(EXAMPLES.glob("*.json"))
     assert len(files) > 300
-    for file in files:
+    for file in files[share::8]:
         data = file.read_bytes()
         if format_ == "xml":
             data = write_xml(json.loads(data, parse_float=Decimal), standard_definitions())

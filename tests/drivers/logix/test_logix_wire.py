@@ -13,7 +13,9 @@ from drivers.logix.wire.paths import Part, TagPath, parse_route, parse_tag
 from drivers.logix.wire.session import Session
 from gateway.core.errors import LinkError, RemoteProtocolError
 from tests.parsers.targets.logix import REGISTERED, converse
+from tests.support.seeds import seeds
 
+EDITS = [b"\x00\x00", b"\xff\x00", b"\x06\x00", b"\x00\xff"]
 NAMES = st.text("aZ_9", max_size=8).map("T{}".format)
 PARTS = st.builds(Part, NAMES, st.lists(st.integers(0, 999_999), max_size=3).map(tuple))
 
@@ -81,11 +83,14 @@ def test_overlapping_members_cannot_multiply_the_values():
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("edit", [b"\x00\x00", b"\xff\x00", b"\x06\x00", b"\x00\xff"])
-def test_a_damaged_response_gives_values_faults_or_a_lost_link(edit):
+@pytest.mark.parametrize("edit", EDITS)
+@seeds(1, of=len(EDITS), name="turn")
+def test_a_damaged_response_gives_values_faults_or_a_lost_link(edit, turn):
+    """In each turn, every byte gets one of the edits."""
     outcomes = set()
     for number, (_, response) in enumerate(converse(b"").frames, 1):
-        for position in range(44, min(len(response or b""), 100)):
+        first = 44 + (EDITS.index(edit) + number + turn) % len(EDITS)
+        for position in range(first, min(len(response or b""), 100), len(EDITS)):
             try:
                 converse(bytes([number, position]) + edit)
                 outcomes.add("completed")

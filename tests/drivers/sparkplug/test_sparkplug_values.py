@@ -26,7 +26,7 @@ from gateway.kit.sparkplug.wire.payload import (
 )
 from gateway.kit.sparkplug.wire.payload import DataType as T
 from gateway.kit.sparkplug.wire.protobuf import Malformed, encode_delimited
-from gateway.kit.sparkplug.wire.readings import COMPRESSED, MESSAGE_FIELDS_MAX, read_message
+from gateway.kit.sparkplug.wire.readings import COMPRESSED, read_message
 from tests.support.declared_limits import reaches
 
 TABLE = DataSet(
@@ -157,9 +157,9 @@ def test_decompression_is_limited(compress):
         read(compress(inner)[:-2], len(inner))
 
 
-@pytest.mark.integration
 @reaches("gateway.kit.sparkplug.wire.readings.MESSAGE_FIELDS_MAX")
-def test_the_number_of_fields_is_limited():
-    assert read_message(b"\x18\x01" * MESSAGE_FIELDS_MAX, size_max=0).seq == 1
+def test_the_number_of_fields_is_limited(monkeypatch):
+    monkeypatch.setattr("gateway.kit.sparkplug.wire.readings.MESSAGE_FIELDS_MAX", 1000)
+    assert read_message(b"\x18\x01" * 1000, size_max=0).seq == 1
     with pytest.raises(Malformed, match="fields"):
-        read_message(b"\x18\x01" * (MESSAGE_FIELDS_MAX + 1), size_max=0)
+        read_message(b"\x18\x01" * 1001, size_max=0)

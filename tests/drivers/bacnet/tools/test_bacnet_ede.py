@@ -148,10 +148,12 @@ def test_other_files_are_rejected(file, text, message):
 
 @pytest.mark.integration
 @reaches("drivers.bacnet.tools.ede.ROWS_MAX")
-def test_the_number_of_rows_is_limited(file):
-    rows = HEADING + "".join(f"k;1;same;0;{n}\n" for n in range(ROWS_MAX - 1))
-    assert read_ede(rows.encode(), file).tag_count == ROWS_MAX - 1
-    with pytest.raises(ConfigError, match="more than 200000 rows"):
+@pytest.mark.parametrize("rows_max", [2000, pytest.param(ROWS_MAX, marks=pytest.mark.long)])
+def test_the_number_of_rows_is_limited(file, rows_max, monkeypatch):
+    monkeypatch.setattr("drivers.bacnet.tools.ede.ROWS_MAX", rows_max)
+    rows = HEADING + "".join(f"k;1;same;0;{n}\n" for n in range(rows_max - 1))
+    assert read_ede(rows.encode(), file).tag_count == rows_max - 1
+    with pytest.raises(ConfigError, match=f"more than {rows_max} rows"):
         read_ede(f"{rows}k;1;last;2;1\n".encode(), file)
 
 

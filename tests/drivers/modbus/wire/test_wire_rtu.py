@@ -206,14 +206,15 @@ def test_sieve_never_drops_the_start_of_a_valid_frame(body: bytes, before: bytes
 
 @pytest.mark.integration
 @pytest.mark.parametrize("step", [32, 100, 700, 5000])
+@pytest.mark.parametrize("streams", [5, pytest.param(20, marks=pytest.mark.long)])
 def test_sieve_gives_the_same_result_as_checking_every_offset(
-    step: int, monkeypatch: pytest.MonkeyPatch
+    step: int, streams: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     generator = random.Random(step)
     good = [frame for frame, _ in FRAMES] + [rtu.encode(5, bytes((3, 250)) + bytes(range(250)))]
     frame_count = 0
     crafted = [b"\x01\x03\xfa", b"\x10", b"\x81\x01", b"\xff\xff\0", b"\x2b\x0e\x01", b"\0"]
-    for _ in range(20):
+    for _ in range(streams):
         parts = list[bytes]()
         for _ in range(8):
             parts.append(generator.choice(crafted) * generator.randrange(200))
@@ -227,7 +228,7 @@ def test_sieve_gives_the_same_result_as_checking_every_offset(
                 patch.setattr(rtu, "FAILURES_MAX", len(stream))
                 assert decode_chunks(chunks, direction, silent=True, own=(17,)) == sifted
             frame_count += len(sifted[0])
-    assert frame_count > 20
+    assert frame_count > streams
 
 
 def test_sieve_removes_almost_all_noise() -> None:
@@ -311,9 +312,10 @@ def fuzz_rtu(data: bytes) -> None:
 
 
 @pytest.mark.integration
-def test_any_bytes() -> None:
+@pytest.mark.parametrize("count", [3000, pytest.param(25_000, marks=pytest.mark.long)])
+def test_any_bytes(count: int) -> None:
     generator = random.Random(20)
-    for _ in range(25_000):  # each input runs in both `FrameKinds` modes
+    for _ in range(count):  # each input runs in both `FrameKinds` modes
         size = generator.choice((1, 4, 8, 20, 60))
         fuzz_rtu(
             bytes(generator.choices((0, 1, 3, 16, 17, 43, 0x83, 0xFF, generator.randrange(256)), k=size))

@@ -6,7 +6,7 @@ const {
   MessageSecurityMode,
   OPCUAClient,
   SecurityPolicy,
-} = require("node-opcua");
+} = require("./stack.js");
 
 const summarize = (alarm) => [
   alarm.conditionId.value.toString(),

@@ -6,7 +6,7 @@ const {
   OPCUAClient,
   SecurityPolicy,
   UserTokenType,
-} = require("node-opcua");
+} = require("./stack.js");
 const fs = require("fs");
 
 async function connectAndRead(config) {

@@ -1,7 +1,7 @@
 // A third-party server: node server.js PORT FOLDER [USER PASSWORD]. It listens on loopback only, and exits when
 // standard input is closed. The recorded history of the ramp survives a restart.
 const fs = require("node:fs");
-const { DataValue, DataType, OPCUACertificateManager, OPCUAServer, StatusCodes, VariableHistorian } = require("node-opcua");
+const { DataValue, DataType, OPCUACertificateManager, OPCUAServer, StatusCodes, VariableHistorian } = require("./stack.js");
 
 async function main(port, folder, user, password) {
   const server = new OPCUAServer({

@@ -102,10 +102,11 @@ def test_corrupted_bytes_are_decoded_as_requests_or_rejected(seed):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("way", [(NONE_URI, SecurityMode.NONE), (next(iter(POLICIES)), SecurityMode.SIGN)])
-def test_corrupted_chunks_produce_only_events(way):
+@pytest.mark.parametrize("channels", [250, pytest.param(CHANNELS, marks=pytest.mark.long)])
+def test_corrupted_chunks_produce_only_events(way, channels):
     dice = random.Random(2)
     failures = 0
-    for _ in range(CHANNELS if way[0] == NONE_URI else CHANNELS // 10):
+    for _ in range(channels if way[0] == NONE_URI else channels // 10):
         client, server = open_channel_pair(*way)
         message = client.encode_request(read(dice.choice((3, 70_000))))
         data = dice.choice((client.hello(), client.open(renew=True), message))
@@ -138,7 +139,8 @@ def random_request(dice: random.Random, token: NodeId, subscription_id: int) -> 
 
 
 @pytest.mark.integration
-def test_services_handle_arbitrary_requests(tmp_path, caplog):
+@pytest.mark.parametrize("requests", [1500, pytest.param(REQUESTS, marks=pytest.mark.long)])
+def test_services_handle_arbitrary_requests(tmp_path, caplog, requests):
     """Fuzz a complete server with points. An internal error would be logged with a traceback."""
 
     def make(folder: Path, *, launch: Any, clock: Any, **_: Any) -> Any:
@@ -156,7 +158,7 @@ def test_services_handle_arbitrary_requests(tmp_path, caplog):
     server = AttachedServer(tmp_path, make=make)
     dice = random.Random(3)
     client = None
-    for number in range(REQUESTS):
+    for number in range(requests):
         if client is None or client.link.session.is_over or not len(server.server.sessions):
             client = server.connect()
             assert not isinstance(client.log_in(), int)

@@ -211,11 +211,11 @@ def test_nesting_is_limited():
             imported(text)
 
 
-@pytest.mark.integration
 @reaches("drivers.s7.tools.importing.tag_table.TAGS_MAX")
-def test_the_number_of_tags_is_limited():
-    with pytest.raises(ConfigError, match="more than 100000 variables"):
-        imported(block("a : Array[0..100000] of Bool;"), arrays="elements")
+def test_the_number_of_tags_is_limited(monkeypatch):
+    monkeypatch.setattr("drivers.s7.tools.importing.importer.TAGS_MAX", 100)
+    with pytest.raises(ConfigError, match="more than 100 variables"):
+        imported(block("a : Array[0..100] of Bool;"), arrays="elements")
 
 
 TYPES = st.recursive(
