@@ -27,7 +27,7 @@ TOOLS = """script/setup script/package script/bench script/test-appliance locks/
 FILES = {
     **dict.fromkeys(TOOLS, TOOL),
     ".built/python-3.99/bin/python": "#!/bin/sh\necho Python 3.99.0",
-    ".gitignore": "dist/",
+    ".gitignore": "dist/\n.built/costs/",
     "CHANGELOG.md": "## 1.10.0\n- New.\n## 1.9.0\n- Old.\n",
     "docs/operate/upgrading.md": "To 1.10.0",
     "tests/packages/lowest.txt": "tests",
