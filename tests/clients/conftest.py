@@ -1,4 +1,4 @@
-"""A gateway with a device and the storage platform, shared by all tests in this package."""
+"""A gateway with a device and the storage platform, shared by the tests of a file."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.system.plant import Plant
 from tests.system.waiting import Background
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
     background = Background()
     plant = Plant(background)

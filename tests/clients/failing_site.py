@@ -9,6 +9,8 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from gateway.features.demo.ports import free_port
 from tests.clients.programs import environment
 from tests.clients.sdk_rig import CASES, CONFORMANCE, credentials, results
@@ -17,6 +19,7 @@ from tests.cluster.storage.storage_process import Storage
 from tests.system.waiting import until
 
 ROUNDS = 6
+round_counts = pytest.mark.parametrize("rounds", [3, pytest.param(ROUNDS, marks=pytest.mark.long)])
 
 
 class Site:
@@ -56,9 +59,9 @@ class Site:
             self.kill(number)
 
 
-def run_conformance(site: Site, runner: Sequence[str | Path], output: Path) -> None:
+def run_conformance(site: Site, runner: Sequence[str | Path], output: Path, *, rounds: int = ROUNDS) -> None:
     """Run the conformance cases several times while gateways fail. The program must not be affected."""
-    options = [*credentials(site.platforms[1]), "--rounds", str(ROUNDS), "--list", CONFORMANCE / "cases.json"]
+    options = [*credentials(site.platforms[1]), "--rounds", str(rounds), "--list", CONFORMANCE / "cases.json"]
     with output.open("wb") as file:
         command = [*map(str, [*runner, *options, *site.addresses])]
         process = subprocess.Popen(command, stdout=file, stderr=file, env=environment())
@@ -89,5 +92,6 @@ def run_conformance(site: Site, runner: Sequence[str | Path], output: Path) -> N
     outcomes = results(output.read_text())
     assert not [outcome for outcome in outcomes if outcome["fault"]], output.read_text()
     assert process.returncode == 0, output.read_text()
-    assert [outcome["case"] for outcome in outcomes] == CASES * ROUNDS, output.read_text()
+    assert [outcome["case"] for outcome in outcomes] == CASES * rounds, output.read_text()
+    print(failures, "failures were injected")
     assert failures >= 3, "the list was over before enough gateways failed"

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.clients.failing_site import Site, run_conformance
+from tests.clients.failing_site import Site, round_counts, run_conformance
 from tests.clients.sdk_rig import etcd_section, nats_section, runner
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
@@ -44,13 +44,14 @@ class StoreSite(Site):
     [(EtcdMembers, etcd_section), pytest.param(NatsServers, nats_section, marks=pytest.mark.long)],
     ids=["etcd", "nats"],
 )
+@round_counts
 def test_programs_are_unaffected_by_the_store_engine_and_its_failures(
-    new_servers: Callable[..., Any], section_of: Callable[[Any], dict[str, Any]], tmp_path: Path
+    new_servers: Callable[..., Any], section_of: Callable[[Any], dict[str, Any]], rounds: int, tmp_path: Path
 ) -> None:
     with new_servers(tmp_path, 3) as servers:
         site = StoreSite(tmp_path / "site", servers, **section_of(servers))
         try:
-            run_conformance(site, runner("python", tmp_path), tmp_path / "output")
+            run_conformance(site, runner("python", tmp_path), tmp_path / "output", rounds=rounds)
         finally:
             site.stop()
 

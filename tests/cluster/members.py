@@ -68,6 +68,7 @@ class Members:
         for number in self.numbers:
             self.add(number)
         self.client_files: Final = self._files("client", client_name_of(NAME))
+        self._tls: ssl.SSLContext | None = None
 
     def _files(self, name: str, dns: str) -> TlsFiles:
         cert, key = self.authority.issue(name, dns=dns)
@@ -201,8 +202,9 @@ class Members:
         self.gateways[number].running.send_signal(signal.SIGCONT)
 
     def tls(self) -> ssl.SSLContext:
-        """Return a TLS context for a client."""
-        return contexts(self.client_files)[0]
+        """Return the TLS context that all clients share."""
+        self._tls = self._tls or contexts(self.client_files)[0]
+        return self._tls
 
     def client(self, *numbers: int, **options: Any) -> ClusterClient:
         """Return a client for the given members, or for all."""

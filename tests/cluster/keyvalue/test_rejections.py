@@ -188,13 +188,16 @@ def test_corrupt_or_older_snapshots_are_not_installed(tmp_path: Path, certificat
 
 
 @pytest.mark.integration
-def test_invalid_client_requests_get_a_reason(tmp_path: Path, certificates: Certificates) -> None:
+def test_invalid_client_requests_get_a_reason(
+    tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def go() -> None:
         async with running_member(tmp_path, certificates) as member:
             async with make_client(member, certificates) as client:
                 with pytest.raises(GatewayError, match="found a key of 0 bytes, expected 1 to 1024"):
                     await client.put(b"", b"v")
                 assert await client.range(b"a", b"z", limit=10) == ()
+            monkeypatch.setattr("gateway.cluster.client._RETRY_DELAY_S", 1)  # each retry is a handshake
             with pytest.raises(NoAnswer, match=r"found a certificate for broker, expected client\.plant"):
                 async with make_client(member, certificates, "broker", patience_s=min(scaled_timeout(1), 30)):
                     pass

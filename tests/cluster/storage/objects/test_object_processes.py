@@ -43,7 +43,7 @@ def memory_kb(storage: Storage, field: str) -> int:
     return int(text.split(f"{field}:")[1].split()[0])
 
 
-@pytest.mark.parametrize("megabytes", [256, pytest.param(1024, marks=pytest.mark.long)])
+@pytest.mark.parametrize("megabytes", [64, pytest.param(1024, marks=pytest.mark.long)])
 @pytest.mark.cold_start
 def test_content_is_intact_and_each_cut_resends_at_most_one_chunk(
     site: tuple[Members, dict[int, Storage]], megabytes: int

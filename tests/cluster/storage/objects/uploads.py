@@ -81,6 +81,7 @@ class Content:
         self.size = size
         self.count = -(-size // CHUNK_BYTES)
         self._seed = seed
+        self._digest = b""
 
     def chunk(self, number: int) -> bytes:
         rest = min(CHUNK_BYTES, self.size - number * CHUNK_BYTES)
@@ -88,10 +89,12 @@ class Content:
         return Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor().update(bytes(rest))
 
     def digest(self) -> bytes:
-        hasher = hashlib.sha256()
-        for number in range(self.count):
-            hasher.update(self.chunk(number))
-        return hasher.digest()
+        if not self._digest:
+            hasher = hashlib.sha256()
+            for number in range(self.count):
+                hasher.update(self.chunk(number))
+            self._digest = hasher.digest()
+        return self._digest
 
 
 class Uploader:

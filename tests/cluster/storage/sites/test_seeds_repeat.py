@@ -6,6 +6,7 @@ import asyncio
 import subprocess
 import sys
 import zlib
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,8 @@ from tests.cluster.storage.sites.campaign import TRIALS, prepare, try_sites
 from tests.cluster.storage.sites.combinations import combination_for_seed
 from tests.cluster.storage.sites.plant import Plant
 
-SEEDS = dict.fromkeys(TRIALS, range(8)) | {"lag": [27]}
+SEEDS = dict.fromkeys(TRIALS, range(2)) | {"agreement": range(4), "lag": [27]}  # four kinds of agreement
+MORE_SEEDS = [pytest.param(trial, range(8), marks=pytest.mark.long) for trial in TRIALS if trial != "lag"]
 
 
 def traffic(trial: str, seed: int) -> tuple[int, int]:
@@ -34,11 +36,11 @@ def traffic(trial: str, seed: int) -> tuple[int, int]:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("trial", TRIALS)
-def test_runs_are_identical_under_different_hash_seeds(trial: str) -> None:
+@pytest.mark.parametrize(("trial", "seeds"), [*SEEDS.items(), *MORE_SEEDS])
+def test_runs_are_identical_under_different_hash_seeds(trial: str, seeds: Sequence[int]) -> None:
     first, second = [
         subprocess.run(
-            [sys.executable, "-m", __name__, trial],
+            [sys.executable, "-m", __name__, trial, *map(str, seeds)],
             cwd=Path(__file__).parents[4],
             env={"PYTHONHASHSEED": order},
             stdout=subprocess.PIPE,
@@ -47,11 +49,11 @@ def test_runs_are_identical_under_different_hash_seeds(trial: str) -> None:
         ).stdout.splitlines()
         for order in ("1", "2")
     ]
-    assert len(first) == len(SEEDS[trial])
+    assert len(first) == len(seeds)
     assert first == second
 
 
 if __name__ == "__main__":
     prepare()
-    for seed in SEEDS[sys.argv[1]]:
+    for seed in map(int, sys.argv[2:]):
         print(traffic(sys.argv[1], seed))

@@ -150,7 +150,8 @@ class Upgrade:
             assert "kept until" in self.sites[name].cluster("put", "kept/1", f"by {name}")
 
 
-@pytest.mark.parametrize("order", [BOTH, BOTH[::-1]], ids="-".join)
+# Each site leads one rule, so either order upgrades one leader before its copy, and one after it.
+@pytest.mark.parametrize("order", [BOTH, pytest.param(BOTH[::-1], marks=pytest.mark.long)], ids="-".join)
 def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> None:
     release = release_prefix(unpack_release(tmp_path / "release"))
     with RealSites(tmp_path, rules=RULES, before=dict.fromkeys(BOTH, release)) as sites:
