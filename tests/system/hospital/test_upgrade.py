@@ -25,7 +25,13 @@ cli.main()
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("commit", "generator_type", "histories"),
-    [("75a9017", Generator, 12), ("68d5e9b", CollidingGenerator, 6), ("76007e6", CollidingGenerator, 2)],
+    [
+        ("75a9017", Generator, 3),
+        ("68d5e9b", CollidingGenerator, 2),
+        ("76007e6", CollidingGenerator, 2),
+        pytest.param("75a9017", Generator, 12, marks=pytest.mark.long),
+        pytest.param("68d5e9b", CollidingGenerator, 6, marks=pytest.mark.long),
+    ],
 )
 @pytest.mark.never_repeated
 def test_histories_continue_across_the_upgrade(
