@@ -223,10 +223,8 @@ def test_package_records_neither_the_time_nor_the_path_of_its_build(unpacked, mo
 
 
 def test_every_driver_and_feature_loads_with_only_the_libraries_of_the_package(modules) -> None:
-    schema = subprocess.check_output([sys.executable, "-BESm", "gateway", "schema"], cwd=modules)
-    assert json.loads(schema) == json.loads(
-        (modules / "gateway/share/configs/gateway.schema.json").read_text()
-    )
+    check = ["gateway", "schema", "--check", "gateway/share/configs/gateway.schema.json"]
+    subprocess.run([sys.executable, "-BESm", *check], cwd=modules, check=True)
 
 
 def test_the_package_has_the_built_manual(unpacked) -> None:
