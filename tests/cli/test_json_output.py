@@ -151,7 +151,8 @@ def test_watch_prints_lines(site, capsys, monkeypatch, page, key):
     assert key in json.loads(capsys.readouterr().out.splitlines()[0])
 
 
-def test_slow_commands(site, tmp_path):
+def test_slow_commands(site, tmp_path, monkeypatch):
+    monkeypatch.setattr("gateway.fleet.repository.keys.PASSPHRASE_ROUNDS", 200)
     assert any(row["name"] == "abb-b23" for row in records("maps", "--config", DEMO))
     assert records("maps", "oru-r01-to-observation", "--config", DEMO)[0]["sources"]
     assert records("test-maps", "oru-r01-to-observation", "--config", DEMO)[0]["cases"] > 0

@@ -32,7 +32,8 @@ SUBJECTS = {  # map → the resource types that it converts to messages
     "observation-to-oru-r01": ("Observation",),
 }
 LARGE_BYTES = 40_000
-SAMPLED = ["bundle-to-adt", "bundle-to-orm", "observation-to-json"]  # also checked once for each field path
+# These are also checked once for each field path.
+SAMPLED = ["bundle-to-adt", "bundle-to-orm", "bundle-to-oru", "observation-to-json"]
 needs_corpora = pytest.mark.outside_data(*CORPORA)
 
 
