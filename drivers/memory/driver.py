@@ -37,6 +37,7 @@ from gateway.kit.layouts import device_layout
 # Limit (Commands): Bytes of a string in a tag without a device.
 # Beyond: The command is rejected.
 STRING_BYTES_MAX: Final = 4096
+_BLOCKED: Final = "the journal accepts no values, because the disk or a buffer is full"
 _BLOCKED_WAIT_S: Final = 0.1
 _LOAD_WAIT_S: Final = 30.0
 _UNWRITTEN: Final = (None, q.BAD | q.NOT_YET_READ)
@@ -123,7 +124,9 @@ class MemoryDriver:
 
     def offline_reason(self, device: str) -> str:  # noqa: ARG002 - the same for all devices
         """Return why no command is accepted now, or an empty string."""
-        return "its stored values are being loaded" if self._tasks is None else ""
+        if self._tasks is not None:
+            return ""
+        return _BLOCKED if self._sink.is_blocked() else "its stored values are being loaded"
 
     def validate_command(self, command: Command) -> str:
         """Return why the value cannot be stored, or an empty string."""
@@ -156,8 +159,9 @@ class MemoryDriver:
             if (rejected := reject_if_inhibited(command)) is not None:
                 return rejected
             if self._sink.is_blocked():
-                reason = "the journal accepts no values"
-                return command.result(Outcome.REJECTED, reason, cause=RefusalCause.STORAGE, is_transient=True)
+                return command.result(
+                    Outcome.REJECTED, _BLOCKED, cause=RefusalCause.STORAGE, is_transient=True
+                )
             try:
                 if self._stored.get(name) != value or tag in self._errors[device]:
                     identity, unit = self._stored_as(device, tag)

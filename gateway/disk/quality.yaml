@@ -12,6 +12,18 @@ failed writes:
   informational files are retried: {status: todo, why: "a failure is only logged for the console's cached settings, a restore's result, a rejected OPC UA certificate, and the reason for a rollback during the start"}
   a FHIR destination starts for the first time on a failed disk: {status: exempt, why: "with an unsaved identity, a server could store a resent document twice"}
 
+a start on a failed disk:
+  its configured and system alarms end at receivers after the repair: {status: done, proof: [tests/runtime/test_failed_disk.py::test_alarms_of_a_read_only_run_end_once_their_conditions_are_known_to_be_over]}
+  all its other alarms end too: {status: todo, why: "nothing records device faults, lost connections, data losses, alarms of recipients and sites, or a pair's system alarms; a service's alarm ends with medium priority; none ends if the repair also removes live_only"}
+  its first records wait for the receiver: {status: done, proof: [tests/runtime/test_failed_disk.py::test_records_of_a_read_only_start_wait_for_the_first_connection]}
+  alarms reach a receiver that reconnects, or that connects late to a pair: {status: todo, why: "changes during the outage are counted as lost, and are not published again"}
+  totals show after the repair that they were set back: {status: todo, why: "the disk has no record of the failed run, so they continue as good from their last save, as after a power cut"}
+  the container starts on a read-only volume with live_only: {status: todo, why: "its lock, temporary directory and health socket are on the volume"}
+  an alarm's sequence increases despite a wrong clock: {status: todo, why: "only the clock orders starts that can save nothing"}
+  a pair announces a failed start, and Sparkplug carries the cause: {status: todo, why: "only a single gateway with an MQTT status topic publishes the cause and delays its next start; others only log it"}
+  document sources listen although their store is absent or unreadable: {status: todo, why: "senders get no connection, and keep their documents"}
+
 damage:
+  lost totals are uncertain, with a warning: {status: done, proof: [tests/runtime/test_failed_disk.py::test_lost_totals_are_uncertain_until_the_next_start]}
   is reported for the IDs of MQTT duplicates and for the Sparkplug bdSeq: {status: todo, why: "it cannot be told from an interrupted write; a duplicate may be stored, or the count starts again"}
   the configuration editor opens despite a damaged draft or record of a rollback: {status: todo, why: "the request fails until the file is deleted"}

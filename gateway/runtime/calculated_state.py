@@ -40,6 +40,7 @@ class CalculatedState(Part):
         saved_spans = spans.read()
         self._has_spans: Final = bool(saved_spans)
         saved_counts = counters.read()
+        self._has_disk_failed = store.is_live_only
         if store.is_live_only:
             counters.check_disk(saved_counts)
         self._saved = (*saved_counts, *saved_spans)  # held until the first configuration is applied
@@ -52,7 +53,7 @@ class CalculatedState(Part):
         hub.source_times.restore(saved)
         counts = self._kept.attach(compiled.virtual, saved or self._counts())
         hub.set_calculated_tags(compiled.virtual, counts, overrides)
-        hub.set_totals_unsaved(is_unsaved=bool(self._counters.error))
+        self._update_quality()
         ownerless.report("totals and detectors", self._kept.identities(), self._kept.discard)
         windows = self.windows = self._create_windows(compiled, saved)
         self._stopped_ns = 0
@@ -92,20 +93,36 @@ class CalculatedState(Part):
     def maintain(self) -> None:
         """Start the saves that are due. Called once per second."""
         self.follow_clock()
+        if self._store.is_live_only and not self._has_disk_failed:
+            self._has_disk_failed = True
+            self._counters.suspect_disk(str(self._store.journal.failure))  # they may be on another disk
         self._counters.maintain(self._counts)
         if not self._hub.is_blocked():
-            self._hub.set_totals_unsaved(is_unsaved=bool(self._counters.error))
+            self._update_quality()
         if self.windows is not None:
             self._spans.save_soon(self.windows.pop_finished_ns())
         self._spans.maintain(self._window_states)
 
+    def _update_quality(self) -> None:
+        self._hub.set_totals_unsaved(is_unsaved=bool(self._counters.error or self._counters.damage))
+
     def health(self) -> ServiceHealth:
-        """Return a warning for each file that cannot be saved."""
+        """Return a warning for each file that cannot be saved, or was damaged."""
         warnings = []
         if self._counters.error and self._hub.virtual is not None:
             warnings.append(f"totals are uncertain, because they cannot be saved: {self._counters.error}")
         if self._spans.error and self.windows is not None:
             warnings.append(f"open windows cannot be saved: {self._spans.error}")
+        if self._counters.damage and self._hub.virtual is not None:
+            warnings.append(
+                f"totals are uncertain, because they began again at their start values: "
+                f"{self._counters.damage}; restore a backup, or restart the gateway to accept them"
+            )
+        if self._spans.damage and self.windows is not None:
+            warnings.append(
+                f"the open windows of the previous run are lost: {self._spans.damage}; "
+                "restart the gateway to clear this warning"
+            )
         return ServiceHealth(warnings=tuple(warnings), names_itself=True)
 
     async def close(self) -> None:

@@ -56,6 +56,7 @@ class AlarmPlan(msgspec.Struct, frozen=True, kw_only=True):
     points: FieldPoints
     components: Mapping[str, str]  # identities of the links and uplinks that have a `uid`, by alarm source
     selections: dict[str, list[str]]  # the `match` of each publish rule, by its destination
+    may_run_unrecorded: bool = False  # a run on a failed disk can publish alarms and leave no trace
 
     @property
     def flood_spec(self) -> AlarmSpec:
@@ -125,6 +126,7 @@ def compile_alarms(
         points=FieldPoints(site),
         components=dict(_component_identities(site)),
         selections={rule.destination: list(rule.model.match) for rule in alarms_section(site).rules},
+        may_run_unrecorded=site.journal.on_failure == "live_only",
     )
 
 

@@ -44,7 +44,7 @@ class ReportedFaults:
                 self._register.evaluate(alarm, Reading(), now, holds=False)
                 self._remove_if_normal(by_code, code, now)
         for code, fault in codes.items():
-            spec = _spec(device, part, fault)
+            spec = fault_spec(device, part, fault)
             fault_alarm = by_code.get(code)
             if fault_alarm is None:
                 if self._count >= FAULTS_MAX:
@@ -152,7 +152,8 @@ def _prefix(part: str) -> str:
     return f"{part} " if part else ""
 
 
-def _spec(device: str, part: str, fault: Fault) -> AlarmSpec:
+def fault_spec(device: str, part: str, fault: Fault) -> AlarmSpec:
+    """Return the definition of a fault's alarm."""
     return AlarmSpec(
         source=device,
         condition=f"{_prefix(part)}{fault.code}",

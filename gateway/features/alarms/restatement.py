@@ -1,4 +1,4 @@
-"""Publishes the state of alarms after a crash, since a receiver may still show them as active."""
+"""Publishes the state of alarms after a crash or a failed disk, since a receiver may show them as active."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from gateway.core.alarms import AlarmState
 from gateway.core.quality import BAD
-from gateway.features.alarms.alarm import ClockReading
+from gateway.features.alarms.alarm import Alarm, AlarmSpec, ClockReading, Rate
 from gateway.features.alarms.events import AlarmEvents
 from gateway.features.alarms.no_data import NoDataWatch
 from gateway.features.alarms.register import AlarmRegister
@@ -25,6 +25,7 @@ class Restatement:
         self._register: Final = register
         self._events: Final = events
         self._last_before = register.last
+        self._read_since_ns: Final[dict[str, int]] = {}  # of the rate alarms in `names`
 
     def repeat(self, names: Iterable[str]) -> None:
         """Publish these alarms again, because the other gateway of a pair may have published them last."""
@@ -37,6 +38,14 @@ class Restatement:
             if self._register.find(state.name) is None:
                 final = replace(self._register.final_state(state, now), comment=state.comment)
                 self._events.add(final, replace(state, is_active=True))
+
+    def publish_absent(self, spec: AlarmSpec, now: ClockReading) -> None:
+        """Queue `normal` for a fault, or its state if the register has it."""
+        if self._register.find(spec.name) is None:
+            alarm = Alarm(spec)
+            self._events.add(self._register.propose_state(alarm, now), alarm.state)
+        elif spec.name not in self.names:
+            self.names += (spec.name,)
 
     def publish(self, watches: Iterable[NoDataWatch], now: ClockReading) -> bool:
         """Queue the next states, and return whether there were any. Call it every second."""
@@ -51,8 +60,9 @@ class Restatement:
             alarm = self._register.find(name)
             if alarm is None or alarm.state.sequence > self._last_before:
                 continue  # it is removed, or this run has published it
-            has_value = not alarm.reading.quality & BAD
-            is_known = has_value or alarm in has_data or alarm.spec.check is None
+            is_known = (
+                self._is_decided(alarm, now.monotonic_ns) or alarm in has_data or alarm.spec.check is None
+            )
             if not is_known or alarm.delay_started_ns is not None:
                 remaining.append(name)
                 continue
@@ -60,4 +70,16 @@ class Restatement:
             self._events.add(state, alarm.state)
             count += 1
         self.names = tuple(remaining)
+        if not remaining:
+            self._read_since_ns.clear()
         return bool(count)
+
+    def _is_decided(self, alarm: Alarm, now_ns: int) -> bool:
+        """Return whether the values so far decide the condition. A low rate needs its whole period."""
+        name, check = alarm.spec.name, alarm.spec.check
+        if alarm.reading.quality & BAD or (alarm.reading.is_undecided and not alarm.state.is_active):
+            self._read_since_ns.pop(name, None)
+            return False
+        if isinstance(check, Rate) and not alarm.state.is_active:
+            return now_ns - self._read_since_ns.setdefault(name, now_ns) >= check.over_ns
+        return True

@@ -39,7 +39,7 @@ from gateway.features.alarms.payloads import AlarmList, AlarmRequest, AlarmsDone
 from gateway.features.alarms.plan import AlarmPlan, PlannedLayout
 from gateway.features.alarms.register import AlarmRegister
 from gateway.features.alarms.removal import listed_as
-from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults
+from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults, fault_spec
 from gateway.features.alarms.restatement import Restatement
 from gateway.features.alarms.run_marks import RunMarks
 from gateway.features.alarms.saver import AlarmSaver
@@ -174,12 +174,13 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
             self._record_removed(saved.alarms, now)
             if self._marks.was_interrupted:
                 self.restatement.publish_ended(saved.unsent, now)
-            names = [fault.name for fault in saved.faults] + [spec.name for spec in section.specs()]
-            self.restatement.names = (
-                tuple(names)
-                if self._marks.was_interrupted
-                else tuple(dict.fromkeys((*saved.to_restate, *changed)))
-            )
+                names = [fault.name for fault in saved.faults] + [spec.name for spec in section.specs()]
+            else:
+                names = [*saved.to_restate, *changed]
+                if section.may_run_unrecorded and section.events is not None:
+                    names += [state.name for state in saved.alarms if state.is_active]
+                    names += [spec.name for spec in section.specs()]
+            self.restatement.names = tuple(dict.fromkeys(names))
         disabled = {name for name, device in section.points.devices.items() if not device.is_enabled}
         self._reported.set_disabled(disabled, now)
         previous, self._layouts = self._layouts, {}
@@ -309,6 +310,12 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
     def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
         """Replace the active faults of one part of a device. Implements `ReportedAlarms.report`."""
         self._reported.report(device, faults, part, self._now())
+        self._after_change()
+
+    def restate_absent(self, device: str, fault: Fault, *, part: str) -> None:
+        """Tell receivers the state of a fault that is verified to be absent. The list does not change."""
+        self.restatement.publish_absent(fault_spec(device, part, fault), self._now())
+        self._save_later()
         self._after_change()
 
     def lost(self, device: str) -> None:

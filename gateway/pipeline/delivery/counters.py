@@ -44,9 +44,10 @@ class CounterStore:
         self._clock = clock
         self._run_in_thread = run_in_thread
         self._launch = launch
-        self._saved = hash(())  # hash of the last saved counts, which can be too large to keep
+        self._saved: int | None = hash(())  # hash of the last saved counts, which can be too large to keep
         self._is_closed = False
         self.error = ""  # why the counts are not saved
+        self.damage = ""  # why the counts of earlier runs are lost
         self._is_unreadable = False  # the disk may still have the true counts, so they must not be replaced
         self._is_saving = False
         self._is_urgent = False
@@ -65,6 +66,8 @@ class CounterStore:
             )
             if disk_errno(error) is not None:
                 self.error, self._is_unreadable = f"{error}; check the disk, then restart", True
+            else:
+                self.damage, self._saved = str(error), None
             return ()
         self._saved = hash(counts)
         if counts and self._file.is_disk_failed():
@@ -74,6 +77,10 @@ class CounterStore:
     def check_disk(self, counts: tuple[Count, ...]) -> None:
         """Save the counts that were read, so that `error` is set before the first result. Blocks."""
         self._write(counts)
+
+    def suspect_disk(self, reason: str) -> None:
+        """Set `error` until a save succeeds, and try one with the next `maintain`."""
+        self.error, self._is_urgent = self.error or reason, True
 
     def save_soon(self, period_ns: int) -> None:
         """Save with the next `maintain`, because of a change that recurs every `period_ns`.

@@ -100,7 +100,7 @@ class Deliveries(Part):
         self._least_buffer_bytes = least_buffer_bytes
         self._spool = spool
         self._fail = fail
-        self._has_disk_failed = False
+        self._has_disk_failed = bool(journal.start_seq)
         self.ledger = ledger
         # A feature may replace it before the first configuration is applied.
         self.outbox_factory: Callable[[Subscription], Callable[..., Outbox]] = lambda _subscription: Outbox
@@ -539,6 +539,8 @@ class Deliveries(Part):
         self.ledger.attach(lane, cursor, outbox)
         if self._has_disk_failed:
             outbox.disk_failed()
+        if journal.start_seq:
+            outbox.keep_until_online()
         if cursor.waiting:
             outbox.stored = stored_backlog(journal, cursor, end, self._reading)
         return outbox

@@ -96,12 +96,12 @@ class Outbox:
 
     # For speed: CPython is slower with 30 or more attributes in `__dict__`.
     __slots__ = (
-        "__dict__", "__weakref__", "_ahead", "_awaits_commit", "_background", "_busy_reader", "_chunk",
-        "_committed", "_credit", "_cursor", "_fail", "_holes", "_is_journal_working", "_last", "_on_commit",
-        "_on_filled", "_open_reader", "_replay", "_start", "_tail", "_tail_values", "_taken", "_unread",
-        "_unwritten", "_wake", "_withheld", "counts", "downsampled_values", "in_flight", "is_compressing",
-        "is_followed", "is_online", "is_paused", "may_preload", "offered", "rename", "replayed", "sent",
-        "sent_bytes", "spilled", "stored", "thinning", "traffic",
+        "__dict__", "__weakref__", "_ahead", "_awaits_commit", "_awaits_peer", "_background", "_busy_reader",
+        "_chunk", "_committed", "_credit", "_cursor", "_early_end", "_fail", "_holes", "_is_journal_working",
+        "_last", "_on_commit", "_on_filled", "_open_reader", "_replay", "_start", "_tail", "_tail_values",
+        "_taken", "_unread", "_unwritten", "_wake", "_withheld", "counts", "downsampled_values", "in_flight",
+        "is_compressing", "is_followed", "is_online", "is_paused", "may_preload", "offered", "rename",
+        "replayed", "sent", "sent_bytes", "spilled", "stored", "thinning", "traffic",
     )  # fmt: skip
 
     def __init__(
@@ -162,6 +162,8 @@ class Outbox:
         self.is_compressing = False  # on a slow link: downsample the backlog and keep messages small
         self.is_paused = False  # the rule waits until the line is no longer slow
         self._is_journal_working = True
+        self._awaits_peer = False  # see `keep_until_online`
+        self._early_end: Position | None = None  # the last record that was kept in that way
         self._ahead: tuple[Outbox, ...] = ()
         self._on_filled: Callable[[], None] | None = None  # see `notify_when_filled`
         self.is_followed = False
@@ -180,8 +182,10 @@ class Outbox:
         if self._on_filled is not None:
             self._notify_filled()
         if not self.is_online:
-            self._add_hole(after, position, batch, stream)
-            return
+            if not self._awaits_peer:
+                self._add_hole(after, position, batch, stream)
+                return
+            self._early_end = position
         self._tail.append((after, position, batch, stream))
         self._tail_values += len(batch.values)
         while self._tail_values > WINDOW_VALUES_MAX:
@@ -215,12 +219,13 @@ class Outbox:
     def online(self) -> None:
         """Resume sending, because the peer accepts records again."""
         self.is_online = True
+        self._awaits_peer = False
         self._wake()
 
     def offline(self) -> None:
         """Free the window after the peer has disconnected. The journal still has all records."""
         self.is_online = False
-        while self._tail:
+        while self._tail and not self._awaits_peer:
             self._spill_oldest()
 
     def take(self) -> Entry | None:
@@ -415,6 +420,7 @@ class Outbox:
 
     def close(self, stored_records: int) -> None:
         """Return all records to the journal, which has `stored_records` of them. Ignore later outcomes."""
+        self._awaits_peer = False
         self.offline()
         for entry in list(self._taken.values()):
             self._take_back(entry)
@@ -441,8 +447,9 @@ class Outbox:
         self.sent += 1
         if self.rename is not None:
             batch = self.rename(batch)
+        is_historical = self._early_end is not None and position <= self._early_end
         entry = self._taken[position] = Entry(
-            self, after, position, batch, stream, False, False, 0, self.counts
+            self, after, position, batch, stream, is_historical, False, 0, self.counts
         )
         return entry
 
@@ -520,6 +527,10 @@ class Outbox:
         self._is_journal_working = False
         self._awaits_commit = False
         self._wake()
+
+    def keep_until_online(self) -> None:
+        """Keep records in the window until the peer first connects, after a start on a failed disk."""
+        self._awaits_peer = True
 
     def _committed_more(self) -> None:
         self._awaits_commit = False

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -46,6 +46,9 @@ from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.status.model import HealthReport
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.views.source import UplinkStatus
+
+if TYPE_CHECKING:
+    from gateway.features.alarms.system.unrecorded_alarms import UnrecordedAlarms
 
 CHECK_EVERY_NS: Final = 5 * NS_PER_S
 CLOCK_ALARM_DELAY_NS: Final = 900 * NS_PER_S  # synchronising the clock takes a while after a start
@@ -97,6 +100,7 @@ class SystemAlarms(Service[object]):
         self._seen: dict[Key, _ObservedFault] = {}
         self._check_ns = 0
         self._restored: Final = RestoredAlarms()
+        self._unrecorded: UnrecordedAlarms | None = None
         self._connections: Final = ConnectionAlarms()
 
     async def start(self, section: object) -> None:
@@ -156,10 +160,21 @@ class SystemAlarms(Service[object]):
             )
         for (source, part), faults in groups.items():
             alarms.report(source, faults, part=part)
+        if (unrecorded := self._unrecorded_alarms(report, now_ns)) is not None:
+            unrecorded.update(alarms, report, now_ns, faults=current, raised=raised)
         if isinstance(alarms, FaultyDevices):
             active = alarms.faulty_devices(CONNECTION_PART)
             for device, faults in self._connections.update(self._site(), report, active, now_ns).items():
                 alarms.report(device, faults, part=CONNECTION_PART)
+
+    def _unrecorded_alarms(self, report: HealthReport, now_ns: int) -> UnrecordedAlarms | None:
+        site = self._site()
+        # In a pair, the alarm that a receiver shows may be the partner's.
+        if self._unrecorded is None and site.journal.on_failure == "live_only" and site.pair is None:
+            from gateway.features.alarms.system.unrecorded_alarms import UnrecordedAlarms
+
+            self._unrecorded = UnrecordedAlarms(site, report, now_ns)
+        return self._unrecorded
 
     def _raised_faults(self) -> dict[Key, SystemFault]:
         return {key: seen.fault for key, seen in self._seen.items() if seen.is_alarm}

@@ -89,6 +89,9 @@ class PairOutbox(Outbox):
         """As `RecallsRecords.needs_recall`."""
         return not self.is_online and any(self._screen.may_be_overtaken(self, e) for e in self.unconfirmed())
 
+    def keep_until_online(self) -> None:
+        """Keep nothing, because the partner may deliver these records in the meantime."""
+
     def offline(self) -> None:
         """As `Outbox.offline`."""
         super().offline()

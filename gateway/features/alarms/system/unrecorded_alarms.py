@@ -1,0 +1,66 @@
+"""Ends the system alarms that a run on a failed disk may have published without leaving a record."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+from typing import Final
+
+from gateway.config.site import Site
+from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms, link_source, uplink_source
+from gateway.core.health.components import ComponentKind
+from gateway.features.alarms.service import AlarmService
+from gateway.features.alarms.system.restored_alarms import Group, Key, RestoredAlarms
+from gateway.features.alarms.system.system_faults import UPLINK_PART, SystemFault, component_code
+from gateway.pipeline.status.model import HealthReport
+
+_TEXT: Final = "checked after the start"
+_LISTED_ONLY_IF_FAILING: Final = ("calculated tags", "state files")
+
+
+class UnrecordedAlarms:
+    """Publishes each possible alarm as inactive, at the time when it would clear if it had been saved."""
+
+    def __init__(self, site: Site, report: HealthReport, now_ns: int) -> None:
+        self._possible: Final[dict[Group, list[Fault]]] = {}
+        for group, code, priority in _possible_alarms(site, report):
+            self._possible.setdefault(group, []).append(Fault(code=code, text=_TEXT, priority=priority))
+        self._unverified: Final = RestoredAlarms()
+        self._unverified.adopt(self, site, now_ns, raised=())
+
+    def active_faults(self, device: str, *, part: str = "") -> list[Fault]:
+        """Return the faults that a receiver may show as active. Implements `ActiveFaults`."""
+        return self._possible.get((device, part), [])
+
+    def update(
+        self,
+        alarms: ReportedAlarms,
+        report: HealthReport,
+        now_ns: int,
+        *,
+        faults: dict[Key, SystemFault],
+        raised: Container[Key],
+    ) -> None:
+        """Publish the alarms that are now verified. The other arguments are as in `RestoredAlarms.update`."""
+        if not isinstance(alarms, AlarmService):
+            return
+        before = list(self._unverified.faults())
+        self._unverified.update(report, now_ns, faults=faults, raised=raised)
+        remaining = {(group, fault.code) for group, fault in self._unverified.faults()}
+        for group, fault in before:
+            if (group, fault.code) not in remaining and (group, fault.code) not in raised:
+                alarms.restate_absent(group[0], fault, part=group[1])
+
+
+def _possible_alarms(site: Site, report: HealthReport) -> Iterator[tuple[Group, str, AlarmPriority]]:
+    yield (site.name, ""), "disk", AlarmPriority.URGENT
+    for code in ("clock", "certificate"):
+        yield (site.name, ""), code, AlarmPriority.MEDIUM
+    for name in site.links:
+        yield (link_source(name), ""), "down", AlarmPriority.HIGH
+        yield (link_source(name), ""), "degraded", AlarmPriority.MEDIUM
+    for name in site.uplinks:
+        for code in ("down", "degraded", "backlog"):
+            yield (uplink_source(name), UPLINK_PART), code, AlarmPriority.MEDIUM
+    services = [item.facts.name for item in report.verdicts if item.facts.kind is ComponentKind.SERVICE]
+    for name in (*services, *_LISTED_ONLY_IF_FAILING):
+        yield (site.name, ComponentKind.SERVICE.value), component_code(name), AlarmPriority.MEDIUM
