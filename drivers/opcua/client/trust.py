@@ -30,10 +30,10 @@ from drivers.opcua.security.certificates import (
 from drivers.opcua.security.security_policies import KEY_BITS
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.status_codes import StatusCode
+from gateway.aio.environment import current_environment
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, LinkError
 from gateway.disk.atomic_file import UNFINISHED, replace_file
-from gateway.disk.filesystem import RealFileSystem
 
 DEPRECATED_KEY_BITS: Final = range(1024, KEY_BITS.stop)  # Basic256 and Basic128Rsa15 allow shorter keys
 _log = logging.getLogger("gateway.opcua")
@@ -145,7 +145,7 @@ def pin_certificate(path: Path, certificate: bytes) -> None:
     """Store the first trusted certificate. Blocks. Raises OSError."""
     path.parent.mkdir(parents=True, exist_ok=True)
     try:
-        replace_file(RealFileSystem(), path, certificate)
+        replace_file(current_environment().filesystem, path, certificate)
     except OSError:  # with a partial file in the folder, every server would be rejected
         path.with_name(path.name + UNFINISHED).unlink(missing_ok=True)
         raise
