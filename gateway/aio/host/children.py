@@ -60,3 +60,9 @@ async def child_process(command: Sequence[str], **options: Any) -> AsyncIterator
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_REAP_S):
                     await process.communicate()  # `wait` would hang behind unread output
+        if process.stdin is not None:
+            process.stdin.close()
+            # After unread input, Python 3.11.2 logs a broken pipe as an error unless it is retrieved.
+            with contextlib.suppress(ConnectionError, TimeoutError):
+                async with asyncio.timeout(_REAP_S):
+                    await asyncio.shield(process.stdin.wait_closed())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import signal
 import subprocess
 import sys
@@ -52,9 +53,11 @@ def test_a_failed_job_says_why_without_quoting_its_output(job, script, reason, c
 
 
 @pytest.mark.parametrize("size", [0, 1_000_000])
-def test_a_job_that_neither_reads_nor_ends_is_killed(job, size) -> None:
+def test_a_job_that_neither_reads_nor_ends_is_killed(job, size, caplog) -> None:
     with pytest.raises(ChildTimeoutError, match=r"did not end within 0\.01 s"):
         job(["sleep", "600"], bytes(size), timeout_s=0.01)
+    gc.collect()
+    assert "BrokenPipeError" not in caplog.text
 
 
 def test_missing_program_raises_os_error(job, tmp_path: Path) -> None:

@@ -85,6 +85,8 @@ def test_tls_handshake_cancelled_at_its_start_logs_nothing(caplog, response):
                 await asyncio.gather(task, return_exceptions=True)
                 await asyncio.sleep(0.01)
 
+    gc.collect()  # the garbage of earlier tests may log too
+    caplog.clear()
     for turns in range(4):
         run(give_up_after(turns))
     gc.collect()
