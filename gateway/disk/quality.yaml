@@ -13,11 +13,17 @@ failed writes:
   a FHIR destination starts for the first time on a failed disk: {status: exempt, why: "with an unsaved identity, a server could store a resent document twice"}
 
 a start on a failed disk:
-  its configured and system alarms end at receivers after the repair: {status: done, proof: [tests/runtime/test_failed_disk.py::test_alarms_of_a_read_only_run_end_once_their_conditions_are_known_to_be_over]}
-  all its other alarms end too: {status: todo, why: "nothing records device faults, lost connections, data losses, alarms of recipients and sites, or a pair's system alarms; a service's alarm ends with medium priority; none ends if the repair also removes live_only"}
-  its first records wait for the receiver: {status: done, proof: [tests/runtime/test_failed_disk.py::test_records_of_a_read_only_start_wait_for_the_first_connection]}
-  alarms reach a receiver that reconnects, or that connects late to a pair: {status: todo, why: "changes during the outage are counted as lost, and are not published again"}
+  its configured and system alarms end at receivers after the repair: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_alarms_of_a_read_only_run_end_once_their_conditions_are_known_to_be_over]}
+  its lost connections end once the devices respond: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_lost_connection_of_a_read_only_run_ends_once_the_device_responds]}
+  its data loss ends at receivers only with an acknowledgement: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_loss_of_a_read_only_run_ends_only_with_an_audited_acknowledgement]}
+  the gateway lists that loss after the repair: {status: todo, why: "the disk has no record of it, so only receivers and the log show it"}
+  no value stays good on a full disk, as at run time: {status: done, proof: [tests/runtime/test_failed_disk.py::test_no_value_stays_good_on_a_full_disk]}
+  all its other alarms end too: {status: todo, why: "nothing records device faults, alarms of recipients and sites, or a pair's system alarms; a service's alarm ends with medium priority; none ends if the repair also removes live_only"}
+  its first records wait for the receiver: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_records_of_a_read_only_start_wait_for_the_first_connection]}
+  alarms wait for a receiver that reconnects: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_alarms_outlast_a_lost_uplink_without_a_disk]}
+  so do those of a pair, and those in flight when the connection breaks: {status: todo, why: "they are counted as lost, and are not published again"}
   totals show after the repair that they were set back: {status: todo, why: "the disk has no record of the failed run, so they continue as good from their last save, as after a power cut"}
+  commands connect although the state directory could not be created: {status: todo, why: "a socket gets its substitute only after a disk error, not if its directory is missing"}
   the container starts on a read-only volume with live_only: {status: todo, why: "its lock, temporary directory and health socket are on the volume"}
   an alarm's sequence increases despite a wrong clock: {status: todo, why: "only the clock orders starts that can save nothing"}
   a pair announces a failed start, and Sparkplug carries the cause: {status: todo, why: "only a single gateway with an MQTT status topic publishes the cause and delays its next start; others only log it"}
@@ -25,5 +31,7 @@ a start on a failed disk:
 
 damage:
   lost totals are uncertain, with a warning: {status: done, proof: [tests/runtime/test_failed_disk.py::test_lost_totals_are_uncertain_until_the_next_start]}
+  only an operator accepts lost totals: {status: todo, why: "any restart makes them good, including one after a power cut"}
+  a lost alarm list is a warning for the whole run: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_lost_alarm_list_is_a_warning_until_the_next_start]}
   is reported for the IDs of MQTT duplicates and for the Sparkplug bdSeq: {status: todo, why: "it cannot be told from an interrupted write; a duplicate may be stored, or the count starts again"}
   the configuration editor opens despite a damaged draft or record of a rollback: {status: todo, why: "the request fails until the file is deleted"}

@@ -4,120 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from gateway.core.errors import StorageError
-from gateway.core.quality import GOOD, UNCERTAIN, Quality, of_value
+from gateway.core.quality import GOOD, UNCERTAIN, Quality
 from gateway.disk.atomic_file import AtomicFile
-from gateway.disk.filesystem import File
-from gateway.runtime.runtime import Gateway
-from tests.disk.small import SmallDisk
-from tests.runtime.virtual_site import BROKER_PORT, GATEWAY, PLANT_PORT, Subscriber, VirtualSite
+from tests.runtime.failing_site import TOTALS, Site
+from tests.runtime.virtual_site import BROKER_PORT, GATEWAY
 from tests.support.virtual_time import run
-
-TOTALS = "  sums: {tags: {total: {expr: prev + d1/count, start: 0}, twice: {expr: 2 * total}}}\n"
-
-
-class FailingDisk(SmallDisk):
-    """Writes fail with `code`, unless it is 0. With EIO, reads fail too."""
-
-    code = 0
-    pattern = "*"  # the files that fail
-
-    def _check(self, path: Path) -> None:
-        if self.code and path.match(self.pattern):
-            raise OSError(self.code, os.strerror(self.code), str(path))
-
-    def has_space(self, path: Path) -> bool:
-        self._check(path)
-        return super().has_space(path)
-
-    def create(self, path: Path) -> File:
-        self._check(path)
-        return super().create(path)
-
-    def open(self, path: Path) -> File:
-        self._check(path)
-        return super().open(path)
-
-    def open_read(self, path: Path) -> File:
-        if self.code == errno.EIO:
-            self._check(path)
-        return super().open_read(path)
-
-
-class Site(VirtualSite):
-    disk: FailingDisk
-
-    def __init__(self, folder: Path, on_failure: str = "live_only") -> None:
-        super().__init__(folder, units=1)
-        self.disk = FailingDisk()
-        self.subscriber.is_keeping = True
-        file = self.config / "gateway.yaml"
-        text = file.read_text().replace("commit: 20ms", f"commit: 20ms, on_failure: {on_failure}")
-        file.write_text(text.replace("uplinks:", f"{TOTALS}uplinks:"))
-
-    @asynccontextmanager
-    async def after_start(self, code: int = 0) -> AsyncIterator[Gateway]:
-        """Run with a disk error, and with a clock that shows the same time at every start."""
-        self.disk.code = code
-        self.clock.set_wall_ns(10**18)
-        async with self.running(exit_code=int(bool(code))) as gateway:
-            await asyncio.sleep(3.5)
-            yield gateway
-
-    def qualities(self) -> set[Quality]:
-        readings = [self.gateway.hub.image.find("sums", tag) for tag in ("total", "twice")]
-        return {of_value(reading.quality) for reading in readings if reading is not None}
-
-    def journal_files(self) -> dict[Path, bytes]:
-        return {path: path.read_bytes() for path in (self.state / "journal").rglob("*") if path.is_file()}
-
-    def missing_counts(self) -> set[int]:
-        """Return the readings that did not pass the receiver's deduplication."""
-        return set(range(1, self.plant.counts[1] + 1)) - {
-            row["v"].get("count") for row in self.subscriber.rows
-        }
-
-
-class AlarmSubscriber(Subscriber):
-    """Also keeps the messages about alarms."""
-
-    alarms: tuple[dict[str, Any], ...] = ()
-
-    def _message(self, topic: str, payload: dict[str, Any], *, is_retained: bool) -> None:
-        if topic == "alarm":
-            self.alarms += (payload,)
-        else:
-            super()._message(topic, payload, is_retained=is_retained)
-
-    def active(self) -> set[str]:
-        latest = {alarm["name"]: alarm for alarm in sorted(self.alarms, key=lambda alarm: alarm["sequence"])}
-        return {name for name, alarm in latest.items() if alarm["active"]}
-
-
-class AlarmSite(Site):
-    subscriber: AlarmSubscriber
-
-    def __init__(self, folder: Path, alarm: str = "high: 1000") -> None:
-        super().__init__(folder)
-        self.subscriber = AlarmSubscriber(self.plant)
-        self.subscriber.is_keeping = True
-        self.networks[BROKER_PORT] = self.subscriber.network
-        file = self.config / "gateway.yaml"
-        text = file.read_text().replace("type: uint32", f"type: uint32, alarm: {{{alarm}}}")
-        file.write_text(text + "alarms: {publish: [{uplink: broker, topic: alarm}]}\n")
-
-    async def run_for(self, seconds: float, code: int = 0) -> None:
-        self.disk.code = code
-        async with self.running(exit_code=int(bool(code))):
-            await asyncio.sleep(seconds)
 
 
 @pytest.mark.parametrize(
@@ -196,54 +92,6 @@ def test_last_status_names_the_disk_at_run_time_and_at_the_start(tmp_path: Path)
     run(main())
 
 
-@pytest.mark.integration
-def test_alarms_of_a_read_only_run_end_once_their_conditions_are_known_to_be_over(tmp_path: Path) -> None:
-    async def main() -> None:
-        site = AlarmSite(tmp_path)
-        await site.run_for(3)
-        site.plant.counts[1] = 2000
-        await site.run_for(45, errno.EROFS)
-        assert {"d1/count:high", "gw:disk", "gw:service calculated tags"} <= site.subscriber.active()
-        plant = site.networks.pop(PLANT_PORT)
-        await site.run_for(45, errno.EROFS)
-        await site.run_for(180)
-        lasting = {"d1/count:high", "link plc:down"}
-        assert site.subscriber.active() == lasting
-        states = [alarm["active"] for alarm in site.subscriber.alarms if alarm["name"] == "gw:disk"]
-        assert states == [True, True, False]
-        site.networks[PLANT_PORT], site.plant.counts[1] = plant, 0
-        await site.run_for(45)
-        assert not site.subscriber.active()
-
-    run(main())
-
-
-@pytest.mark.parametrize("condition", ["high: 1, on_delay: 4s", "rate: {limit: 4, over: 10s}"])
-def test_an_alarm_that_still_holds_after_the_repair_never_clears(tmp_path: Path, condition: str) -> None:
-    async def main() -> None:
-        site = AlarmSite(tmp_path, condition)
-        site.plant.counts[1] = 2
-        await site.run_for(8, errno.EROFS)
-        await site.run_for(8)
-        states = [alarm["active"] for alarm in site.subscriber.alarms if alarm.get("tag") == "count"]
-        assert states == [True, True]
-
-    run(main())
-
-
-def test_records_of_a_read_only_start_wait_for_the_first_connection(tmp_path: Path) -> None:
-    async def main() -> None:
-        site = AlarmSite(tmp_path, "high: 1")
-        broker = site.networks.pop(BROKER_PORT)
-        async with site.after_start(errno.EROFS):
-            site.networks[BROKER_PORT] = broker
-            await asyncio.sleep(15)
-        assert {"d1/count:high", "gw:disk"} <= site.subscriber.active()
-        assert not site.missing_counts()
-
-    run(main())
-
-
 @pytest.mark.parametrize("has_checksum", [False, True])
 def test_lost_totals_are_uncertain_until_the_next_start(tmp_path: Path, *, has_checksum: bool) -> None:
     async def main() -> None:
@@ -294,5 +142,31 @@ def test_a_memory_tag_names_the_full_disk_that_delays_its_start(tmp_path: Path) 
             await asyncio.sleep(5)
             assert "disk" in reason
             assert not gateway._core.links.offline_reason("o")
+
+    run(main())
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("is_broker_late", [False, True])
+@pytest.mark.parametrize("is_full_at_start", [False, True])
+def test_no_value_stays_good_on_a_full_disk(
+    tmp_path: Path, *, is_full_at_start: bool, is_broker_late: bool
+) -> None:
+    async def main() -> None:
+        site = Site(tmp_path)
+        async with site.after_start():
+            pass
+        site.disk.is_full = is_full_at_start
+        broker = site.networks.pop(BROKER_PORT) if is_broker_late else site.networks[BROKER_PORT]
+        async with site.running():
+            await asyncio.sleep(2)
+            site.disk.is_full = True
+            await asyncio.sleep(16)
+            site.networks[BROKER_PORT] = broker
+            await asyncio.sleep(30 if is_broker_late else 0)
+            last = [row for row in site.subscriber.rows if "count" in row["v"]][-1]
+            site.disk.is_full = False
+            await asyncio.sleep(5)
+        assert last["q"]["count"] in {"uncertain/stale", "bad/not-yet-read"}
 
     run(main())

@@ -58,7 +58,7 @@ class AlarmSaver:
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
         self._loop: Final = asyncio.get_running_loop()
-        self.error = ""  # why the list could not be loaded or saved
+        self.error = ""  # why the list could not be saved
         self._is_flushing = self.is_stopped = False
         self.is_saved = True
         self._marked: set[str] = set()  # faults that were raised since the last save

@@ -135,14 +135,17 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
             run_in_thread=run_in_thread,
             launch=launch,
         )
-        self._saver.error = load_error
+        self._load_error: Final = load_error  # a later save does not bring back what is lost
 
     def _read(self) -> tuple[SavedAlarms, str]:
         """Return the saved list, or an empty one and a warning."""
         try:
             return self._storage.read(), ""
         except StorageError as error:
-            warning = f"{error}: the acknowledged, shelved and out-of-service states of alarms are lost"
+            warning = (
+                f"{error}: the acknowledged, shelved and out-of-service states of alarms are lost; "
+                "set them again; a restart clears this warning once the list has changed"
+            )
             _log.error(
                 "cannot load the alarm list: starting with an empty list", extra={"reason": str(error)}
             )
@@ -156,7 +159,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         saved, self._saved_state = self._saved_state, None
         self._events.select((saved or self._events).selections, section.selections)
         arriving, changed = self._reassign(saved, section, now)
-        if section.events is not None and self._events.layout is None and not self._saver.error:
+        if section.events is not None and self._events.layout is None and not self._load_error:
             self._saver.is_saved = False  # the next run needs the sequence number if its clock is behind
         self._events.layout = section.events
         self._fault_sources = section.fault_devices
@@ -450,7 +453,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         """Report storage errors only as warnings, because reading and publishing values do not depend on
         alarms.
         """
-        return ServiceHealth(warnings=(self._saver.error,) if self._saver.error else ())
+        return ServiceHealth(warnings=tuple(filter(None, (self._load_error, self._saver.error))))
 
     def status(self) -> object:
         """Return the alarm counts."""

@@ -537,6 +537,7 @@ class Deliveries(Part):
             stored_records=cursor.waiting,
         )
         self.ledger.attach(lane, cursor, outbox)
+        outbox.has_alarms = lane is Priority.ALARM
         if self._has_disk_failed:
             outbox.disk_failed()
         if journal.start_seq:

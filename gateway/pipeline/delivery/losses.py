@@ -57,6 +57,7 @@ class LossRegister(Part):
         `writing` saves them. `auditing` and `run_in_thread` use the thread of the audit log.
         """
         self.acknowledged_by = ""  # who acknowledged last in this run
+        self.may_be_incomplete = False  # receivers may show a loss that a failed disk kept from being saved
         self._file: Final = AtomicFile(filesystem, state / LOSSES)
         self._open_audit: Final = partial(Series, filesystem, state / "audit", "uplinks")
         self._clock: Final = clock
@@ -138,7 +139,7 @@ class LossRegister(Part):
                 for loss in (self.current() if shown is None else shown)
                 if (key := _key_of(loss)) in self._losses and self._losses[key].first == loss.first
             }
-            if not seen and not self._read_error:
+            if not (seen or self._read_error or self.may_be_incomplete):
                 return ()
             line = {
                 "time": rfc3339(self._clock.wall_ns()),

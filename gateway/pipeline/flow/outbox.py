@@ -99,9 +99,9 @@ class Outbox:
         "__dict__", "__weakref__", "_ahead", "_awaits_commit", "_awaits_peer", "_background", "_busy_reader",
         "_chunk", "_committed", "_credit", "_cursor", "_early_end", "_fail", "_holes", "_is_journal_working",
         "_last", "_on_commit", "_on_filled", "_open_reader", "_replay", "_start", "_tail", "_tail_values",
-        "_taken", "_unread", "_unwritten", "_wake", "_withheld", "counts", "downsampled_values", "in_flight",
-        "is_compressing", "is_followed", "is_online", "is_paused", "may_preload", "offered", "rename",
-        "replayed", "sent", "sent_bytes", "spilled", "stored", "thinning", "traffic",
+        "_taken", "_unread", "_unwritten", "_wake", "_withheld", "counts", "downsampled_values", "has_alarms",
+        "in_flight", "is_compressing", "is_followed", "is_online", "is_paused", "may_preload", "offered",
+        "rename", "replayed", "sent", "sent_bytes", "spilled", "stored", "thinning", "traffic",
     )  # fmt: skip
 
     def __init__(
@@ -162,6 +162,7 @@ class Outbox:
         self.is_compressing = False  # on a slow link: downsample the backlog and keep messages small
         self.is_paused = False  # the rule waits until the line is no longer slow
         self._is_journal_working = True
+        self.has_alarms = False  # without a journal, its records wait in the window during every outage
         self._awaits_peer = False  # see `keep_until_online`
         self._early_end: Position | None = None  # the last record that was kept in that way
         self._ahead: tuple[Outbox, ...] = ()
@@ -223,10 +224,16 @@ class Outbox:
         self._wake()
 
     def offline(self) -> None:
-        """Free the window after the peer has disconnected. The journal still has all records."""
+        """Free the window after the peer has disconnected. See also `keep_until_online`."""
         self.is_online = False
+        self._keep_alarms()
         while self._tail and not self._awaits_peer:
             self._spill_oldest()
+
+    def _keep_alarms(self) -> None:
+        if self.has_alarms and not (self.is_online or self._is_journal_working):
+            self.keep_until_online()
+            self._early_end = self._last
 
     def take(self) -> Entry | None:
         """Return the next record to send, or None; `wake` is called when one becomes available."""
@@ -420,7 +427,7 @@ class Outbox:
 
     def close(self, stored_records: int) -> None:
         """Return all records to the journal, which has `stored_records` of them. Ignore later outcomes."""
-        self._awaits_peer = False
+        self._awaits_peer = self.has_alarms = False
         self.offline()
         for entry in list(self._taken.values()):
             self._take_back(entry)
@@ -525,11 +532,12 @@ class Outbox:
     def disk_failed(self) -> None:
         """Stop waiting for commits, because the journal has failed and the gateway continues without it."""
         self._is_journal_working = False
+        self._keep_alarms()
         self._awaits_commit = False
         self._wake()
 
     def keep_until_online(self) -> None:
-        """Keep records in the window until the peer first connects, after a start on a failed disk."""
+        """Keep records in the window until the peer next connects, because the disk has failed."""
         self._awaits_peer = True
 
     def _committed_more(self) -> None:

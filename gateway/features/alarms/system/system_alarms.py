@@ -131,6 +131,8 @@ class SystemAlarms(Service[object]):
         reported = alarms
         if self._losses is not None and implements(alarms, Alarms):
             self._losses.update(alarms, reported, self._site().name)
+            if self._unrecorded is not None:
+                self._unrecorded.update_loss(reported, self._losses, self._site().name)
 
     def _report_start(self, alarms: ReportedAlarms) -> None:
         """Raise or clear the alarm about a failed start. This also clears the alarm of an earlier run."""
@@ -162,6 +164,8 @@ class SystemAlarms(Service[object]):
             alarms.report(source, faults, part=part)
         if (unrecorded := self._unrecorded_alarms(report, now_ns)) is not None:
             unrecorded.update(alarms, report, now_ns, faults=current, raised=raised)
+            is_responding = partial(_is_responding, site=self._site(), links=_links(report))
+            unrecorded.update_connections(alarms, CODE, is_responding, now_ns)
         if isinstance(alarms, FaultyDevices):
             active = alarms.faulty_devices(CONNECTION_PART)
             for device, faults in self._connections.update(self._site(), report, active, now_ns).items():
@@ -261,11 +265,7 @@ class ConnectionAlarms:
         self, site: Site, report: HealthReport, active: Collection[str], now_ns: int
     ) -> dict[str, list[Fault]]:
         """Return the faults to report, by device. `active` names the devices that have the alarm."""
-        links = {
-            verdict.facts.name: verdict.facts
-            for verdict in report.verdicts
-            if verdict.facts.kind is ComponentKind.LINK
-        }
+        links = _links(report)
         changes: dict[str, list[Fault]] = {}
         previous, self._suspects = self._suspects, {}
         for link in links.values():
@@ -290,6 +290,10 @@ class ConnectionAlarms:
         return changes | {
             name: [] for name, at_ns in self._responding_ns.items() if now_ns - at_ns >= HOLD_NS
         }
+
+
+def _links(report: HealthReport) -> dict[str, Component]:
+    return {item.facts.name: item.facts for item in report.verdicts if item.facts.kind is ComponentKind.LINK}
 
 
 def _is_responding(name: str, site: Site, links: Mapping[str, Component]) -> bool:

@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from typing import Final
 
 from gateway.config.site import Site
-from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms, link_source, uplink_source
+from gateway.core.alarms import (
+    CONNECTION_PART,
+    AlarmPriority,
+    Fault,
+    ReportedAlarms,
+    link_source,
+    uplink_source,
+)
 from gateway.core.health.components import ComponentKind
+from gateway.features.alarms.restatement import PER_SECOND
 from gateway.features.alarms.service import AlarmService
+from gateway.features.alarms.system.loss_alarm import LossAlarm
 from gateway.features.alarms.system.restored_alarms import Group, Key, RestoredAlarms
-from gateway.features.alarms.system.system_faults import UPLINK_PART, SystemFault, component_code
+from gateway.features.alarms.system.system_faults import HOLD_NS, UPLINK_PART, SystemFault, component_code
 from gateway.pipeline.status.model import HealthReport
 
 _TEXT: Final = "checked after the start"
@@ -26,6 +35,10 @@ class UnrecordedAlarms:
             self._possible.setdefault(group, []).append(Fault(code=code, text=_TEXT, priority=priority))
         self._unverified: Final = RestoredAlarms()
         self._unverified.adopt(self, site, now_ns, raised=())
+        # when each device whose connection is still to be published was last not known to respond
+        self._doubted_ns: Final = {
+            name: now_ns for name, device in site.devices.items() if device.link in site.links
+        }
 
     def active_faults(self, device: str, *, part: str = "") -> list[Fault]:
         """Return the faults that a receiver may show as active. Implements `ActiveFaults`."""
@@ -49,6 +62,24 @@ class UnrecordedAlarms:
         for group, fault in before:
             if (group, fault.code) not in remaining and (group, fault.code) not in raised:
                 alarms.restate_absent(group[0], fault, part=group[1])
+
+    def update_connections(
+        self, alarms: ReportedAlarms, code: str, is_responding: Callable[[str], bool], now_ns: int
+    ) -> None:
+        """Publish the connection alarms of the next devices that have responded for `HOLD_NS`."""
+        if not isinstance(alarms, AlarmService):
+            return
+        self._doubted_ns.update({name: now_ns for name in self._doubted_ns if not is_responding(name)})
+        verified = [name for name, at_ns in self._doubted_ns.items() if now_ns - at_ns > HOLD_NS]
+        fault = Fault(code=code, text=_TEXT, priority=AlarmPriority.HIGH)
+        for name in verified[:PER_SECOND]:
+            del self._doubted_ns[name]
+            alarms.restate_absent(name, fault, part=CONNECTION_PART)
+
+    def update_loss(self, alarms: ReportedAlarms, losses: LossAlarm, gateway: str) -> None:
+        """Publish `data lost` as inactive once an operator has acknowledged all losses."""
+        if isinstance(alarms, AlarmService):
+            losses.end_unrecorded(lambda fault, part: alarms.restate_absent(gateway, fault, part=part))
 
 
 def _possible_alarms(site: Site, report: HealthReport) -> Iterator[tuple[Group, str, AlarmPriority]]:
