@@ -11,6 +11,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.uplink import ReportsFailedStart
 from gateway.pipeline.plan.compiled import Compiled
+from gateway.runtime.systemd import notify_systemd
 
 _log = logging.getLogger("gateway")
 
@@ -32,4 +33,8 @@ async def report_failed_start(compiled: Compiled, error: StorageError, clock: Cl
     )
     if any(attempts) and "NOTIFY_SOCKET" in os.environ:
         _log.critical("cannot start", extra={"reason": str(error), "exit_in_s": RESTART_DELAY_S})
+        try:
+            notify_systemd(f"STATUS={stop_reason(error).splitlines()[0]}", may_wait=False)
+        except OSError as failure:
+            _log.warning("cannot notify systemd", extra={"reason": str(failure)})
         await asyncio.sleep(RESTART_DELAY_S)

@@ -208,6 +208,8 @@ def _findings(properties: dict[str, str]) -> list[Finding]:
         findings.append(Finding("the service is stopped", f"systemctl start {NAME}"))
     elif active == "activating" and properties.get("SubState") == "auto-restart":
         findings.append(Finding(f"the service keeps exiting: {result}, exit {code}", errors))
+    elif active == "activating" and properties.get("StatusText", "").startswith("disk failure:"):
+        findings.append(Finding(properties["StatusText"], "check the disk: dmesg, free space, smartctl"))
     elif active in _UP and "; " in properties.get("StatusText", ""):
         findings.append(
             Finding(
