@@ -66,6 +66,7 @@ class FolderSource:
         self._seen: dict[str, tuple[_File, int]] = {}
         self._thread: Final = DetachedWorker("documents-folder")  # a folder may be on a server that hangs
         self._not_accepted: set[Path] = set()  # claimed files that have certainly not been stored yet
+        self._link_error = ""  # set if the last scan was denied the target of a link
 
     async def run(self, intake: DocumentIntake) -> None:
         """Poll the folder and pass its files to the intake until cancelled. See `DocumentSource.run`."""
@@ -83,9 +84,11 @@ class FolderSource:
                     await self._accept(intake, path)
             except (StorageError, OSError) as error:  # the file stays and is retried
                 self._set_error(_reason(error, self._path))
+                delay_s = RETRY_S
             else:
-                self._set_error("")
-            await asyncio.sleep(RETRY_S if self.last_error else POLL_INTERVAL_S)
+                self._set_error(self._link_error)
+                delay_s = POLL_INTERVAL_S
+            await asyncio.sleep(delay_s)
 
     def _set_error(self, error: str) -> None:
         if error and not self.last_error:
@@ -157,6 +160,7 @@ class FolderSource:
         return sorted(file for file, since_ns in seen.values() if now_ns - since_ns >= self._settled_ns)
 
     def _files(self) -> Iterator[_File]:
+        self._link_error = ""
         for path in self._path.iterdir():
             name = path.name
             if name.startswith(".") or name.endswith(UNFINISHED) or not self._match.matches({"name": name}):
@@ -165,10 +169,12 @@ class FolderSource:
                 status = path.stat()
             except FileNotFoundError:  # another process removed it
                 continue
-            except OSError:
-                if path.is_symlink():  # treat it like a link whose target is missing
-                    continue
-                raise
+            except OSError as error:
+                if not path.is_symlink():
+                    raise
+                if isinstance(error, PermissionError):
+                    self._link_error = f"{self._path}: cannot follow a symbolic link: {error.strerror}"
+                continue  # the link stays, like one whose target is missing
             if stat.S_ISREG(status.st_mode):
                 yield _File(status.st_mtime_ns, name, status.st_size)
 

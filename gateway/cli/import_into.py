@@ -23,6 +23,7 @@ from gateway.config.imports.review import Review
 from gateway.config.load import ConfigErrors, load
 from gateway.config.mapfiles.maps import SITE_MAPS_DIRECTORY
 from gateway.config.parsing.bounded_read import read_bounded
+from gateway.config.parsing.denials import checked_glob
 from gateway.config.site import Site
 from gateway.config.values import is_name
 from gateway.core.errors import ConfigError, GatewayError
@@ -143,7 +144,7 @@ class SiteImport:
     def _read(self) -> Items:
         directory = self._directory
         contents = Workspace(directory / MAIN_FILE, self._seed, kinds(state=self._state)).contents
-        paths = sorted((directory / SITE_MAPS_DIRECTORY).glob("[!.]*.yaml"))
+        paths = checked_glob(directory / SITE_MAPS_DIRECTORY, "[!.]*.yaml", GatewayError)
         maps = {str(path.relative_to(directory)): read_bounded(path) for path in paths}
         self._before.update(
             {name: data for name, data in (contents | maps).items() if name not in self._seed}

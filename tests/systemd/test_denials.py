@@ -9,16 +9,25 @@ from drivers.dnp3.serving.file_server import GROUP, FileServer
 from drivers.dnp3.wire import files
 from drivers.dnp3.wire.objects import sized_objects
 from drivers.dnp3.wire.terms import Function
+from drivers.folder import source as folder_source
 from gateway.aio.transport import serial
 from gateway.api import certificates
 from gateway.api.management.editor.configuration_secrets import SecretsResource
 from gateway.api.request import ApiError
 from gateway.config.keys import zones
 from gateway.config.load import check
+from gateway.config.mapfiles import cases
 from gateway.config.mapfiles.maps import SITE_MAPS_DIRECTORY
+from gateway.core.errors import ConfigError
 from gateway.disk.audit.reading import newest_lines
 from gateway.features.backup import objects
+from gateway.fleet.errors import FleetError
+from gateway.fleet.releases.building import describe_driver
+from gateway.fleet.repository.copying import copy_repository
+from gateway.fleet.stick.folder import FOLDER_NAME, TIMESTAMP, update_folder
+from gateway.fleet.stick.reports import REPORTS, read_reports
 from gateway.pipeline.plan.kinds import kinds
+from tests.drivers.folder.source_rig import Intake, run_until, write
 from tests.support.unprivileged import denied
 
 
@@ -119,3 +128,61 @@ def test_dnp3_master_is_told_that_permission_is_denied(tmp_path):
     assert (
         files.decode(response.variation, response.columns[0][0]).status == files.FileStatus.PERMISSION_DENIED
     )
+
+
+def test_folder_source_reports_a_denied_link_until_it_can_follow_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(folder_source, "POLL_INTERVAL_S", 0.001)
+    (tmp_path / "private").mkdir()
+    write(tmp_path / "private/target", "1", at=100)
+    write(tmp_path / "good", "2", at=200)
+    (tmp_path / "link").symlink_to(tmp_path / "private/target")
+    intake, errors = Intake(), []
+
+    def has_recovered(source):
+        if intake.got and not errors:
+            errors.append(source.last_error)
+            (tmp_path / "private").chmod(0o700)
+        return len(intake.got) == 2 and not source.last_error
+
+    with denied(tmp_path / "private"):
+        asyncio.run(run_until(tmp_path, intake, has_recovered))
+    assert errors == [f"{tmp_path}: cannot follow a symbolic link: Permission denied"]
+    assert [name for name, *_ in intake.got] == ["good", "link"]
+
+
+def write_repository(folder):
+    for name in ("metadata", "pieces/ab", REPORTS):
+        (folder / name).mkdir(parents=True)
+    (folder / TIMESTAMP).touch()
+
+
+@pytest.mark.parametrize("name", [FOLDER_NAME, f"{FOLDER_NAME}/metadata"])
+def test_stick_is_not_reported_as_empty(tmp_path, name):
+    write_repository(tmp_path / FOLDER_NAME)
+    with denied(tmp_path / name), pytest.raises(FleetError, match=f"{name}: Permission denied"):
+        update_folder(tmp_path)
+
+
+def test_reports_on_a_stick_are_not_taken_for_missing(tmp_path):
+    write_repository(tmp_path)
+    with denied(tmp_path / REPORTS):
+        assert read_reports(tmp_path).faults == (f"cannot read {tmp_path / REPORTS}: Permission denied",)
+
+
+def test_incomplete_copy_of_a_repository_is_not_published(tmp_path):
+    write_repository(tmp_path / "ours")
+    with denied(tmp_path / "ours/pieces/ab"), pytest.raises(FleetError, match="ab: Permission denied"):
+        copy_repository(tmp_path / "ours", str(tmp_path / "copy"))
+    assert not (tmp_path / "copy" / TIMESTAMP).exists()
+
+
+def test_wheels_of_a_driver_are_not_omitted(tmp_path):
+    with denied(tmp_path), pytest.raises(FleetError, match="Permission denied"):
+        describe_driver(tmp_path, tmp_path / "work")
+
+
+def test_cases_of_a_site_are_not_skipped(tmp_path):
+    assert cases.case_files(tmp_path) == []
+    (tmp_path / cases.DIRECTORY).mkdir()
+    with denied(tmp_path / cases.DIRECTORY), pytest.raises(ConfigError, match="Permission denied"):
+        cases.case_files(tmp_path)

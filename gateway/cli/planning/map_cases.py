@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from gateway.cli.planning.maps import CONFIG_OPTION, available_maps, load_named
+from gateway.core.errors import ConfigError
 from gateway.core.formatting import format_count
 from gateway.terminal.hooks import collect
 from gateway.terminal.json_output import emit, is_json, json_option
@@ -43,6 +44,7 @@ def check_cases(names: Sequence[str], config: Path) -> int:
     from gateway.config.mapfiles.document_maps import DocumentMaps
     from gateway.config.mapfiles.documents import is_document_map
     from gateway.config.mapfiles.maps import SITE_MAPS_DIRECTORY
+    from gateway.config.parsing.denials import checked_glob
     from gateway.pipeline.plan.kinds import kinds
 
     documents = DocumentMaps(config, kinds().maps).paths
@@ -53,7 +55,7 @@ def check_cases(names: Sequence[str], config: Path) -> int:
     for name in names:
         path = Path(name)
         if (path / MAIN_FILE).is_file():
-            site_maps = sorted((path / SITE_MAPS_DIRECTORY).glob("*.yaml"))
+            site_maps = checked_glob(path / SITE_MAPS_DIRECTORY, "*.yaml", ConfigError)
             failed += _check_maps([str(map_path) for map_path in site_maps], path) if site_maps else 0
             failed += sum(map(check_document_map, DocumentMaps(path, ()).paths.values()))
             failed += _check_site(path)

@@ -26,6 +26,7 @@ from gateway.config.mapfiles.maps import (
     read_sections,
 )
 from gateway.config.model import Model, Name
+from gateway.config.parsing.denials import checked_glob
 from gateway.config.parsing.scalars import format_value
 from gateway.config.parsing.tree import FilePosition, is_null, to_python
 from gateway.config.parsing.tree import Sequence as List
@@ -131,7 +132,7 @@ class CaseFile(msgspec.Struct, frozen=True):
 
 def case_files(directory: Path) -> list[Path]:
     """Return the test case files of the site in `directory`, sorted by name."""
-    return sorted((directory / DIRECTORY).glob("*.yaml"))
+    return checked_glob(directory / DIRECTORY, "*.yaml", ConfigError)
 
 
 def load_cases(path: Path) -> CaseFile:

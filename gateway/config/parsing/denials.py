@@ -14,6 +14,13 @@ def denied_directories(directory: Path, pattern: str) -> list[Path]:
     return sorted(set(_search(directory, Path(pattern).parts)))
 
 
+def checked_glob(directory: Path, pattern: str, error: type[Exception]) -> list[Path]:
+    """Return the sorted matches of `pattern`, or raise `error` if a denial may hide some. Blocks."""
+    if denied := denied_directories(directory, pattern):
+        raise error(f"cannot read {denied[0]}: Permission denied")
+    return sorted(directory.glob(pattern))
+
+
 def _search(directory: Path, parts: tuple[str, ...]) -> Iterator[Path]:
     if not parts:
         return

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,7 +17,7 @@ from gateway.fleet.joining import read_identity
 from gateway.fleet.local_socket import LocalRequest, NotRunningError, send_request
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import FAILURES, IN_PROGRESS, Phase, Report, Update, Wait
-from gateway.fleet.stick.folder import find_sticks, update_folder
+from gateway.fleet.stick.folder import describe_unreadable, find_sticks, update_folder
 from gateway.fleet.stick.relay import readable_by_agent
 from gateway.fleet.stick.reports import write_report
 from gateway.terminal.access_audit import audit_user
@@ -123,9 +124,10 @@ def _find_plugged_in_stick(locations: Locations) -> Path:
             f"found updates in {folders[0]} and in {folders[1]}, expected one directory: specify which"
         )
     if not folders:
+        unreadable = describe_unreadable(locations.sticks) if os.path.lexists(locations.sticks) else ""
         raise FleetError(
             f"found no stick with updates in {locations.sticks}. Plug in a FAT or exFAT stick, or specify "
-            "its directory. `journalctl -u 'edge-gateway-stick@*'` shows why a stick was ignored"
+            f"its directory. `journalctl -u 'edge-gateway-stick@*'` shows why a stick was ignored{unreadable}"
         )
     return folders[0]
 

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Final, TypeAlias
 
+from gateway.config.parsing.denials import checked_glob
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Needs
 from gateway.fleet.releases.description import DESCRIPTION, parse_description
@@ -72,7 +73,7 @@ def describe_driver(wheels: Path | Sequence[Path], work: Path) -> Described:
     """
     files: list[Path] = []
     for path in [wheels] if isinstance(wheels, Path) else wheels:
-        files += sorted(path.glob("*.whl")) if path.is_dir() else [path]
+        files += checked_glob(path, "*.whl", FleetError) if path.is_dir() else [path]
     if not files:
         raise FleetError("found no wheel, expected files that end in .whl: build them with `pip wheel`")
     folder = work / "driver"

@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.parsing.denials import checked_glob
 from gateway.fleet.content.durable import sync_file_system
 from gateway.fleet.errors import FleetError
 from gateway.fleet.trust.layout import PENDING, ROOT, TIMESTAMP_PATH, metadata_path, write_durably
@@ -147,7 +148,9 @@ def _files(folder: Path) -> Iterator[str]:
     """Yield the repository's files, starting with the first root, which identifies an interrupted copy as
     ours.
     """
-    paths = (path for part in PARTS for path in sorted((folder / part).rglob("*")) if path.is_file())
+    paths = (
+        path for part in PARTS for path in checked_glob(folder / part, "**/*", FleetError) if path.is_file()
+    )
     yield from sorted(
         (path.relative_to(folder).as_posix() for path in paths), key=lambda path: path != _FIRST_ROOT
     )

@@ -20,6 +20,7 @@ import msgspec
 from tuf.api import exceptions
 from tuf.api.metadata import Metadata, MetaFile, Snapshot, TargetFile, Timestamp
 
+from gateway.config.parsing.denials import checked_glob
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.errors import FleetError
 from gateway.fleet.repository.keys import KeyRing, check_keys_outside
@@ -113,7 +114,7 @@ def read_pending(state: RepositoryState) -> list[Change]:
     Their content is not trusted.
     """
     changes = []
-    for file in sorted((state.folder / PENDING).glob("*.json")):
+    for file in checked_glob(state.folder / PENDING, "*.json", FleetError):
         try:
             parsed = json.loads(state.source.read(f"{PENDING}/{file.name}", METADATA_BYTES_MAX))
             change = Change({role: Metadata[Any].from_dict(role_data) for role, role_data in parsed.items()})

@@ -8,6 +8,7 @@ import contextlib
 import itertools
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -110,21 +111,34 @@ def repository_parts(folder: Path) -> list[Path]:
 
 def update_folders(stick: Path) -> list[Path]:
     """Search `stick` and its subfolders for update folders. Symlinks are not followed."""
-    folders: list[Path] = []
+    return [folder for folder, is_update in _search(stick) if is_update]
+
+
+def describe_unreadable(stick: Path) -> str:
+    """Return a sentence to append to "found no updates" if the search could not read a folder, else ""."""
+    try:
+        for folder, _ in _search(stick):
+            check_readable(folder)
+    except SourceUnavailableError as error:
+        return f". The search was incomplete: {error}"
+    return ""
+
+
+def _search(stick: Path) -> Iterator[tuple[Path, bool]]:
+    """Yield each examined folder, and whether it is an update folder."""
     level, budget = [stick], FOLDERS_MAX
     for _ in range(DEPTH_MAX + 1):
         # search likely folders first, before the budget runs out
         level.sort(key=lambda folder: FOLDER_NAME not in folder.name.lower())
         below: list[Path] = []
         for folder in level[:budget]:
-            if has_updates(folder):
-                folders.append(folder)
-            elif len(below) < NAMES_MAX:
+            is_update = has_updates(folder)
+            yield folder, is_update
+            if not is_update and len(below) < NAMES_MAX:
                 below += (
                     Path(child.path) for child in children(folder) if child.is_dir(follow_symlinks=False)
                 )
         level, budget = below, max(0, budget - len(level))
-    return folders
 
 
 def update_folder(stick: Path) -> Path:
@@ -140,6 +154,7 @@ def update_folder(stick: Path) -> Path:
         advice = "unpack the archive" if is_zipped else "create it with `gateway fleet export`"
         raise FleetError(
             f"{stick}: found no updates, expected a directory {FOLDER_NAME} with {TIMESTAMP} in it; {advice}"
+            f"{describe_unreadable(stick)}"
         )
     return folders[0]
 

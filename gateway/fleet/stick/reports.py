@@ -115,16 +115,22 @@ def read_reports(folder: Path) -> ReportScan:
     report_folders = [
         update_dir / resolve_case(update_dir, REPORTS) for update_dir in update_folders(folder) or [folder]
     ]
+    report_folders = [candidate for candidate in report_folders if candidate.is_dir()] or [folder]
+    errors: list[str] = []
+    for report_dir in report_folders:
+        try:
+            check_readable(report_dir)
+        except FleetError as error:
+            errors.append(str(error))
     paths = [
         Path(child.path)
-        for report_dir in [candidate for candidate in report_folders if candidate.is_dir()] or [folder]
+        for report_dir in report_folders
         for child in children(report_dir)
         if child.name.lower().endswith(".json")
     ]
     if len(paths) > REPORTS_MAX:
         raise FleetError(f"{folder}: found {len(paths):,} reports, expected at most {REPORTS_MAX:,}")
     reports: list[SignedReport] = []
-    errors: list[str] = []
     for path in paths:
         try:
             reports.append(open_report(FolderSource(path.parent).read(path.name, FILE_BYTES_MAX)))
