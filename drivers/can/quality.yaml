@@ -14,6 +14,7 @@ peers:
 bus:
   Linux network interfaces, with kernel filters, timestamps and drop counts: {status: done, how: "tested with a UDP socket in the ordinary tests, and with Debian's kernel and emulated controllers in qemu", proof: [tests/drivers/can/test_linux_guest.py, tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/test_can_driver.py]}
   interface state and bit rate, with the command that corrects them: {status: done, proof: [tests/drivers/can/bus/test_bus_interface_state.py]}
+  the systemd unit is traced for denied system calls and paths: {status: todo, why: "the reference site has no CAN interface"}
   a systemd unit that sets up interfaces as root: {status: done, how: "checked with systemd's tools; the unit's commands run on a real kernel, with and without restart after bus-off", proof: [tests/drivers/can/test_linux_guest.py, tests/systemd/test_unit.py]}
   python-can adapters, read by a thread that passes frames on in batches: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/bus/test_bus_multicast.py]}
   corrupt frames are counted and do not affect other frames: {status: done, proof: [tests/drivers/can/bus/test_bus_adapter_readers.py]}

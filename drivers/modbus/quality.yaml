@@ -151,3 +151,6 @@ conformance:
   gateway-time: *no-time
   event-order: {status: exempt, why: "devices are polled and send no events"}
   reduced-grant: {status: exempt, why: "nothing is negotiated"}
+
+denied access:
+  an import names an unreadable directory: {status: todo, why: "the search for Home Assistant files skips it"}

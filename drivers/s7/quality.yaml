@@ -68,3 +68,6 @@ conformance:
   gateway-time: *no-time
   event-order: {status: exempt, why: "controllers are polled and send no events"}
   reduced-grant: {status: exempt, why: "only the PDU size is negotiated; a smaller PDU needs more requests but loses no values, and the status shows the size"}
+
+denied access:
+  an import names an unreadable directory: {status: todo, why: "the search for UDT files skips it"}

@@ -164,7 +164,10 @@ class ReferenceSite(OperatedAppliance):
         text = (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text()
         large = text + f"#{'-' * TAG_BYTES}\n" * TAGS_MIN  # a large configuration is checked in a child
         self.request("POST", "/config/diff", {"files": {"gateway.yaml": large}})
-        return "a connection test, a workbook, a DICOM outline, a forecast, a dry run"
+        forms = self.request("GET", "/config/forms")
+        assert forms["sections"]
+        assert not forms["errors"], forms["errors"]
+        return "a connection test, a workbook, a DICOM outline, a forecast, a dry run, the forms"
 
     def makes_a_backup(self) -> str:
         path = f"/jobs/{self.request('POST', '/backup', {})['id']}"

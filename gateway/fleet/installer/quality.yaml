@@ -47,3 +47,6 @@ rolling back a change:
   values in a moved journal: {status: todo, why: "values that are queued at the time of the rollback stay in the moved journal; the health report gives its directory"}
   values that no rule selected during probation: {status: todo, why: "they were not recorded"}
   access that the change itself revoked: {status: todo, why: "the rollback restores that access"}
+
+denied access:
+  every unreadable directory is named: {status: todo, why: "the searches for trusted roots, saved manual edits and old files to delete take it for an empty one"}

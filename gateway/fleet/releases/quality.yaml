@@ -32,3 +32,7 @@ formats:
 sealed images:
   RAUC runs the handler, and the health check decides how the slot is marked: {status: done, proof: [docs/development/appliance.md]}
   with a real boot loader, dm-verity and secure boot: {status: todo, why: "the test simulates the boot loader, and uses files as slots"}
+
+denied access:
+  the RAUC unit is traced for denied system calls and paths: {status: todo, why: "the reference site has no RAUC slots"}
+  DICOM decompression is tested regularly under the systemd unit: {status: todo, why: "the reference site uses the default Debian package, which omits the extra dicom-codecs"}

@@ -25,3 +25,6 @@ configurations:
   secrets are always encrypted: {status: done, proof: [tests/fleet/trust/test_configurations.py::test_configuration_with_a_secret_is_never_added_unencrypted]}
   the list of gateway keys is signed: {status: todo, why: "the list is taken from the fleet server unverified, so an attacker who controls the server can read secrets that are published later"}
   the check includes drivers from the repository: {status: todo, why: "it knows only the drivers installed on this machine; --no-check leaves the check to the gateway"}
+
+denied access:
+  every unreadable directory is named: {status: todo, why: "unreadable keys count as missing, and unreadable metadata as no repository; the fleet server omits unreadable pending changes, and pruning skips what it cannot list"}

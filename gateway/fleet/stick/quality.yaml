@@ -22,3 +22,7 @@ mounting:
   automatic mounting of NTFS and ext4: {status: exempt, why: "root would have to parse more untrusted data; mount these file systems manually"}
   in `gateway service install`: {status: todo, why: "only the Debian package installs the udev rule; specify the stick's folder instead"}
   a signal that the stick can be removed, for an operator without a screen: {status: todo, why: "not implemented yet; wait for the length of the probation period"}
+
+denied access:
+  the mounting unit is traced for denied system calls and paths: {status: todo, why: "the reference site has no USB stick"}
+  every search names an unreadable folder: {status: todo, why: "an import by command does if it finds no updates; the automatic import, the export and the search for reports skip an unreadable update folder"}
