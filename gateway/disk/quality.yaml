@@ -30,8 +30,7 @@ a start on a failed disk:
   document sources listen although their store is absent or unreadable: {status: todo, why: "senders get no connection, and keep their documents"}
 
 damage:
-  lost totals are uncertain, with a warning: {status: done, proof: [tests/runtime/test_failed_disk.py::test_lost_totals_are_uncertain_until_the_next_start]}
-  only an operator accepts lost totals: {status: todo, why: "any restart makes them good, including one after a power cut"}
-  a lost alarm list is a warning for the whole run: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_lost_alarm_list_is_a_warning_until_the_next_start]}
+  lost totals are uncertain, with a warning: {status: done, proof: [tests/runtime/test_failed_disk.py::test_lost_totals_are_uncertain_until_an_operator_accepts_them]}
+  a lost alarm list is a warning for the whole run: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_lost_alarm_list_is_a_warning_until_an_operator_accepts_them]}
   is reported for the IDs of MQTT duplicates and for the Sparkplug bdSeq: {status: todo, why: "it cannot be told from an interrupted write; a duplicate may be stored, or the count starts again"}
   the configuration editor opens despite a damaged draft or record of a rollback: {status: todo, why: "the request fails until the file is deleted"}

@@ -116,13 +116,10 @@ class CalculatedState(Part):
         if self._counters.damage and self._hub.virtual is not None:
             warnings.append(
                 f"totals are uncertain, because they began again at their start values: "
-                f"{self._counters.damage}; restore a backup, or restart the gateway to accept them"
+                f"{self._counters.damage}"
             )
         if self._spans.damage and self.windows is not None:
-            warnings.append(
-                f"the open windows of the previous run are lost: {self._spans.damage}; "
-                "restart the gateway to clear this warning"
-            )
+            warnings.append(f"the open windows of the previous run are lost: {self._spans.damage}")
         return ServiceHealth(warnings=tuple(warnings), names_itself=True)
 
     async def close(self) -> None:

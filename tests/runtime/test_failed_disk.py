@@ -93,16 +93,20 @@ def test_last_status_names_the_disk_at_run_time_and_at_the_start(tmp_path: Path)
 
 
 @pytest.mark.parametrize("has_checksum", [False, True])
-def test_lost_totals_are_uncertain_until_the_next_start(tmp_path: Path, *, has_checksum: bool) -> None:
+def test_lost_totals_are_uncertain_until_an_operator_accepts_them(
+    tmp_path: Path, *, has_checksum: bool
+) -> None:
     async def main() -> None:
         site = Site(tmp_path, "stop")
         site.state.mkdir()
         path = site.state / "counters"
         write = AtomicFile(site.disk, path).write if has_checksum else path.write_bytes
         write(b'{"version": 2}')
-        async with site.after_start() as gateway:
-            assert site.qualities() == {UNCERTAIN}
-            assert str(path) in gateway._parts()["calculated tags"].health().warnings[0]
+        for _ in range(2):
+            async with site.after_start() as gateway:
+                assert site.qualities() == {UNCERTAIN}
+                assert f"delete {path}.damaged" in gateway._parts()["calculated tags"].health().warnings[0]
+        path.with_suffix(".damaged").unlink()
         async with site.after_start() as gateway:
             assert site.qualities() == {GOOD}
             assert "calculated tags" not in gateway._parts()

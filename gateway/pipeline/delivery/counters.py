@@ -13,6 +13,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.failed_disk import disk_errno
+from gateway.disk.format_marks import NewerFormatError
 from gateway.pipeline.flow.calculated.counters import Count, CounterFile
 
 _log = logging.getLogger("gateway.counters")
@@ -44,10 +45,10 @@ class CounterStore:
         self._clock = clock
         self._run_in_thread = run_in_thread
         self._launch = launch
-        self._saved: int | None = hash(())  # hash of the last saved counts, which can be too large to keep
+        self._saved = hash(())  # hash of the last saved counts, which can be too large to keep
         self._is_closed = False
         self.error = ""  # why the counts are not saved
-        self.damage = ""  # why the counts of earlier runs are lost
+        self.damage = ""  # why the counts of earlier runs are lost, and how to accept that
         self._is_unreadable = False  # the disk may still have the true counts, so they must not be replaced
         self._is_saving = False
         self._is_urgent = False
@@ -64,15 +65,27 @@ class CounterStore:
                 "cannot read the saved calculated counters: they restart from their initial values",
                 extra={"reason": str(error)},
             )
-            if disk_errno(error) is not None:
+            if disk_errno(error) is not None or isinstance(error, NewerFormatError):
                 self.error, self._is_unreadable = f"{error}; check the disk, then restart", True
             else:
-                self.damage, self._saved = str(error), None
+                self._note_damage(error)
             return ()
+        self._note_damage(None)
         self._saved = hash(counts)
         if counts and self._file.is_disk_failed():
             self.check_disk(counts)
         return counts
+
+    def _note_damage(self, found: StorageError | None) -> None:
+        """Set `damage` for a file that was just found damaged, or that an earlier run has set aside."""
+        try:
+            if found is not None:
+                self._file.set_aside()
+            if self._file.was_set_aside():
+                reason = found or "their file was damaged"
+                self.damage = f"{reason}; to accept that, delete {self._file.damaged_path} and restart"
+        except OSError as error:
+            self.error, self._is_unreadable = f"{found or error}; check the disk, then restart", True
 
     def check_disk(self, counts: tuple[Count, ...]) -> None:
         """Save the counts that were read, so that `error` is set before the first result. Blocks."""

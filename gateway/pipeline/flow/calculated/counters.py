@@ -39,6 +39,7 @@ class CounterFile:
     def __init__(self, filesystem: FileSystem, directory: Path, name: str = FILE) -> None:
         self._filesystem = filesystem
         self._file = AtomicFile(filesystem, directory / name)
+        self.damaged_path: Final = directory / f"{name}.damaged"
 
     def is_disk_failed(self) -> bool:
         """Return whether the disk is known to reject writes, without writing to it."""
@@ -51,6 +52,19 @@ class CounterFile:
     def read(self) -> tuple[Count, ...]:
         """Return the stored values. Raises `StorageError` if the file is corrupt."""
         return self._file.read_json(tuple[Count, ...], default=())
+
+    def set_aside(self) -> None:
+        """Rename a damaged file, so that later runs know of the loss. Raises `OSError`."""
+        self._filesystem.rename(self._file.path, self.damaged_path)
+        self._filesystem.sync_directory(self.damaged_path.parent)
+
+    def was_set_aside(self) -> bool:
+        """Return whether the operator has yet to delete a damaged file. Raises `OSError`."""
+        try:
+            self._filesystem.open_read(self.damaged_path).close()
+        except FileNotFoundError:
+            return False
+        return True
 
     def write(self, counts: Iterable[Count]) -> None:
         """Write the values durably. Raises `StorageError` on failure."""
