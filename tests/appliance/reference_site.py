@@ -10,6 +10,7 @@ import shutil
 import time
 from typing import Any, Final
 
+from bench.pipeline import history_data
 from gateway.pipeline.plan.trial.trial_apart import TAGS_MIN
 from gateway.runtime.config_loader import TAG_BYTES
 from tests.appliance.appliance import HERE, PASSWORD, WAIT_S, CheckTable
@@ -74,11 +75,34 @@ class ReferenceSite(OperatedAppliance):
 
     def stops(self) -> str:
         """Stop the gateway and delete its state, so that another site can follow."""
-        self.machine.run("systemctl", "stop", "edge-gateway")
-        self.machine.run("find", STATE, "-mindepth", "1", "-delete")
+        self._delete_state()
         warnings = self.machine.log("-p", "warning", "--quiet")
         assert not warnings, warnings
         return "without a warning"
+
+    def _delete_state(self) -> None:
+        self.machine.run("systemctl", "stop", "edge-gateway")
+        self.machine.run("find", STATE, "-mindepth", "1", "-delete")
+
+    def compacts_history(self) -> str:
+        """After `stops`, run the starter file on a history that is old enough for the compaction process."""
+        root, now_ns = self.machine.root, time.time_ns() // 10**9 * 10**9
+        past = history_data.Plant(
+            devices=2, tags=8, scan_ns=60 * 10**9, from_ns=now_ns - 9000 * 10**9, to_ns=now_ns
+        )
+        history_data.record(past, root / "srv/journal", None)[0].close()
+        self.machine.run("mv", "/srv/journal", STATE)
+        self.machine.run("chown", "-R", "edge-gateway:", STATE)
+        starter = (root / "usr/share/edge-gateway/gateway.yaml").read_text()
+        self.configure(starter + 'http: {listen: "127.0.0.1:80"}\n')
+        self.machine.run("systemctl", "start", "edge-gateway")
+        try:
+            size = until(
+                lambda: self.status()["journal"]["history"]["compacted_bytes"], "compaction", within_s=WAIT_S
+            )
+        finally:
+            self._delete_state()
+        return f"{size} bytes"
 
     def starts(self) -> str:
         run, root = self.machine.run, self.machine.root

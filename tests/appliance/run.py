@@ -386,6 +386,7 @@ def check_all(machine: Machine, table: CheckTable, packages: list[Path]) -> None
     reference.check(table)
     table.check("the storage platform", life.serves_programs)
     table.check("reference site: stop", reference.stops)
+    table.check("reference site: compaction", reference.compacts_history)
     table.check("values flow", life.delivers)
     if table.failed:
         print(machine.log())

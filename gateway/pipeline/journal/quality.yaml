@@ -31,6 +31,3 @@ queries:
   a record's handshake with a device that sends only changes continues by itself after a restart: {status: todo, why: "only a new message may cause a write, so the record is degraded until the device repeats its state; that cycle is then recorded again"}
   a record's first counter value is compared with an acknowledgement that has its own topic: {status: todo, why: "that tag may arrive after the trigger, so the idle state gets a record"}
   constant memory on Python 3.12.0 to 3.12.6: {status: todo, why: "pathlib interns each new file name, and these versions never free it: about 110 bytes per name"}
-
-denied access:
-  compaction is tested under the systemd unit: {status: todo, why: "it needs a complete file, which takes the reference site an hour"}
