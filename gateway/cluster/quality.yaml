@@ -77,6 +77,3 @@ in the gateway:
   other parts of the gateway are notified of the leader and of decisions: {status: done, proof: [tests/cluster/server/test_channels.py]}
   publish rules that apply only on the leader: {status: todo, why: "values that the other gateways read during a leader change would be late or missing"}
   prefetching for other sites notices that it has stopped paying off: {status: todo, why: "only the trials report changes to its model caches, so in a gateway they never evict"}
-
-denied access:
-  commands name an unreadable directory: {status: todo, why: "saving a snapshot reports that none was found, and existing site certificates are not listed"}

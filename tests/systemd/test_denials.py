@@ -14,11 +14,12 @@ from gateway.aio.transport import serial
 from gateway.api import certificates
 from gateway.api.management.editor.configuration_secrets import SecretsResource
 from gateway.api.request import ApiError
+from gateway.cluster.cli import site_certificates, store
 from gateway.config.keys import zones
 from gateway.config.load import check
 from gateway.config.mapfiles import cases
 from gateway.config.mapfiles.maps import SITE_MAPS_DIRECTORY
-from gateway.core.errors import ConfigError
+from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.audit.reading import newest_lines
 from gateway.features.backup import objects
 from gateway.fleet.errors import FleetError
@@ -186,3 +187,14 @@ def test_cases_of_a_site_are_not_skipped(tmp_path):
     (tmp_path / cases.DIRECTORY).mkdir()
     with denied(tmp_path / cases.DIRECTORY), pytest.raises(ConfigError, match="Permission denied"):
         cases.case_files(tmp_path)
+
+
+def test_cluster_commands_name_an_unreadable_directory(tmp_path, monkeypatch):
+    snapshots = tmp_path / store.DIRECTORY / "snapshots"
+    snapshots.mkdir(parents=True)
+    monkeypatch.setattr(store, "change", lambda *_, **__: None)
+    with denied(snapshots):
+        with pytest.raises(GatewayError, match="snapshots: Permission denied"):
+            store.save_snapshot(tmp_path / "copy", tmp_path)
+        with pytest.raises(GatewayError, match="snapshots: Permission denied"):
+            site_certificates._sites_with_certificates(snapshots)

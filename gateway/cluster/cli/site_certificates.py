@@ -12,6 +12,7 @@ from cryptography import x509
 from gateway.cluster.certificates import create_ca, load_or_create_key, read_pair, sign, write_certificate
 from gateway.cluster.settings.sites import PORT, site_name
 from gateway.config.model import Name
+from gateway.config.parsing.denials import checked_glob
 from gateway.core.errors import GatewayError
 
 CA: Final = "sites"  # the stem of the CA's files
@@ -91,7 +92,9 @@ def _check_files(directory: Path, sites: Sequence[str], *, renew: bool) -> None:
 def _sites_with_certificates(directory: Path) -> list[str]:
     """Return the sites that have a certificate and a key in the directory."""
     return sorted(
-        path.stem for path in directory.glob("*.pem") if path.stem != CA and path.with_suffix(".key").exists()
+        path.stem
+        for path in checked_glob(directory, "*.pem", GatewayError)
+        if path.stem != CA and path.with_suffix(".key").exists()
     )
 
 

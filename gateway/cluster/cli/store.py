@@ -15,6 +15,7 @@ from gateway.cluster.cli.watch import format_change
 from gateway.cluster.embedded.member_record import DIRECTORY
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
+from gateway.config.parsing.denials import checked_glob
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import format_count
 from gateway.pipeline.views.source import ClusterView
@@ -170,7 +171,7 @@ def save_snapshot(file: Path, state: Path | None) -> str:
     """Make the gateway write a snapshot, and copy it to `file`."""
     change("PUT", "", state, do="snapshot")
     state_dir = default_state_dir() if state is None else state
-    snapshots = sorted((state_dir / DIRECTORY / "snapshots").glob("*.snapshot"))
+    snapshots = checked_glob(state_dir / DIRECTORY / "snapshots", "*.snapshot", GatewayError)
     if not snapshots:
         raise GatewayError("the gateway reported that it wrote a snapshot, but no snapshot file was found")
     shutil.copyfile(snapshots[-1], file)
