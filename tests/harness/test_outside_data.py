@@ -12,13 +12,15 @@ import pathlib, pytest
 from tests.support import outside_data
 
 SHARED = outside_data.SHARED = pathlib.Path("data").absolute()
-pytestmark = pytest.mark.interop
 
+@pytest.mark.interop
 @pytest.mark.outside_data(SHARED / "present")
 def test_present(): pass
 
+@pytest.mark.interop
 def test_missing(): outside_data.require_data(SHARED / "missing")
 
+@pytest.mark.interop
 @pytest.mark.outside_data(SHARED / "empty")
 @pytest.mark.parametrize("file", list(SHARED.glob("empty/*")))
 def test_each_file(file): pass
