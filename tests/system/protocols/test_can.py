@@ -72,9 +72,13 @@ def test_a_tractor_gives_the_same_values_from_each_recording(
         assert "1800 frames sent" in done.stdout
         until(lambda: gateway.link("truck")["counters"]["frames received"] == 1800, "all frames")
         assert gateway.link("truck")["counters"]["long messages"] == len(curve)
+        # The last values also occur earlier in the recording, so MQTT alone does not show the final scan.
+        until(
+            lambda: {tag: gateway.points()[f"engine/{tag}"]["value"] for tag in LAST} == LAST, "the last scan"
+        )
         until(
             lambda: all(
-                any(message.json["v"] == LAST[tag] for message in listener.on(f"engine/{tag}"))
+                any(message.json["v"] == LAST[tag] for message in listener.on(f"engine/{tag}")[-1:])
                 for tag in LAST
             ),
             "the last values on MQTT",
