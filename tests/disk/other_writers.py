@@ -43,7 +43,7 @@ OTHER_WRITERS = {
         "gateway/pipeline/delivery/rejected_file.py",
         "gateway/pipeline/journal/",
     ),
-    "writes temporary files, or files for somebody else": (
+    "writes temporary files, or files for other programs": (
         "drivers/dicom/child/anonymising/clean_copy.py",
         "drivers/dicom/child/conversion.py",
         "drivers/dicom/child/decompression.py",

@@ -1,4 +1,4 @@
-"""What systemd shows while a gateway with a failed disk delays its next start."""
+"""The status that systemd shows while a gateway with a failed disk delays its next start."""
 
 from __future__ import annotations
 

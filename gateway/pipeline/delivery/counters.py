@@ -76,16 +76,16 @@ class CounterStore:
             self.check_disk(counts)
         return counts
 
-    def _note_damage(self, found: StorageError | None) -> None:
+    def _note_damage(self, read_error: StorageError | None) -> None:
         """Set `damage` for a file that was just found damaged, or that an earlier run has set aside."""
         try:
-            if found is not None:
+            if read_error is not None:
                 self._file.set_aside()
             if self._file.was_set_aside():
-                reason = found or "their file was damaged"
+                reason = read_error or "their file was damaged"
                 self.damage = f"{reason}; to accept that, delete {self._file.damaged_path} and restart"
         except OSError as error:
-            self.error, self._is_unreadable = f"{found or error}; check the disk, then restart", True
+            self.error, self._is_unreadable = f"{read_error or error}; check the disk, then restart", True
 
     def check_disk(self, counts: tuple[Count, ...]) -> None:
         """Save the counts that were read, so that `error` is set before the first result. Blocks."""
