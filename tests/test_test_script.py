@@ -66,6 +66,15 @@ def test_failed_and_skipped_parts_are_reported_and_stop_no_other(checkout: Path)
     assert output.endswith("parts: 2 passed, 1 failed, 1 skipped\n")
 
 
+def test_a_single_part_prints_while_it_runs(checkout: Path) -> None:
+    (checkout / "script/test-appliance").write_text("#!/bin/sh\necho booted\ngrep -q booted log\n")
+    with (checkout / "log").open("w") as log:
+        code = subprocess.call(
+            ["script/test", "appliance"], cwd=checkout, env={"PATH": os.defpath}, stdout=log
+        )
+    assert code == 0
+
+
 def test_ci_runs_both_tiers_and_fails_for_a_missing_tool(checkout: Path) -> None:
     code, output = run(checkout, ".ci/run")
     assert code == 1
