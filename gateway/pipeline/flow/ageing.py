@@ -85,6 +85,13 @@ class Ageing:
                 self._hub.image.snapshot(layout), batch, self._clock.monotonic_ns()
             ):
                 self._hub.image.update(part)
+            if self._frozen.held:
+                self._hub.arm()
+
+    def announce_held(self, now_ns: int) -> None:
+        """Report the marks of `mark_held`, also if reading has paused again."""
+        wall_ns = self._clock.wall_ns()
+        self._change_qualities(self._frozen.announce_held(self._unpolled(), wall_ns), wall_ns, now_ns)
 
     def _unpolled(self) -> Iterator[Snapshot]:
         """Return the current values without an age limit."""

@@ -73,7 +73,7 @@ class FrozenValues:
         self._originals: dict[Layout, dict[int, tuple[Quality, int]]] = {}  # quality and time of arrival
         self._checked: dict[Layout, int] = {}  # `Snapshot.change` when the layout was last examined
         self._announced: set[Layout] = set()  # those whose `unreported` points were reported in this pause
-        self._held: set[Layout] = set()  # marked by `mark_held`, but not yet reported to receivers
+        self.held: set[Layout] = set()  # marked by `mark_held`, but not yet reported to receivers
 
     def original_quality(self, layout: Layout, column: int) -> Quality | None:
         """Return the quality that a value had before it was marked, or None if it was not marked."""
@@ -118,8 +118,20 @@ class FrozenValues:
                 arrived_ns = item_at(view.monotonic_ns, column)
                 self._originals.setdefault(batch.layout, {})[column] = quality, arrived_ns
                 qualities[column] = as_stale(quality)
-                self._held.add(batch.layout)
+                self.held.add(batch.layout)
         return QualityChange(snapshot, qualities).for_image() if qualities else []
+
+    def announce_held(self, snapshots: Iterable[Snapshot], wall_ns: int) -> Iterator[QualityChange]:
+        """Yield the marks of `mark_held` that no newer value has replaced, once."""
+        held, self.held = self.held, set()
+        for snapshot in snapshots:
+            if snapshot.layout in held:
+                qualities = snapshot.view().quality
+                current = {at: item_at(qualities, at) for at in self._originals.get(snapshot.layout, ())}
+                if stale := {at: quality for at, quality in current.items() if quality & q.STALE}:
+                    if self._marked_at is not None:  # `restore` must repeat a backlog from before this mark
+                        self._marked_at = max(self._marked_at[0], wall_ns), self._marked_at[1]
+                    yield QualityChange(snapshot, stale)
 
     def unreported(
         self, snapshots: Iterable[Snapshot], deferred: Callable[[Layout], Container[int]], now_ns: int
@@ -159,7 +171,6 @@ class FrozenValues:
         if self._resumed_ns is None:
             self._resumed_ns, self._restore_ns = now_ns, now_ns + CATCH_UP_NS
         if now_ns < self._restore_ns:
-            yield from self._announce_held(snapshots)
             return
         marked_wall_ns, marked_ns = self._marked_at or (0, now_ns + 1)
         kept: dict[Layout, dict[int, tuple[Quality, int]]] = {}
@@ -185,15 +196,3 @@ class FrozenValues:
                 yield QualityChange(snapshot, qualities)
         self.is_active, self._marked_at, self._originals, self._checked = False, None, kept, {}
         self._restore_ns = now_ns + CATCH_UP_NS
-        self._held.clear()
-
-    def _announce_held(self, snapshots: Iterable[Snapshot]) -> Iterator[QualityChange]:
-        """Yield the marks of held values that no newer value has replaced."""
-        for snapshot in snapshots if self._held else ():
-            layout = snapshot.layout
-            if layout in self._held:
-                self._held.discard(layout)
-                qualities = snapshot.view().quality
-                current = {at: item_at(qualities, at) for at in self._originals[layout]}
-                if stale := {at: quality for at, quality in current.items() if quality & q.STALE}:
-                    yield QualityChange(snapshot, stale)

@@ -512,7 +512,9 @@ class Hub:
         unsynchronised.mark(batch)
 
     def on_deadline(self, now_ns: int) -> None:
-        """Emit the heartbeats, deferred changes and calculated tags that are due."""
+        """Emit the heartbeats, deferred changes, calculated tags and marks of held values that are due."""
+        if self._frozen.held:
+            self._ageing.announce_held(now_ns)
         if self.virtual is not None and self.virtual.deadline_ns() <= now_ns and not self.is_blocked():
             for derived in self.virtual.due(self._clock.wall_ns(), now_ns):
                 self.put(derived)
@@ -529,4 +531,6 @@ class Hub:
                 wait_ns = BLOCKED_WAIT_NS if self.is_blocked() else 0
                 next_ns = max(calculated.deadline_ns(), not_before_ns + wait_ns)
                 due_ns = next_ns if due_ns is None else min(due_ns, next_ns)
+        if self._frozen.held:  # as soon as the driver returns, so that its whole backlog needs only one mark
+            due_ns = self._clock.monotonic_ns()
         self._set_alarm(due_ns)

@@ -156,6 +156,47 @@ def test_a_value_that_waited_in_its_driver_is_recorded_as_good_but_is_not_curren
     assert site.current() == site.latest_in_history() == (7, q.GOOD)
 
 
+def station_with_held_events() -> Site:
+    """Return a station whose driver has just passed on two events that it held during a pause."""
+    site = station()
+    arrived_ns = site.now
+    pause(site.rig, 60)
+    for value in (6, 7):
+        at_ns = arrived_ns + value * S
+        site.hub.put(
+            Batch(
+                layout=site.layout,
+                values=(value,),
+                columns=(0,),
+                kind=BatchKind.EVENT,
+                source_time_ns=at_ns,
+                received_ns=at_ns,
+                monotonic_ns=at_ns,
+            )
+        )
+    return site
+
+
+def test_receivers_get_one_mark_immediately_after_held_values() -> None:
+    site = station_with_held_events()
+    site.rig.run_until(site.now + 1)
+    assert [record[:2] for record in site.stored_records()[2:]] == [(6, q.GOOD), (7, q.GOOD), (7, STALE)]
+
+
+def test_a_held_value_does_not_stay_good_if_reading_pauses_again() -> None:
+    site = station_with_held_events()
+    pause(site.rig, 60)
+    assert site.stored_records()[-1][:2] == (7, STALE)
+
+
+def test_a_backlog_from_before_the_mark_of_a_held_value_becomes_the_newest_record() -> None:
+    site = station_with_held_events()
+    site.wait(1)
+    site.event(8, site.now - 5 * S)
+    site.wait(11)
+    assert site.current() == site.latest_in_history() == (8, q.GOOD)
+
+
 def test_a_bad_value_keeps_its_quality_when_the_rest_of_its_scan_becomes_stale() -> None:
     site = Site()
     site.hub.staleness = Staleness({site.layout: 13 * S})
