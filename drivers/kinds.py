@@ -52,5 +52,5 @@ DEFAULT_DRIVER: Final = "modbus"
 plant.
 """
 
-NOT_NEEDED_BY_THE_PLANT: Final = frozenset({"dicom-codecs", "sunspec"})
-"""Extras without which `gateway demo plant` runs."""
+PLANT_EXTRAS: Final = frozenset({"can", "dicom", "opcua", "s7"})
+"""The extras that `gateway demo plant` needs."""

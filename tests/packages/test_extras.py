@@ -16,6 +16,8 @@ from drivers.kinds import DRIVER_LIBRARIES
 from gateway.cli.main import main
 from gateway.config.plugins import installing
 from gateway.config.plugins.installing import install_instructions, missing_library_message
+from gateway.core.errors import GatewayError
+from gateway.features.demo.whole_plant.simulators import require_extras
 
 ROOT = Path(__file__).parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -121,3 +123,12 @@ def test_package_gets_one_version_of_every_library_of_the_extras(python: str) ->
 def test_the_tests_for_the_lowest_versions_exist():
     lines = (ROOT / "tests/packages/lowest.txt").read_text().splitlines()
     assert [line for line in lines if not line.startswith("#") and not any(ROOT.glob(line))] == []
+
+
+def test_the_plant_needs_no_extra_that_the_debian_package_lacks(monkeypatch):
+    packaged = re.search(r"(?m)^EXTRAS=(.*)", (ROOT / "script/package").read_text())[1].split(",")
+    uninstall(monkeypatch, *(module for module, (_, extra) in LIBRARIES.items() if extra not in packaged))
+    require_extras()
+    uninstall(monkeypatch, "snap7")
+    with pytest.raises(GatewayError, match=r"not installed \(s7\)"):
+        require_extras()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from importlib.util import find_spec
 
-from drivers.kinds import DRIVER_LIBRARIES, NOT_NEEDED_BY_THE_PLANT
+from drivers.kinds import DRIVER_LIBRARIES, PLANT_EXTRAS
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.plugins.installing import install_instructions
 from gateway.config.site import Site
@@ -19,8 +19,7 @@ def require_extras() -> None:
     The message lists them and the command that installs them.
     """
     missing = sorted(
-        {extra for module, (_, extra) in DRIVER_LIBRARIES.items() if find_spec(module) is None}
-        - NOT_NEEDED_BY_THE_PLANT
+        {extra for module, (_, extra) in DRIVER_LIBRARIES.items() if find_spec(module) is None} & PLANT_EXTRAS
     )
     if missing:
         command = install_instructions(*missing)
