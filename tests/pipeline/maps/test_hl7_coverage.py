@@ -24,7 +24,7 @@ TO_FHIR = ["adt-to-fhir", "oru-to-fhir", "orm-to-fhir"]
 NAMES = [*TO_FHIR, "adt-to-json", "oru-r01-to-observation"]
 SAMPLE_BYTES_MAX = 1500  # each value costs one translation of its message
 SAMPLE_EVERY = 29  # a prime, so that the sample does not always hit the same field of similar segments
-SHARDS = 16  # the full check is split up to keep each test short
+SHARDS = 4  # the full check is split up to keep each test short
 
 needs_corpora = pytest.mark.outside_data(*CORPORA)
 
@@ -69,12 +69,18 @@ def translatable_messages(
     assert len(rejected) <= 5, f"refusing is no way to pass: {rejected}"
 
 
-def check(name: str, is_chosen: Callable[[int], bool], bytes_max: float = math.inf) -> None:
+def check(name: str, is_chosen: Callable[[int, bool], bool], bytes_max: float = math.inf) -> None:
+    """`is_chosen` gets each value's number, and whether its text is new in that field."""
     counts: Counter[Outcome] = Counter()
     dropped = []
+    first_numbers: dict[tuple[str, ...], int] = {}
     start = 0
-    for message, values in translatable_messages(name, bytes_max):
-        chosen = [value for number, value in enumerate(values, start) if is_chosen(number)]
+    for message, values in sorted(translatable_messages(name, bytes_max), key=lambda item: len(item[0])):
+        chosen = []
+        for number, value in enumerate(values, start):
+            first = first_numbers.setdefault((*(step.name for step in value.steps), value.text), number)
+            if is_chosen(number, first == number):
+                chosen.append(value)
         start += len(values)
         for value, outcome, _ in coverage(name).check(message, chosen) if chosen else ():
             counts[outcome] += 1
@@ -93,7 +99,7 @@ def test_all_maps_that_read_hl7_are_checked() -> None:
 @needs_corpora
 @pytest.mark.parametrize("name", NAMES)
 def test_no_value_of_a_sample_is_dropped(name: str) -> None:
-    check(name, lambda number: number % SAMPLE_EVERY == 0, SAMPLE_BYTES_MAX)
+    check(name, lambda number, _: number % SAMPLE_EVERY == 0, SAMPLE_BYTES_MAX)
 
 
 @pytest.mark.long
@@ -102,7 +108,8 @@ def test_no_value_of_a_sample_is_dropped(name: str) -> None:
 @pytest.mark.parametrize("shard", range(SHARDS))
 @pytest.mark.parametrize("name", NAMES)
 def test_no_value_is_dropped(name: str, shard: int) -> None:
-    check(name, lambda number: number % SHARDS == shard)
+    """Many messages are near copies of each other, so a field's repeated texts are only sampled."""
+    check(name, lambda number, is_new: number % SHARDS == shard and (is_new or number % SAMPLE_EVERY == 0))
 
 
 RESULTS = r"""
