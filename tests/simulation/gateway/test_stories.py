@@ -85,6 +85,17 @@ def test_the_oracle_notices_a_falsified_trace():
         assert kind in [violation.kind for violation in laws.check(falsified)]
 
 
+def test_the_oracle_tells_a_new_reading_from_a_copy_while_the_clock_is_unset():
+    """A restarted link reports its first reading, although the value has not changed."""
+    steps = ("gateway power_cut 0 clock_behind", "plc retune", "wait 12")
+    trace, violations = run(Story(123734352, {"plc": {}, "centre": {}}, steps))
+    assert violations == []
+    first, second, *_ = (item for item in trace.arrivals if item.tag == "plc/a" and item.invalid_time_ms)
+    assert first.number == second.number
+    falsified = replace(trace, arrivals=[first if item is second else item for item in trace.arrivals])
+    assert [violation.kind for violation in laws.check(falsified)] == ["value repeated at centre"]
+
+
 def test_the_oracle_notices_a_falsified_trace_of_a_changing_site():
     site = {name: {} for name in ("pumps", "engineer", "east", "hmi")}
     steps = ("pumps inhibit 2:sp", "wait 8", "engineer form rename 1 p5", "wait 3", "hmi command")

@@ -65,6 +65,7 @@ class Arrival(NamedTuple):
     scale: float = 1  # by which `number` was multiplied
     topic: str | None = None  # on a changing site, the first level; empty for an uplink without topics
     missing: int | None = None  # the reported number of values that were thinned out before this one
+    invalid_time_ms: int | None = None  # a time that is flagged as invalid, and only tells two readings apart
 
 
 @dataclass

@@ -23,7 +23,7 @@ def values_arrive_once(timeline: Timeline) -> Iterator[Violation]:
                 continue
             previous: dict[object, Arrival] = {}
             for arrival in arrivals:
-                key = arrival.time_s, arrival.quality, arrival.origin
+                key = arrival.time_s, arrival.invalid_time_ms, arrival.quality, arrival.origin
                 if key in previous and not _may_repeat(timeline, previous[key], arrival):
                     causes = {(arrival.tag, at_s) for at_s in _causes_of_copy(timeline, arrival)} - used
                     if causes:

@@ -121,12 +121,13 @@ class Centre(EventClient):
             await asyncio.sleep(self.poll_s)
 
     def _receive(self, asdu: bytes) -> None:
-        for address, number, flags, time_ms in decode_floats(asdu):
+        for address, number, flags, time_ms, is_time_valid in decode_floats(asdu):
             quality = "bad" if flags & 0x80 else "uncertain" if flags else "good"
             self.arrive(
                 self.tag_at(address),
                 None if quality == "bad" else number,
                 quality,
-                time_ms=time_ms,
+                time_ms=time_ms if is_time_valid else None,
+                invalid_time_ms=None if is_time_valid else time_ms,
                 is_response=asdu[2] & 0x3F == terms.INTERROGATED,
             )

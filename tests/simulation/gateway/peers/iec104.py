@@ -38,8 +38,8 @@ def encode_float(address: int, number: float, time_ms: int | None = None) -> byt
     return element + struct.pack("<H5B", time_ms % 60_000, t.minute, t.hour, t.day, t.month, t.year % 100)
 
 
-def decode_floats(asdu: bytes) -> Iterator[tuple[int, float, int, int | None]]:
-    """Yield each object's address, value, flags, and time in ms unless it is absent or marked invalid."""
+def decode_floats(asdu: bytes) -> Iterator[tuple[int, float, int, int | None, bool]]:
+    """Yield each object's address, value, flags, time in ms if it has one, and whether that is valid."""
     at, address = 6, 0
     for index in range(asdu[1] & 0x7F):
         if index and asdu[1] & 0x80:
@@ -47,11 +47,10 @@ def decode_floats(asdu: bytes) -> Iterator[tuple[int, float, int, int | None]]:
         else:
             address, at = int.from_bytes(asdu[at : at + 3], "little"), at + 3
         number, flags = struct.unpack_from("<fB", asdu, at)
-        at, time_ms = at + 5, None
+        at, time_ms, is_time_valid = at + 5, None, False
         if asdu[0] == M_ME_TF_1:
             ms, minute, hour, day, month, year = struct.unpack_from("<H5B", asdu, at)
             at += 7
-            if not minute & 0x80:
-                start = datetime(2000 + year, month, day & 31, hour & 31, minute & 63, tzinfo=UTC)
-                time_ms = int(start.timestamp()) * 1000 + ms
-        yield address, number, flags, time_ms
+            start = datetime(2000 + year, month, day & 31, hour & 31, minute & 63, tzinfo=UTC)
+            time_ms, is_time_valid = int(start.timestamp()) * 1000 + ms, not minute & 0x80
+        yield address, number, flags, time_ms, is_time_valid
