@@ -104,6 +104,17 @@ def test_each_forbidden_edit_breaks_a_law(name, extent):
         assert unnoticed(trace, cases if extent == "all" else cases[:1] + cases[1:][-1:]) == []
 
 
+def test_a_rejected_value_may_be_missing_only_if_its_expiry_was_counted():
+    trace, violations = run(
+        Story.parse((Path(__file__).parent / "stories/rejected_row_expires.yaml").read_text())
+    )
+    assert violations == []
+    rejected = {number for note in trace.noted("rejected values") for number in note.data}
+    assert trace.samples[-1].accounts[0]["dropped_by"] == {"expired": 1}
+    arrivals = [item for item in trace.arrivals if item.receiver != "rest" or item.number not in rejected]
+    assert "drop too early or not counted for rest" in kinds(replace(trace, arrivals=arrivals))
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("path", sorted(Path(__file__).parent.glob("stories/*.yaml")), ids=lambda p: p.stem)
 def test_no_fault_excuses_a_wrong_value_a_lost_event_or_a_second_write(path):

@@ -21,6 +21,8 @@ class Backlog:
         self._timeline, self._trace, self._name = timeline, timeline.trace, name
         self._receiver = timeline.trace.receivers[name]
         self._arrived = timeline.first_arrivals[name]
+        rejections = self._trace.noted("rejected values", name)
+        self._rejected_s = {number: note.at_s for note in rejections for number in note.data}
 
     def undelivered(self) -> Iterator[Value]:
         """Yield the owed values that have not arrived. With `min`, yield one for each missing report."""
@@ -70,8 +72,20 @@ class Backlog:
         return self._timeline.deliveries[self._name][later.number] if later else []
 
     def _gone_s(self, value: Value) -> float:
-        """Return when a missing value had left the buffer, which is sent in order."""
-        return max((arrival.at_s for arrival in self._next_arrivals(value)), default=self._timeline.end_s)
+        """Return when a missing value had left the buffer, which is sent in order.
+
+        Only a rejected value is overtaken ("Rejected messages" in docs/send/publishing.md). It has left when
+        nothing is set aside any more.
+        """
+        gone_s = max((arrival.at_s for arrival in self._next_arrivals(value)), default=self._timeline.end_s)
+        if value.number not in self._rejected_s:
+            return gone_s
+        after_s = max(gone_s, self._rejected_s[value.number])
+        holding = {
+            sample.at_s for sample, account in self._timeline.accounts(self._name) if account["set_aside"]
+        }
+        emptied = (s.at_s for s in self._trace.samples if s.at_s > after_s and s.at_s not in holding)
+        return next(emptied, self._timeline.end_s)
 
     def thinned(self, missing: list[Value]) -> set[int]:
         """Return the numbers of the missing values that thinning explains.

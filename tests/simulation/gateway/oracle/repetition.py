@@ -67,7 +67,9 @@ def _causes_of_copy(timeline: Timeline, arrival: Arrival) -> list[float]:
     """Return the times of the events for which the manual requires another report that looks the same."""
     trace = timeline.trace
     options, tag = trace.site[arrival.receiver], trace.tags[trace.values[arrival.number].tag]
-    if tag.scan_s and options.get("report") == "scan":
+    # The history contains the scans that any rule reports (docs/operate/history.md).
+    rules = trace.site.values() if arrival.receiver == "history" else [options]
+    if tag.scan_s and any(rule.get("report") == "scan" for rule in rules):
         return _scans_with_timestamp(timeline, arrival)[1:]
     if "retain" in options:
         return _reconnect_before_resend(timeline, arrival)

@@ -172,7 +172,10 @@ class Rest(Uplink):
     def _store(self, messages: list[dict[str, Any]]) -> int:
         if self.mode == "busy":
             return 503
-        if self.mode == "reject" and any("b" in message["v"] for message in messages):
+        if self.mode == "reject" and (rejected := [item["v"] for item in messages if "b" in item["v"]]):
+            self.world.note(
+                self.name, "rejected values", [value for row in rejected for value in row.values()]
+            )
             return 422
         for message in messages:
             self.receive_scan(message["device"], message)
