@@ -70,7 +70,7 @@ maps: # translation_maps/documents
     when: "The maps from HL7 v2 leave out allergies, diagnoses, procedures, medication, insurance, Z segments and [some other fields](../hospitals/documents.md#limits). The status counts omitted segments, but not fields, and there is no warning."
     remedy: "Check your messages with `gateway maps NAME FILE`. Only a route without a map passes on the whole message."
     why: "the maps cover admissions, orders and results. The ignored segments are listed in translation_maps/documents/hl7/shapes/hl7-ignored.yaml"
-  every value in real HL7 messages is mapped, listed in the map as ignored, or rejected: {status: done, proof: [tests/pipeline/maps/test_hl7_coverage.py]}
+  every value in real HL7 messages is mapped, listed in the map as ignored, or rejected: {status: done, how: "each distinct text of a field is tested, and a sample of its repeats", proof: [tests/pipeline/maps/test_hl7_coverage.py]}
   result members, retracted reports, subjects that are not patients, pending discharges, former numbers and doctors: {status: done, proof: [tests/pipeline/maps/test_context_is_preserved.py]}
   "an unescaped & in staff, device, group and shipment numbers": {status: done, how: "the maps to FHIR keep the whole number", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   such numbers in device assignments and the DICOM worklist:
