@@ -122,9 +122,16 @@ void sleep_ms(uint32_t ms) {
     __asm volatile("isb");
 }
 
+static uint64_t run_time_us(void) {
+    interrupts_off(); /* a context switch changes both fields */
+    uint64_t result = tasks[running].ran_us + now_us() - tasks[running].since_us;
+    interrupts_on();
+    return result;
+}
+
 void work_us(uint32_t us) {
-    uint64_t before = tasks[running].ran_us + now_us() - tasks[running].since_us;
-    while (tasks[running].ran_us + now_us() - tasks[running].since_us < before + us) {}
+    uint64_t end_us = run_time_us() + us;
+    while (run_time_us() < end_us) {}
 }
 
 void lock_take(lock *lock) {
@@ -147,7 +154,7 @@ void kernel_run(void) {
     REGISTER(SHPR3) = 0x80FF0000; /* the context switch has the lowest interrupt priority */
     REGISTER(SYST_RVR) = CYCLES_PER_US * 1000 - 1;
     REGISTER(SYST_CVR) = 0;
-    REGISTER(SYST_CSR) = 7;
-    __asm volatile("msr psp, %0\n msr control, %1\n isb" ::"r"(stack + STACK_WORDS), "r"(2));
+    __asm volatile("msr psp, %0\n msr control, %1\n isb" ::"r"(stack + STACK_WORDS), "r"(2) : "memory");
+    REGISTER(SYST_CSR) = 7; /* last, because the first tick switches from the process stack */
     for (;;) __asm volatile("wfi");
 }
