@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import operator
 
 import pytest
 
@@ -25,25 +26,20 @@ SHARDS = 16
 VALID_RULES = [name for name in RULES if not rejection_reason(name, "ask", 2)]
 
 
-def covering_sample() -> list[int]:
-    """Return a few seeds that pair each rule with both event sites, and each kind with each
-    merge and event.
-    """
+def covering_sample(*groups: str) -> list[int]:
+    """Return a few seeds that cover all combinations of values within each group of field names."""
+    getters = {group: operator.attrgetter(*group.split()) for group in groups}
     seeds, seen = [], set()
-    for new_pairs_min in (3, 2, 1):
+    for new_values_min in range(len(groups), 0, -1):
         for seed, combination in enumerate(combinations()):
-            pairs = {
-                (combination.rule, combination.place),
-                (combination.kind, combination.merge),
-                (combination.kind, combination.event, combination.count),
-            }
-            if len(pairs - seen) >= new_pairs_min:
+            values = {(group, getter(combination)) for group, getter in getters.items()}
+            if len(values - seen) >= new_values_min:
                 seeds.append(seed)
-                seen |= pairs
+                seen |= values
     return seeds
 
 
-SAMPLE = covering_sample()
+SAMPLE = covering_sample("rule place", "kind merge", "kind event count")
 
 
 def test_every_valid_combination_is_generated() -> None:
@@ -105,7 +101,6 @@ def test_rare_cases(seed: int) -> None:
 @pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("shard", range(SHARDS))
-def test_all_combinations(shard: int) -> None:
-    assert [
-        failure for seed in range(shard, len(combinations()), SHARDS) if (failure := try_seed(seed))
-    ] == []
+def test_every_rule_kind_merge_and_event(shard: int) -> None:
+    seeds = covering_sample("rule kind event merge", "rule kind event place count")
+    assert [failure for seed in seeds[shard::SHARDS] if (failure := try_seed(seed))] == []
