@@ -54,8 +54,8 @@ _PAGES: Final = (
         scripts=("overview.js",),
     ),
     Page(path="/links/{link}", template="link.html", show=show_link, scripts=("link.js",)),
-    Page(path="/uplinks/{uplink}", template="uplink.html", show=show_uplink, scripts=("receivers.js",)),
-    Page(path="/servers/{server}", template="server.html", show=show_server, scripts=("receivers.js",)),
+    Page(path="/uplinks/{uplink}", template="uplink.html", show=show_uplink, scripts=("forms.js",)),
+    Page(path="/servers/{server}", template="server.html", show=show_server, scripts=("forms.js",)),
     Page(
         path="/devices", template="devices.html", show=show_devices, menu="Devices", icon="device", order=15
     ),

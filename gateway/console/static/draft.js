@@ -5,6 +5,7 @@ import { reviewAndApply } from "./configuration-review.js";
 import { api } from "./console.js";
 import { ask, button, useStyles } from "./dialogs.js";
 import { element } from "./elements.js";
+import "./entry-buttons.js";
 import { parseJson } from "./json.js";
 
 const PENDING_POLL_MS = 500;

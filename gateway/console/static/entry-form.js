@@ -1,4 +1,4 @@
-// The dialog that adds and edits entries of the configuration. A button opens it with data-form='{"path": […]}' or '{"kind": "…"}'.
+// The dialog that adds and edits entries of the configuration.
 
 import { editorUrl } from "./configuration-review.js";
 import { ask, button, openDialog, useStyles } from "./dialogs.js";
@@ -163,7 +163,7 @@ export async function openForm(request, plan = request.kind ? planNew : planEdit
 }
 
 /** Opens a form, and announces a saved entry with the event `entry-saved` on the body. */
-async function openAndAnnounce(request) {
+export async function openAndAnnounce(request) {
   const choice = request.kind === "device" && !request.preset ? await (await import("./device-catalogue.js")).chooseDeviceType() : request;
   const path = choice && await openForm({ ...request, preset: choice.preset }, choice.plan);
   if (path) document.body.dispatchEvent(new CustomEvent("entry-saved", { detail: { ...request, savedPath: path } }));
@@ -178,8 +178,3 @@ export function openRequestedForm() {
   history.replaceState(null, "", url);
   openAndAnnounce({ kind });
 }
-
-document.addEventListener("click", ({ target }) => {
-  const opener = target.closest("[data-form]");
-  if (opener) openAndAnnounce(JSON.parse(opener.dataset.form));
-});

@@ -15,5 +15,3 @@ document.addEventListener("click", async ({ target: button }) => {
   }
   button.disabled = false;
 });
-
-if (document.querySelector("#history-notice[data-may-edit]")) import("./entry-form.js");

@@ -17,7 +17,6 @@ if (chart) {
   const height = tag.dataset.type === "bool" || tag.dataset.labels ? 90 : 240;
   new Trend(chart, { legend: () => [tag], span: 3600000, height, isFixed: true, fitsData: true, limits }).load();
 }
-if (document.querySelector("[data-form]")) import("./entry-form.js");
 
 // "Why is this bad?" follows the live quality, without waiting for the periodic refresh.
 let shownQuality;

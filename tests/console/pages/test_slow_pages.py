@@ -32,6 +32,16 @@ def test_controls_are_disabled_until_their_script_has_run(open_page):
     page.wait_for_selector(FORM)
 
 
+def test_a_click_opens_a_form_whose_script_arrives_later(open_page):
+    page, routes = open_page("erik", "you"), []
+    page.route("**/entry-form.js", lambda route, _request: routes.append(route))
+    page.goto("tags/oven/sp", wait_until="domcontentloaded")
+    page.click("text=Edit alarm")
+    until(lambda: page.is_visible("footer") and routes, "the request for the script")
+    routes[0].continue_()
+    until(lambda: page.is_visible(FORM), "the form opens")
+
+
 def test_a_form_is_not_submitted_without_its_script(open_page):
     """The browser would send the passwords in the URL."""
     page, urls = open_page("vera", "tags"), []
@@ -81,8 +91,10 @@ def test_a_form_opens_right_after_another_has_closed(open_page):
     page = open_page("erik", "devices?add=device")
     choose_device(page)
     page.wait_for_selector(FORM)
-    page.evaluate("""() => {
+    page.evaluate("""async () => {
+      const url = new URL(`${document.body.dataset.static}entry-form.js`, location.href);
+      const { openForm } = await import(url);
       document.getElementById("entry-form").close();
-      document.querySelector("[aria-label='Edit oven']").click();
+      openForm({ path: ["devices", "oven"] });
     }""")
     assert page.is_visible(FORM)
