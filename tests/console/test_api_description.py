@@ -60,6 +60,8 @@ def test_responses_match_description_for_any_request(
             "--url", console.url, "--header", f"Authorization: Bearer {token}", "--checks", CHECKS,
             "--phases", phase, "--max-examples", str(examples), "--seed", "1", "--no-color",
             "--request-timeout", str(scaled_timeout(10)), "--continue-on-failure",
+            "--suppress-health-check", "too_slow",  # it times the generation of requests, not the gateway
+            "--warnings", "off",  # they would push the errors out of the message below
             *[argument for name in EXCLUDED_OPERATIONS for argument in ("--exclude-operation-id", name)],
         ],
         cwd=tmp_path, capture_output=True, text=True, timeout=scaled_timeout(120), check=False,
