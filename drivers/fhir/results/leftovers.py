@@ -86,16 +86,18 @@ class Leftovers:
     async def _other_times(
         self, groups: Sequence[Group], reports: Sequence[Resource]
     ) -> list[tuple[Group, Resource]]:
-        """Pair observations with the unclaimed results of these reports that have the same key."""
+        """Pair observations with the unclaimed results of these reports that have their key or an alias."""
         paths = set(result_paths(reports)) - self._claimed
         if not groups or not 0 < len(paths) <= PANEL_RESULTS_MAX:
             return []
         lookup = self._lookup
-        await lookup.load(OBSERVATION, [(KEY, group.key) for group in groups], subject=groups[0].subject)
+        keys = {group: [(KEY, key) for key in (group.key, *group.instruction("alias"))] for group in groups}
+        tokens = [token for group in groups for token in keys[group]]
+        await lookup.load(OBSERVATION, tokens, subject=groups[0].subject)
         return [
             (group, line)
             for group in groups
-            for line in await self._unclaimed(group, lookup.with_identifiers(OBSERVATION, (KEY, group.key)))
+            for line in await self._unclaimed(group, lookup.with_identifiers(OBSERVATION, *keys[group]))
             if path_of(line) in paths
         ]
 

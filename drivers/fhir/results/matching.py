@@ -290,6 +290,8 @@ class Matcher:
         if not group.stored and group.report and 0 < len(result_paths(earlier)) <= PANEL_RESULTS_MAX:
             listed = [line for line in await self._at_any_time(group) if not is_legacy(line)]
             versions = [version for version in group_versions(listed) if belongs_to(version, earlier)]
+            aliased = [line for line in lines if not is_legacy(line) and line.get("status") in UNFINISHED]
+            versions = versions or group_versions(aliased)
             is_series = any(
                 observation.stored and observation.key == group.key
                 for observation in group.report.observations

@@ -18,9 +18,10 @@ pytestmark = pytest.mark.slow
 LAST, B = "202001060800+0100", "B^^^HOSP"
 
 
-def version(value, status, time, *, field="OBX-14", type_="ST"):
+def version(value, status, time, *, field="OBX-14", type_="ST", sub_id=""):
     own, shared = (time, MONDAY) if field == "OBX-14" else ("", time)
-    return oru(obx(str(value), status, more={2: type_, 14: own}), at=shared, obr={25: status}, sent=value)
+    line = obx(str(value), status, more={2: type_, 4: sub_id, 14: own})
+    return oru(line, at=shared, obr={25: status}, sent=value)
 
 
 @pytest.mark.parametrize("time", [MONDAY_LATER, LAST])
@@ -42,6 +43,39 @@ def test_preliminary_results_that_may_be_a_series_are_in_doubt(form):
 def test_a_late_preliminary_result_is_not_added_to_the_final_one(field):
     history = History(version(2, "F", LAST, field=field))
     assert "older than a final" in history.rejection(version(1, "P", MONDAY, field=field))
+
+
+@pytest.mark.parametrize(("old", "new"), [("1", "1"), ("1", ""), ("", "1")])
+class TestAnAddedOrOmittedSubId:
+    """A single result can have OBX-4 1 or none, also in a version with another time."""
+
+    def test_a_final_report_at_another_time_is_in_doubt(self, old, new):
+        history = History(version(1, "P", MONDAY, field="OBR-7", sub_id=old))
+        assert "or a series" in history.rejection(version(2, "F", FRIDAY, field="OBR-7", sub_id=new))
+
+    @pytest.mark.parametrize("field", ["OBX-14", "OBR-7"])
+    def test_a_late_preliminary_result_is_not_added(self, old, new, field):
+        history = History(version(2, "F", LAST, field=field, sub_id=new))
+        assert "older than a final" in history.rejection(version(1, "P", MONDAY, field=field, sub_id=old))
+
+    @pytest.mark.parametrize("field", ["OBX-14", "OBR-7"])
+    @pytest.mark.parametrize("type_", ["ST", "NM"])
+    def test_the_only_preliminary_version_is_replaced(self, old, new, type_, field):
+        form = {"type_": type_, "field": field}
+        history = History(version(1, "P", MONDAY, sub_id=old, **form))
+        history.accept(version(2, "F", MONDAY_LATER, sub_id=new, **form))
+        assert [text.split()[-1] for text in history.valid()] == ["final"]
+
+    def test_several_preliminary_findings_are_replaced(self, old, new):
+        history = History(version(1, "P", MONDAY, sub_id=old), version(2, "P", MONDAY_LATER, sub_id=old))
+        history.accept(version(3, "F", LAST, sub_id=new))
+        assert history.valid() == ["A 3 final"]
+
+
+@pytest.mark.parametrize("sub_id", ["1", ""])
+def test_a_final_text_at_another_time_replaces_all_numbered_preliminary_lines(sub_id):
+    first = oru(*text_lines("abc", "P"), obr={25: "P"})
+    assert History(first, version(2, "F", LAST, type_="TX", sub_id=sub_id)).valid() == ["A 2 final"]
 
 
 @pytest.mark.parametrize(
