@@ -54,18 +54,27 @@ class Leftovers:
         versions = [stored for stored in others if identifier_value(stored, KEY) == report.key]
         if not is_live(report):
             await self._require_no_newer_final(report, versions)
-            if not report.is_late and any(
-                finished_report(report, [[stored]], lambda version: shares_both_numbers(report, version))
-                and _may_replace(report, stored)
-                for stored in versions
-            ):
-                raise UpdateRejectedError(_SEVERAL_PRELIMINARY)
+            for stored in versions:
+                if await self._may_complete(report, stored):
+                    raise UpdateRejectedError(_SEVERAL_PRELIMINARY)
             if not report.stored:
                 await self._require_no_preliminary(report, versions)
         if report.stored:
             await self._supersede_preliminary(report)
         else:
             await self._require_no_original(report, others)
+
+    async def _may_complete(self, report: Group, stored: Resource) -> bool:
+        """Return whether a report may be the final version of a stored one with another time."""
+        if report.is_late or not _may_replace(report, stored):
+            return False
+        if not finished_report(report, [[stored]], lambda version: shares_both_numbers(report, version)):
+            return False
+        if not any(map(_is_finished, report.stored)):
+            return True
+        # The report was final already, so only its results can be in doubt.
+        pairs = await self._other_times(report.observations, [stored])
+        return any(line.get("status") in UNFINISHED for _, line in pairs)
 
     async def _similar_reports(self, report: Group, candidates: Sequence[Resource]) -> list[Resource]:
         return [

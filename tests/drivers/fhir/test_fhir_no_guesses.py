@@ -278,6 +278,16 @@ def test_a_preliminary_result_does_not_remain_beside_a_final_one_with_its_only_n
     assert history.valid() == ["A 1 final", "A 2 final"]
 
 
+def test_a_final_report_gets_more_results_while_an_earlier_sample_has_a_preliminary_one():
+    def result(value, status, code, time):
+        return oru(obx(str(value), status, code), at=time, obr={25: status}, sent=value)
+
+    history = History(result(1, "F", "K", MONDAY), result(2, "F", "K", MONDAY_LATER))
+    history.accept(result(3, "P", "HB", MONDAY), result(4, "F", "NA", MONDAY_LATER))
+    assert sorted(map(sorted, history.reports())) == [["1", "3"], ["2", "4"]]
+    assert "or a series" in history.rejection(result(5, "F", "HB", MONDAY_LATER))
+
+
 def test_a_sample_that_was_taken_after_the_preliminary_result_was_sent_is_another_one():
     first = oru(obx("1", "P"), at=MORNING, obr={25: "P"})
     second = oru(obx("2"), at="202002010810+0100", obr={25: "F"}, sent=50)
