@@ -224,13 +224,24 @@ async function poll() {
   const before = view;
   try {
     view = await api("GET", "config");
+    await refreshFiles();
+    if (before?.change && !view.change) await onChangeEnded(before.change);
   } catch (error) {
+    if (before?.change && !view.change) view = before; // the next poll handles the end of the change again
     const isRestart = view?.change?.restart_for?.length && error.status === 503;
     notice("gone", isRestart ? "uncertain" : "bad", outageText(view?.change, error));
     if (view?.change) schedulePoll(RETRY_MS);
     return;
   }
   notice("gone");
+  notice("read-only", "uncertain", view.read_only && `The configuration is read-only: ${view.read_only}.`);
+  showConflicts();
+  showPending();
+  showFiles();
+  await confirmIfHealthy(view.change).catch((error) => notice("act", "bad", `${error.message}.`));
+}
+
+async function refreshFiles() {
   syncFromEditor();
   const onDisk = new Map(view.files.map((file) => [file.name, file]));
   for (const [name, { digest, read_only: readOnly }] of onDisk) {
@@ -243,20 +254,17 @@ async function poll() {
     if (isChanged(file) && file.text !== null) Object.assign(file, { disk: null, digest: "" });
     else files.delete(name);
   }
-  notice("read-only", "uncertain", view.read_only && `The configuration is read-only: ${view.read_only}.`);
-  if (before?.change && !view.change) await onChangeEnded(before.change);
-  showConflicts();
-  showPending();
-  showFiles();
-  await confirmIfHealthy(view.change).catch((error) => notice("act", "bad", `${error.message}.`));
 }
 
 /** Reloads a file that changed on disk. The editor shows the new text unless it has local edits. */
 async function refresh(name, file, digest) {
-  const wasChanged = isChanged(file);
-  file.digest = digest;
-  if (!file.isLoaded) return;
+  if (!file.isLoaded) {
+    file.digest = digest;
+    return;
+  }
   const response = await api("GET", `config/files/${pathOf(name)}`);
+  syncFromEditor(); // includes what was typed while the file was loading
+  const wasChanged = isChanged(file);
   file.disk = response.text;
   file.digest = response.digest;
   if (wasChanged && file.text !== file.disk) return;

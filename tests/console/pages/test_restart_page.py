@@ -64,3 +64,13 @@ def test_change_that_breaks_link_can_be_confirmed_anyway(
     page.click("button:text-is('Confirm anyway')")
     page.wait_for_selector("#notices:not(:has-text('pending confirmation'))", state="attached")
     assert console.client("erik")("GET", "config").json["reverted"] is None
+
+
+def test_change_is_confirmed_after_a_file_failed_to_load(open_page, console):
+    """A restart can begin between the requests for the list of files and for a changed file."""
+    page = edit(open_page, console, lambda config: config["links"]["plc"].update(timeout="4s"))
+    page.route("**/config/files/gateway.yaml", lambda route: route.abort(), times=1)
+    with page.expect_event("requestfailed", lambda request: request.url.endswith("gateway.yaml")):
+        page.click("dialog button:text-is('Apply')")
+    page.wait_for_selector("#revisions td:has-text('erik')")
+    assert "changed" not in page.inner_text("#files") + page.inner_text("#notices")
