@@ -362,16 +362,13 @@ def test_oversized_message_is_quarantined_and_others_flow(
         config["uplinks"]["broker"]["status"] = "s"
         gateway = make_gateway(config)
         gateway.start()
-        if version == "5":
-            until(lambda: len(rows(listener, "plant/d2")) > 20, "values of the other device")
-            until(lambda: gateway.uplink()["quarantined_total"] > 5, "refusals")
-            until(lambda: gateway.uplink()["backlog"] < 50, "a short backlog")
-            assert gateway.log.count("messages on a topic were rejected") == 1
-            assert "payload too large" in gateway.log
-            check_rows(rows(listener, "plant/d2"), unit=2, plant=plant)
-        else:  # 3.1.1 has no reason code for this: the broker disconnects, which can only be reported
-            until(lambda: gateway.uplink()["reconnects_total"] > 2, "the broker to hang up")
-            until(lambda: gateway.uplink()["reason"], "a reason, while it is away")
+        until(lambda: len(rows(listener, "plant/d2")) > 20, "values of the other device", within_s=60)
+        until(lambda: gateway.uplink()["quarantined_total"] > 5, "refusals")
+        until(lambda: gateway.uplink()["backlog"] < 50, "a short backlog")
+        assert gateway.log.count("messages on a topic were rejected") == 1
+        # 3.1.1 cannot announce the limit, so the gateway finds the message that makes the broker disconnect
+        assert ("payload too large" if version == "5" else "closes the connection each time") in gateway.log
+        check_rows(rows(listener, "plant/d2"), unit=2, plant=plant)
         assert gateway.stop()[0] == 0
 
 
