@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from gateway.aio.control_socket import SOCKET
+from gateway.aio.host.software_version import software_version
 from gateway.aio.http.blocking import REQUEST_ERRORS, describe
 from gateway.api.request import ErrorBody, is_unknown_path
 from gateway.core.errors import GatewayError
@@ -19,6 +20,7 @@ from gateway.terminal.locate import describe_search
 
 RESPONSE_TIMEOUT_S: Final = 30.0  # a worn SD card can be slow
 _TARGET_BYTES_MAX: Final = 4096  # limit for the query in the request line; longer queries go in the body
+_STATUS_PATH: Final = "/v1/status"
 _FORM: Final = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
@@ -38,6 +40,10 @@ class ControlRequestError(GatewayError):
         self.code: Final = code
         # A gateway responds with 405 to a change of a resource that it does not serve.
         self.is_not_served: Final = code == HTTPStatus.METHOD_NOT_ALLOWED or is_unknown_path(reason)
+
+
+class _Status(msgspec.Struct):
+    version: str
 
 
 def call(
@@ -78,5 +84,19 @@ def call(
     if missing and response.status == HTTPStatus.NOT_FOUND:
         raise GatewayError(missing)
     if response.status != 200:
-        raise ControlRequestError(response.status, msgspec.json.decode(response.body, type=ErrorBody).error)
+        reason = msgspec.json.decode(response.body, type=ErrorBody).error
+        if response.status == HTTPStatus.INTERNAL_SERVER_ERROR and target != _STATUS_PATH:
+            reason += _version_hint(state)
+        raise ControlRequestError(response.status, reason)
     return response.body
+
+
+def _version_hint(state: Path | None) -> str:
+    """Return advice if another version is running. It cannot load modules that an upgrade has replaced."""
+    try:
+        running = msgspec.json.decode(call("GET", _STATUS_PATH, state, {}), type=_Status).version
+    except (GatewayError, msgspec.DecodeError):  # the caller reports the original error
+        return ""
+    if running == (installed := software_version()):
+        return ""
+    return f". Version {running} is running, but {installed} is installed: restart the gateway first"

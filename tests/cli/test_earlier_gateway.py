@@ -1,5 +1,9 @@
 """Between an upgrade and the restart, the new commands meet a gateway of an earlier release."""
 
+import shutil
+import sysconfig
+from pathlib import Path
+
 import pytest
 
 from gateway.disk import state_directory
@@ -7,6 +11,7 @@ from gateway.features.demo.ports import free_port
 from tests.cli.command_rig import run
 from tests.support.release import release_prefix, unpack_release
 from tests.system.process import Gateway
+from tests.system.waiting import ROOT
 
 pytestmark = pytest.mark.kills
 
@@ -23,7 +28,11 @@ def gateway(commit, tmp_path, monkeypatch):
         "devices": {"d1": {"link": "plc", "unit": 1, "tags": {"level": {"at": "hr:0", "type": "int16"}}}},
     }
     process = Gateway(tmp_path / "site", config)
-    process.launch(*release_prefix(unpack_release(tmp_path / "release", commit)))
+    release = unpack_release(tmp_path / "release", commit)
+    (installed,) = Path(sysconfig.get_path("purelib")).glob("edge_gateway-*.dist-info")
+    metadata = shutil.copytree(installed, release / "edge_gateway-0.3.0.dist-info")
+    (metadata / "METADATA").write_text("Name: edge-gateway\nVersion: 0.3.0\n")
+    process.launch(*release_prefix(release))
     try:
         process.await_log("gateway runs")
         yield process
@@ -52,3 +61,15 @@ def test_commands_work_with_a_gateway_that_has_plans(gateway):
     assert (check.returncode, rename.returncode) == (0, 0), (check, rename)
     assert check.stdout.endswith("Plan: no tag and no stored state is affected.\n")
     assert "d2" in (gateway.config_dir / "gateway.yaml").read_text()
+
+
+@pytest.mark.parametrize("commit", ["76007e6"])
+def test_command_asks_for_a_restart_after_the_files_were_replaced(gateway, tmp_path):
+    package = tmp_path / "release" / "gateway"
+    package.rename(tmp_path / "uninstalled")
+    package.symlink_to(ROOT / "gateway")
+    (tmp_path / "release" / "edge_gateway-0.3.0.dist-info").rename(tmp_path / "metadata")
+    check = run("check", str(gateway.config_dir), "--against-running", "--state", str(gateway.state))
+    assert check.returncode == 1
+    assert "Version 0.3.0 is running" in check.stderr
+    assert "restart the gateway first" in check.stderr
