@@ -54,7 +54,7 @@ def _list_faults(context: click.Context, _parameter: click.Parameter, is_set: bo
     "--listen",
     type=address(_PORT),
     help="Address of the first link; further links use the following ports. Default: the address in the "
-    "configuration if it is local, otherwise 127.0.0.1:5020.",
+    "configuration if it is local and its port is above 1023, otherwise 127.0.0.1:5020.",
 )
 @click.option("--transport", type=click.Choice(_TRANSPORTS), help="Default: the link's transport.")
 @click.option("--serial", metavar="PORT", help="A serial port, such as /dev/ttyUSB0.")
