@@ -69,8 +69,9 @@ def test_change_that_breaks_link_can_be_confirmed_anyway(
 def test_change_is_confirmed_after_a_file_failed_to_load(open_page, console):
     """A restart can begin between the requests for the list of files and for a changed file."""
     page = edit(open_page, console, lambda config: config["links"]["plc"].update(timeout="4s"))
+    page.get_by_label("Reason for the change").fill("a longer timeout")
     page.route("**/config/files/gateway.yaml", lambda route: route.abort(), times=1)
     with page.expect_event("requestfailed", lambda request: request.url.endswith("gateway.yaml")):
         page.click("dialog button:text-is('Apply')")
-    page.wait_for_selector("#revisions td:has-text('erik')")
+    page.wait_for_selector("#revisions td:has-text('a longer timeout')")
     assert "changed" not in page.inner_text("#files") + page.inner_text("#notices")
