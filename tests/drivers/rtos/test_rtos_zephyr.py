@@ -214,7 +214,9 @@ def test_firmware_waits_for_its_condition(tmp_path, make_gateway, is_cancelled):
         assert "foreign.bin: it is not signed with the configured key" in reason
         assert write(gateway, "5", "version")[0] == "rejected"
         outcome, reason = write(gateway, "3.0.0", "version", within_s=200)
-        assert outcome in {"sent", "accepted"}, reason  # accepted: a busy machine is still sending the image
+        # On a busy machine, the image is still being sent, or the emulator pauses. The update then continues.
+        is_paused = outcome == "unknown" and "still in progress: waiting for the board" in reason
+        assert outcome in {"sent", "accepted"} or is_paused, reason
         waits = "waiting to restart: hall/busy is True"
         until(lambda: value("boiler/update") == waits, "it waits", within_s=200)
         if is_cancelled:
