@@ -117,7 +117,7 @@ class IndexUpdater:
             finally:
                 index, self._index = self._index, None
                 if index is not None:
-                    index.close()
+                    await self._thread.run(index.close)  # a cancelled call may still be using it
             await asyncio.sleep(RETRY_S)
 
     async def _fill(self, index: ObjectIndex, archive: DocumentArchive) -> None:

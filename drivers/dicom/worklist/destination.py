@@ -76,7 +76,9 @@ class WorklistDestination:
 
     def close(self) -> None:
         """Stop the worker thread and close the worklist."""
-        self._thread.close()
+        self._thread.close(self._close_worklist)
+
+    def _close_worklist(self) -> None:
         if self._worklist is not None:
             self._worklist.close()
 

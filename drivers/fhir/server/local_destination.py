@@ -61,6 +61,7 @@ class LocalStoreDestination:
         self._thread: Final = DetachedWorker("documents-fhir-kept")
         self._folder = Path("state") / "fhir"
         self._store: ResourceStore | None = None
+        self._is_closed = False
         self._studies: Final = StudyBatcher(self._store_bytes, self._thread.run)
         self._validator: Final = OutgoingValidator((), (), rejects=True, thread=self._thread)
 
@@ -94,7 +95,10 @@ class LocalStoreDestination:
     def close(self) -> None:
         """Stop batching and close the store."""
         self._studies.close()
-        self._thread.close()
+        self._is_closed = True
+        self._thread.close(self._close_store)
+
+    def _close_store(self) -> None:
         if self._store is not None:
             self._store.close()
 
@@ -154,7 +158,11 @@ class LocalStoreDestination:
                     return OTHER_PATIENT
                 if lacks_objects_of(study, entry.resource):
                     new.append(merge_studies(study, entry.resource))
-        store.put([self._with_references(item, paths) for item in new], self._clock.wall_ns())
+        resolved = [self._with_references(item, paths) for item in new]
+        with store.transaction():
+            if self._is_closed:  # its successor repeats this document, and may have stored later ones
+                raise StorageError("the destination has stopped")
+            store.put(resolved, self._clock.wall_ns())
         return None
 
     def _existing_id(self, entry: Entry) -> str | None:

@@ -54,6 +54,15 @@ class DetachedWorker:
         self._queue.submit(call)
         return await future
 
-    def close(self) -> None:
-        """Ask the thread to exit after the queued calls, without waiting for it."""
+    def close(self, release: Callable[[], None] | None = None) -> None:
+        """Ask the thread to exit after the queued calls, without waiting for it.
+
+        `release` closes what the calls use. It runs after them, or at once if there are none. Closing a
+        SQLite connection that another thread is using crashes the interpreter.
+        """
+        if release is not None:
+            if self.waiting:
+                self._queue.submit(release)
+            else:
+                release()
         self._queue.close()
