@@ -188,12 +188,12 @@ client: # destinations and `gateway probe fhir`
     when: "A corrected text without `OBX-4` counts as the whole text of its code. Lines or findings that it omits are withdrawn."
     remedy: "Have the sender number separate findings in `OBX-4`, as HL7 v2 requires, or repeat them all."
   "several or late preliminary versions; corrections without the filler number, or with another OBR-26": {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
+  a final report that contradicts a final result of a nearby sample: {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   two samples with one order number, less than 30 minutes apart:
-    status: todo
-    kind: defect
+    status: exempt
     risk: wrong
-    when: "Two samples of a patient have the same order number and service, and are taken less than 30 minutes apart. If the first report is preliminary and was sent after both were taken, a final report of the second counts as its final version. The reports are joined, and results with the same code are replaced."
-    remedy: "Have the sender give each sample its own number in `OBR-3`."
+    when: "A sender reuses an order number for one patient and service within 30 minutes. If the first report is preliminary and was sent after both samples were taken, a final report of the second looks like its final version with an adjusted time. Unless it contradicts a final result, it joins that report and replaces preliminary results with the same code."
+    remedy: "Have the sender give each sample its own number in `OBR-3`, as HL7 v2 requires."
   a result that is retried after a cancellation without OBR-7:
     status: todo
     kind: defect

@@ -60,6 +60,7 @@ from drivers.fhir.results.originals import (
     finished_report,
     is_same_instant,
     may_finish,
+    require_same_final_values,
     require_same_sample,
 )
 from drivers.fhir.results.texts import are_separate_findings, require_one_text
@@ -256,7 +257,10 @@ class Matcher:
             return not equal.isdisjoint(result_paths(version))
 
         if is_original:
-            self._claim(report, finished_report(report, numbered, has_equal_value))
+            finished = finished_report(report, numbered, has_equal_value)
+            changed = sorted((compared - equal).intersection(result_paths(finished)))
+            require_same_final_values(finished, [await self._lookup.read(path) for path in changed])
+            self._claim(report, finished)
             return
         versions = same or plausible(report, numbered, has_equal_value)
         chosen = choose(report, versions, has_equal_value)

@@ -83,6 +83,21 @@ def finished_report(
     return version if (time_distance(report, version) or 0) < ADJUSTED_S or has_equal_value(version) else []
 
 
+def require_same_final_values(version: Version, changed: Sequence[Resource | None]) -> None:
+    """Reject a report that would finish `version` although it changes one of its final results.
+
+    Only a correction does that, so the report is probably of another sample with the same number. A result
+    with its own time does not count, because it may be a point of a series.
+    """
+    for line in filter(None, changed):
+        if line.get("status") == "final" and time_of(line) == time_of(version[0]):
+            raise UpdateRejectedError(
+                "found a final report with the number of a preliminary one at another time, but another "
+                "value for one of its final results: give it that OBR-7 if it is the same sample, or else "
+                "its own number in OBR-3 and ORC-3"
+            )
+
+
 def may_finish(report: Group, version: Version) -> bool:
     """Return whether a report is final and the stored version is unfinished and close in time."""
     distance = time_distance(report, version)
@@ -155,11 +170,15 @@ def earlier_in_report(group: Group, versions: Sequence[Version], *, is_series: b
 
 
 def _at_corrected_time(group: Group, versions: Sequence[Version]) -> list[Version]:
-    """Return the versions at the report's former time, if a correction has moved it to the group's time."""
+    """Return the versions at the report's former time, if it has moved to the group's time.
+
+    A correction or the final version of a preliminary report can move it.
+    """
     report = group.report
-    if report is None or group.time != report.time:
+    if report is None or not report.stored or group.time != report.time:
         return []
-    if not any(other.revision is Revision.CORRECTION and other.stored for other in report.observations):
+    is_moved = any(other.revision is Revision.CORRECTION and other.stored for other in report.observations)
+    if not is_moved and not may_finish(report, report.stored):
         return []
     return [version for version in versions if time_of(version[0]) in map(time_of, report.stored)]
 

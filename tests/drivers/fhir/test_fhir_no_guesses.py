@@ -288,6 +288,28 @@ def test_a_final_report_gets_more_results_while_an_earlier_sample_has_a_prelimin
     assert "or a series" in history.rejection(result(5, "F", "HB", MONDAY_LATER))
 
 
+@pytest.mark.parametrize(
+    ("time", "hb"), [(MONDAY_LATER, ""), (MONDAY_LATER, "6"), ("202001061200+0100", "5")]
+)
+def test_another_value_for_a_final_result_does_not_finish_the_report_of_a_nearby_sample(time, hb):
+    def final(potassium):
+        lines = [obx(potassium), *([obx(hb, code="HB")] if hb else [])]
+        return oru(*lines, at=time, obr={25: "F"}, sent=2)
+
+    first = oru(obx("1"), obx("5", "P", "HB"), obr={25: "P"}, sent=1)
+    history = History(first)
+    assert "another value for one of its final results" in history.rejection(final("2"))
+    history.accept(oru(obx("2"), at=time, obr={3: "18", 25: "F"}, sent=2))
+    assert history.reports() == [["1", "5"], ["2"]]
+    assert History(first, final("1")).reports() == [["1", hb or "5"]]
+
+
+def test_no_final_result_is_lost_if_a_reused_number_looks_like_an_adjusted_time():
+    history = History(version(1, "P", MONDAY, field="OBR-7"), version(2, "F", MONDAY_LATER, field="OBR-7"))
+    history.accept(version(3, "F", MONDAY, field="OBR-7"))
+    assert history.reports() == [["2"], ["3"]]
+
+
 def test_a_sample_that_was_taken_after_the_preliminary_result_was_sent_is_another_one():
     first = oru(obx("1", "P"), at=MORNING, obr={25: "P"})
     second = oru(obx("2"), at="202002010810+0100", obr={25: "F"}, sent=50)
