@@ -310,6 +310,22 @@ def test_results_can_be_copied_to_another_clone(checkout, tmp_path):
     assert "cut.json is damaged" in checkout.output
 
 
+def test_committed_results_count_in_a_new_clone_and_change_no_inputs(checkout, tmp_path):
+    steps = ["ruff", "bench", "wheel", "rebuild-wheel", "seeds-gateway"]
+    assert checkout.release(*steps) == (0, steps)
+    shutil.copytree(checkout.root / "dist/results", checkout.root / "tests/release_results")
+    checkout.git("add", ".")
+    checkout.git("commit", "-m", "Record the results")
+    assert checkout.release(*steps) == (0, [])
+    checkout.git("clone", ".", tmp_path / "other")
+    checkout.root = tmp_path / "other"
+    assert checkout.release("ruff", "bench", "seeds-gateway", "wheel") == (0, ["wheel"])
+    checkout.commit("gateway/product.py", "old", "new")
+    assert checkout.release("bench") == (0, ["bench"])
+    assert checkout.release("seeds-gateway", AT="simulate", ACTION="exit 1") == (1, ["seeds-gateway"])
+    assert checkout.row("seeds-gateway").endswith("FAILED")
+
+
 def test_the_check_of_released_formats_runs_where_it_exists(checkout, tmp_path):
     checkout.release("--status")
     assert "released/check does not exist" in checkout.output

@@ -9,7 +9,7 @@ from typing import Final
 
 from script.releasing import checkout
 from script.releasing.inputs import Inputs, checksums, digest
-from script.releasing.results import Result, load_results
+from script.releasing.results import COMMITTED_RESULTS, Result, load_results
 from script.releasing.steps import RELEASED_CHECK, campaign_steps, gate_steps
 
 
@@ -25,7 +25,10 @@ class Candidate:
         self.output: Final = Path("dist", f"{version}-{build_commit[:12]}").absolute()
         self.steps: Final = gate_steps() | campaign_steps(self.previous_release)
         self.results: Final = load_results()
-        self._inputs: Final = Inputs(checkout.read_blobs())
+        blobs = checkout.read_blobs()
+        self._inputs: Final = Inputs(
+            {path: blob for path, blob in blobs.items() if not path.startswith(f"{COMMITTED_RESULTS}/")}
+        )
 
     @cached_property
     def test_keys(self) -> dict[str, str]:

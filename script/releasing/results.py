@@ -11,6 +11,7 @@ from script.releasing.checkout import ReleaseError
 from script.releasing.inputs import digest
 
 RESULTS: Final = Path("dist/results")
+COMMITTED_RESULTS: Final = Path("tests/release_results")  # in `tests`, so that adding one changes no build
 
 
 @dataclass(frozen=True)
@@ -37,7 +38,7 @@ def write_atomically(path: Path, text: str) -> None:
 
 
 def save_result(result: Result) -> None:
-    """Add a result to the folder."""
+    """Add a result to `RESULTS`."""
     fields = asdict(result)
     write_atomically(RESULTS / f"{result.step}-{digest(fields)}.json", json.dumps(fields, indent=2) + "\n")
 
@@ -45,7 +46,8 @@ def save_result(result: Result) -> None:
 def load_results() -> list[Result]:
     """Return all results, the oldest first. Of two with the same number, a failure comes last."""
     results = []
-    for path in sorted(RESULTS.glob("*.json")):
+    paths = {path.name: path for folder in (COMMITTED_RESULTS, RESULTS) for path in folder.glob("*.json")}
+    for _, path in sorted(paths.items()):
         try:
             results.append(Result(**json.loads(path.read_text())))
         except (ValueError, TypeError) as error:
