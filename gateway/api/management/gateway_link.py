@@ -36,7 +36,8 @@ from gateway.core.errors import GatewayError, RemoteProtocolError
 _log = logging.getLogger("gateway.link")
 
 RECONNECT_DELAY_S: Final = 1.0
-GATEWAY_START_S: Final = 60.0  # the gateway may open its socket this long after this program has started
+# The gateway may open its socket this long after this program has started, or after it closed the connection.
+GATEWAY_START_S: Final = 60.0
 RESPONSE_TIMEOUT_S: Final = 60.0
 BACKUP_TIMEOUT_S: Final = 1800.0  # time for the gateway to read a backup of several gigabytes
 NOTES_MAX: Final = 1000  # maximum audit entries that are queued while the gateway is unavailable
@@ -89,6 +90,7 @@ class GatewayLink(asyncio.Protocol):
         self._notes: Final[deque[AccessEvent]] = deque(maxlen=NOTES_MAX)
         self.reason = "this program has just started"  # why the gateway is not connected
         self._logged_reason = ""
+        self._protocol_error = ""  # why this program has aborted the current connection
 
     @property
     def is_up(self) -> bool:
@@ -121,6 +123,7 @@ class GatewayLink(asyncio.Protocol):
                     self._log_reason()
             else:
                 await self._closed.wait()
+                expected_s = loop.time() + GATEWAY_START_S
             await asyncio.sleep(RECONNECT_DELAY_S)
 
     def report_state(self, state: ConsoleState | StorageState) -> None:
@@ -193,20 +196,25 @@ class GatewayLink(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
         self._reader = FrameReader()
+        self._protocol_error = ""
 
     def data_received(self, data: bytes) -> None:
         try:
             for message in self._reader.receive(data):
                 self._dispatch(message)
         except RemoteProtocolError as error:
-            self.reason = str(error)
+            self._protocol_error = str(error)
             if self._transport is not None:
                 self._transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         was_up, self._transport, self.welcome = self.is_up, None, None
-        self.reason = "the gateway closed the connection" if exc is None else str(exc)
-        self._log_reason()
+        error = self._protocol_error or ("" if exc is None else str(exc))
+        self.reason = error or "the gateway closed the connection"
+        if error or not was_up:
+            self._log_reason()
+        else:  # a stop or a restart: `run` warns if the gateway stays away
+            _log.info("disconnected from the gateway")
         for future in self._waiting.values():
             if not future.done():
                 future.set_exception(
