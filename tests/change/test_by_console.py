@@ -139,7 +139,7 @@ def test_startup_only_key_is_applied_by_an_announced_restart(running: Running) -
     assert effect["at_next_start"] == ["journal"]
     assert apply(api, changed, why="trends")["restart_for"] == ["journal"]
     assert api("POST", "restart", {}).code == 409
-    until(lambda: "the gateway closed the connection" in running.console.log, "the restart")
+    until(lambda: "disconnected from the gateway" in running.console.log, "the restart")
     assert api("POST", "config/confirm", {}).code == 202  # the console waits for the gateway
     assert not outcome(api)
     assert gateway.status()["started"] != started
