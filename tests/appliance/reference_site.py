@@ -216,8 +216,7 @@ class ReferenceSite(OperatedAppliance):
         assert {part["state"] for part in status["components"]} == {"ok"}, status["components"]
         alarms = self.request("GET", "/alarms")
         assert not alarms["alarms"], alarms
-        warnings = self.machine.log("-p", "warning", "--quiet", unit="edge-gateway*").splitlines()
-        # The console logs this while the gateway restarts.
-        assert all(line.startswith("gateway unavailable") for line in warnings), warnings
+        warnings = self.machine.log("-p", "warning", "--quiet", unit="edge-gateway*")
+        assert not warnings, warnings
         self.gateway("service", "status")
         return "no warning, alarm or notice"
