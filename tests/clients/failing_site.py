@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import cycle
 from pathlib import Path
 from typing import Any
@@ -19,6 +19,7 @@ from tests.cluster.storage.storage_process import Storage
 from tests.system.waiting import until
 
 ROUNDS = 6
+FAILURES_MIN = 3
 round_counts = pytest.mark.parametrize("rounds", [3, pytest.param(ROUNDS, marks=pytest.mark.long)])
 
 
@@ -61,6 +62,21 @@ class Site:
 
 def run_conformance(site: Site, runner: Sequence[str | Path], output: Path, *, rounds: int = ROUNDS) -> None:
     """Run the conformance cases several times while gateways fail. The program must not be affected."""
+    plan = zip(cycle((1, 2, 3)), cycle((True, False)), strict=False)
+    failures = 0
+    # A fast program can finish all rounds while one gateway restarts. It then runs again.
+    for _ in range(FAILURES_MIN):
+        failures += _run_during_failures(site, runner, output, rounds, plan)
+        if failures >= FAILURES_MIN:
+            break
+    print(failures, "failures were injected")
+    assert failures >= FAILURES_MIN, "the list was over before enough gateways failed"
+
+
+def _run_during_failures(
+    site: Site, runner: Sequence[str | Path], output: Path, rounds: int, plan: Iterator[tuple[int, bool]]
+) -> int:
+    """Run the program once, and count the failures. `plan` yields a gateway and whether to kill it."""
     options = [*credentials(site.platforms[1]), "--rounds", str(rounds), "--list", CONFORMANCE / "cases.json"]
     with output.open("wb") as file:
         command = [*map(str, [*runner, *options, *site.addresses])]
@@ -76,10 +92,11 @@ def run_conformance(site: Site, runner: Sequence[str | Path], output: Path, *, r
         )
 
     failures = 0
-    for number, is_killed in zip(cycle((1, 2, 3)), cycle((True, False)), strict=False):
+    while True:
         await_cases(3)
         if process.poll() is not None:
             break
+        number, is_killed = next(plan)
         failures += 1
         if is_killed:
             site.kill(number)
@@ -93,5 +110,4 @@ def run_conformance(site: Site, runner: Sequence[str | Path], output: Path, *, r
     assert not [outcome for outcome in outcomes if outcome["fault"]], output.read_text()
     assert process.returncode == 0, output.read_text()
     assert [outcome["case"] for outcome in outcomes] == CASES * rounds, output.read_text()
-    print(failures, "failures were injected")
-    assert failures >= 3, "the list was over before enough gateways failed"
+    return failures
