@@ -12,6 +12,7 @@ class Release(StrEnum):
     V0_2_0_SECOND = "68d5e9b"
     V0_3_0 = "76007e6"
     V0_4_0 = "c18b5d3"
+    V0_5_0 = "2ee11ae"
 
 
 PREVIOUS_RELEASE: Final = list(Release)[-1]
