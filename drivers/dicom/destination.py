@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import secrets
 import sqlite3
 import tempfile
-import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
@@ -42,7 +42,8 @@ from gateway.core.poison import PoisonInputError
 _log = logging.getLogger("gateway.documents")
 
 IDLE_S: Final = 5.0  # idle time before the association is released
-_STARTED_S: Final = time.time()
+# Marks this process's temporary files. Their times cannot: all hard links to a file share them.
+_RUN: Final = secrets.token_hex(8)
 _NUMBERS: Final = count(1)
 _TEMPORARY_SUFFIXES: Final = ("out", "clean", "even", "converted", "inflated", "decompressed")
 LOST_MAX: Final = 5
@@ -89,8 +90,8 @@ class DicomDestination:
         """Set the directory for temporary files and delete stale ones. See `KeepsFiles.set_state_dir`."""
         self._folder = state / "dicom"
         for path in (stale for end in _TEMPORARY_SUFFIXES for stale in self._folder.glob(f"*.{end}")):
-            with contextlib.suppress(OSError):
-                if path.stat().st_ctime < _STARTED_S:  # left behind by a killed gateway process
+            if _RUN not in path.name:  # left behind by a killed gateway process
+                with contextlib.suppress(OSError):
                     path.unlink()
 
     @property
@@ -273,12 +274,12 @@ class DicomDestination:
 
     def _write(self, document: OutgoingDocument) -> Path:
         """Write the object to a file that the DICOM process can read in chunks, and return its path."""
-        path = self._folder / f"{document.id}-{next(_NUMBERS)}.out"  # others may send the same object
+        path = self._folder / f"{document.id}-{_RUN}-{next(_NUMBERS)}.out"  # others may send it too
         try:
             if not self._folder.is_dir():
                 self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
             if document.file is None or not _try_hard_link(document, path):
-                with path.open("wb") as file:
+                with path.open("xb") as file:  # an existing file could be a link to the stored object
                     file.writelines(document.chunks())
         except BaseException as error:
             with contextlib.suppress(OSError):
