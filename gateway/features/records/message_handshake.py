@@ -50,10 +50,8 @@ class _Acknowledger(Recorder):
     def attach(self) -> None:
         """Start observing. After a reload, the last messages count, as the device may send no more."""
         super().attach()
-        assert self.plan.acknowledge is not None
-        acknowledgement = self._ports.reader.current(self.plan.acknowledge.column)
-        if self._is_observed and acknowledgement.is_current and self._matches(acknowledgement):
-            self._matched = self._settled = self._version
+        if self._is_observed and self._is_acknowledged():
+            self._settled = self._version
         elif self._is_observed and self.is_open:
             layout, number = self.plan.trigger.column
             self._first = Moment(reading_of(self._ports.hub.image.snapshot(layout), number).monotonic_ns)
@@ -65,7 +63,7 @@ class _Acknowledger(Recorder):
     def on_stored(self, record: WaitingRecord) -> None:
         """Note that a record is on disk."""
         if record is self.standing:
-            self._is_complete = _is_complete(self.plan, record)
+            self._is_complete, self._last_record = _is_complete(self.plan, record), record.samples
             self._wake.set()
 
     def on_repeated(self) -> None:
@@ -85,9 +83,10 @@ class _Acknowledger(Recorder):
         elif self._version != version:
             self._first = None
 
-    def _resume(self, batch: Batch) -> None:
-        self._start_next_read_at(self._moment_of(batch))
-        super()._resume(batch)
+    def _unsettle(self, batch: Batch | None = None) -> None:
+        if batch is not None:
+            self._start_next_read_at(self._moment_of(batch))
+        super()._unsettle(batch)
 
     def _start_next_read_at(self, moment: Moment | None) -> None:
         if moment is not None and _is_retained(moment):  # a stored copy does not show that the device waits
@@ -127,11 +126,11 @@ class _Acknowledger(Recorder):
         return await super()._write(point, value)
 
     async def _record(self, moment: Moment) -> None:
-        if self.standing is None or self._is_complete is False:
+        if self.standing is None or self._is_complete is False or self._writes.may_have_arrived:
             await super()._record(moment)
         elif failure := self._ports.journal_failure():
-            self._due, self._settled = None, self._version
-            self.progress.fail("cannot store a record", failure)
+            self._due = None
+            self._withhold(failure)
         elif self._is_complete:
             self._due, self._stored, self._writable = None, self._version, self._version
             self.progress.obstacle = ""

@@ -53,6 +53,7 @@ class RecordPlan(msgspec.Struct, frozen=True, kw_only=True):
     trigger: Source
     trigger_key: tuple[str, str, str]  # the identity, station and address of the trigger
     acknowledge: Source | None
+    within_ns: int  # the time in which the device shows a write to `acknowledge`; 0 without that tag
     fields: tuple[Source, ...]  # in the order of `layout`
     pushed: frozenset[Layout]  # the layouts of its device tags that arrive in messages
     lasting: frozenset[Layout]  # those of them whose messages omit unchanged values
@@ -94,6 +95,7 @@ def plan_records(compiled: CompiledSite) -> tuple[RecordPlan, ...] | None:
             trigger=trigger,
             trigger_key=_trigger_key(points, spec.trigger),
             acknowledge=acknowledge,
+            within_ns=_within_ns(compiled.site, spec.acknowledge) if spec.acknowledge else 0,
             fields=fields,
             pushed=read & pushed,
             lasting=read & lasting,
@@ -102,6 +104,13 @@ def plan_records(compiled: CompiledSite) -> tuple[RecordPlan, ...] | None:
         )
 
     return tuple(map(plan, section.records))
+
+
+def _within_ns(site: Site, name: str) -> int:
+    device, _, tag = name.partition("/")
+    write = site.devices[device].tags[tag].model.write
+    assert write is not None, name  # validation requires a writable tag
+    return write.within_ns
 
 
 def _trigger_key(points: FieldPoints, name: str) -> tuple[str, str, str]:

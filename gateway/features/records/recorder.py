@@ -2,7 +2,8 @@
 
 Nothing is saved across a restart. With an acknowledgement, the device holds the state of the handshake: a
 trigger that differs from its acknowledgement still needs a record. The acknowledgement is written only for a
-record that this run has stored since the trigger last changed or was lost.
+record that this run has stored since the trigger last changed or was lost. A confirmed write is not trusted:
+the two tags are compared at every scan.
 The handshake pauses while the acknowledgement has a foreign value; see `acknowledgement_guard`.
 """
 
@@ -16,12 +17,14 @@ from typing import Final
 import msgspec
 
 from gateway.aio.tasks.waiting import wait_at_most
+from gateway.config.values import duration_text
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, all_columns
-from gateway.core.clock import Clock
-from gateway.core.command import CommandResult, Outcome
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.command import CommandResult
 from gateway.core.point import Point, Value, ValueType
 from gateway.features.records.acknowledgement_guard import AcknowledgementGuard
+from gateway.features.records.acknowledgement_writes import AcknowledgementWrites
 from gateway.features.records.fresh_read import Sample, rows_of
 from gateway.features.records.plan import RecordPlan, Source
 from gateway.features.records.progress import Progress
@@ -61,6 +64,10 @@ def record_batch(plan: RecordPlan, samples: Sequence[Sample], clock: Clock) -> B
     )
 
 
+def _values(samples: Sequence[Sample | None]) -> list[Value]:
+    return [None if sample is None else sample.value for sample in samples]
+
+
 class Recorder:
     """Produces the records of one trigger, one at a time."""
 
@@ -78,8 +85,9 @@ class Recorder:
         self._version = 0  # increases whenever the trigger changes, is lost or returns
         self._stored = -1  # the version whose record is on disk
         self._writable = -1  # the version that can be acknowledged without reading the acknowledgement first
-        self._matched = -1  # the version that was settled by a read, without a write
-        self._settled = -1  # the version that the acknowledgement matches
+        self._settled = -1  # the version that needs no step, unless a reading shows that the tags differ
+        self._writes = AcknowledgementWrites()  # for the current version
+        self._last_record: Sequence[Sample | None] = ()  # the last one that is on disk
         self._failures = 0  # successive failures
         self._guard: Final = AcknowledgementGuard(is_on_rise=plan.spec.is_on_rise)
         self._wake: Final = asyncio.Event()
@@ -174,14 +182,22 @@ class Recorder:
             self._advance()
 
     def _advance(self) -> None:
+        if self._writes.may_have_arrived:  # the trigger has its record, and was only being read again
+            self._due = None
         self._version += 1
-        self._failures = 0
+        self._failures, self._writes = 0, AcknowledgementWrites()
         self._wake.set()
 
     # The acknowledgement
 
     def resume(self) -> None:
-        """End a pause of the handshake, because an operator has reloaded the gateway."""
+        """End a pause and allow more writes, because an operator has reloaded the gateway."""
+        if self._writes.is_reported:
+            self._writes.allow_more()
+            self._unsettle()
+        self._end_pause()
+
+    def _end_pause(self) -> None:
         if self.progress.is_paused:
             self.progress.resume()
             self._wake.set()
@@ -190,7 +206,7 @@ class Recorder:
         """Allow a value that a command, from any source, may have written to the acknowledgement tag."""
         self._guard.expect(value)
         if value == self.progress.foreign:  # the device showed it before the command had ended
-            self.resume()
+            self._end_pause()
 
     def _check_acknowledgement(self, sample: Sample) -> None:
         """Pause the handshake at a foreign value, and resume it at 0."""
@@ -207,25 +223,31 @@ class Recorder:
             self._due = None
             self._advance()
         elif not sample.value:
-            self.resume()
+            self._end_pause()
 
     def _on_acknowledgement(self, column: int, batch: Batch) -> None:
-        """Check for a foreign value, and that an acknowledgement which matched without a write still does.
-
-        A device may show a write later than it confirms it, so the match may predate the previous run's last
-        write. After a write of this run, a differing value is expected for the same reason.
-        """
+        """Check for a foreign value, and that the acknowledgement still matches the trigger."""
         if batch.cause is BatchCause.HISTORY:
             return
         for _, sample in rows_of(batch, (column,)):
             if not batch.is_retained:
                 self._check_acknowledgement(sample)
-            if self._matched == self._version and sample.is_current and not self._matches(sample):
-                self._resume(batch)
+            self._compare(sample, batch)
 
-    def _resume(self, _batch: Batch) -> None:
-        """Compare the tags again, because the acknowledgement differs in the batch."""
-        self._matched = self._settled = -1
+    def _compare(self, acknowledgement: Sample, batch: Batch | None = None) -> None:
+        """Resume a settled handshake if the tags differ, unless the device may yet show the last write."""
+        writes = self._writes
+        if self._settled != self._version or not acknowledgement.is_current or writes.is_withheld:
+            return
+        if self._matches(acknowledgement):
+            if writes.is_reported:
+                writes.is_reported, self.progress.obstacle = False, ""
+        elif writes.shown_by_ns is None and not writes.is_reported:
+            self._unsettle(batch)
+
+    def _unsettle(self, _batch: Batch | None = None) -> None:
+        """Have both tags read again. The batch, if any, has shown that they differ."""
+        self._settled = -1
         self._wake.set()
 
     def _matches(self, acknowledgement: Sample) -> bool:
@@ -234,21 +256,26 @@ class Recorder:
 
     def _is_reset(self) -> bool:
         """Return whether the device has set both its counter and the acknowledgement to 0."""
-        if self.plan.acknowledge is None or self.plan.spec.is_on_rise or self.level:
+        return not (self.plan.spec.is_on_rise or self.level) and self._is_acknowledged()
+
+    def _is_acknowledged(self) -> bool:
+        """Return whether the last reading of the acknowledgement matches the trigger."""
+        if self.plan.acknowledge is None:
             return False
         acknowledgement = self._ports.reader.current(self.plan.acknowledge.column)
         return acknowledgement.is_current and self._matches(acknowledgement)
 
     def _guarded(self) -> list[Source]:
-        """Return the acknowledgement if a read before the next step could show a foreign value or a reset.
+        """Return the acknowledgement if a read before the next step could change that step.
 
-        It may be scanned less often than the trigger. If it is unreadable, the record is stored without it.
+        It could show a foreign value, a reset or a late write, and may be scanned less often than the
+        trigger. If it is unreadable, the record is stored without it.
         """
         tag, reader = self.plan.acknowledge, self._ports.reader
         if tag is None or not all(map(reader.is_polled, tag.reads)):
             return []
         is_bit = tag.column.point.type is ValueType.BOOL
-        if is_bit and (self.plan.spec.is_on_rise or self.level):
+        if is_bit and (self.plan.spec.is_on_rise or self.level) and not self._writes.may_have_arrived:
             return []
         return [tag] if reader.current(tag.column).is_current else []
 
@@ -256,7 +283,6 @@ class Recorder:
 
     async def run(self) -> None:
         """Serve triggers until cancelled."""
-        counts = self.progress.counts
         while True:
             self._wake.clear()
             if self._has_handshake and not self._ports.may_write():
@@ -271,20 +297,34 @@ class Recorder:
             elif self.plan.acknowledge is not None and self._is_observed and self._settled != self._version:
                 await self._acknowledge(self.plan.acknowledge)
             else:
-                counts.step = "idle"
-                self._is_between_steps.set()
-                await self._wake.wait()
+                await self._idle()
+
+    async def _idle(self) -> None:
+        """Wait for a change, or compare the tags once the device has had the time to show a write."""
+        self.progress.counts.step = "idle"
+        self._is_between_steps.set()
+        tag, reader, shown_by_ns = self.plan.acknowledge, self._ports.reader, self._writes.shown_by_ns
+        if tag is None or shown_by_ns is None:
+            await self._wake.wait()
+        elif (left_ns := shown_by_ns - self._ports.clock.monotonic_ns()) > 0:
+            await wait_at_most(left_ns / NS_PER_S, self._wake)
+        else:
+            self._writes.shown_by_ns = None
+            # The next scan may be far off. The last message of other devices may be from before the write.
+            if all(reader.is_polled(column) or column.layout in self.plan.lasting for column in tag.reads):
+                self._compare(reader.current(tag.column))
 
     async def _suspend(self) -> None:
         """Wait briefly without serving the trigger. The handshake resumes by comparing the two tags."""
-        self._due, self._writable, self._matched, self._settled = None, -1, -1, -1
+        self._due, self._writable, self._settled = None, -1, -1
+        self._writes.allow_more()
         self.progress.counts.step, self.progress.obstacle = "idle", ""
         self._is_between_steps.set()
         await wait_at_most(_TAKEOVER_CHECK_S, self._wake)
 
     async def _record(self, moment: Moment) -> None:
         """Read the tags of a trigger and store them. With a handshake, a failed read leaves it due."""
-        plan, progress, version = self.plan, self.progress, self._version
+        plan, progress, version, writes = self.plan, self.progress, self._version, self._writes
 
         def is_wanted() -> bool:
             return self._due is moment and (version == self._version or not self._has_handshake)
@@ -292,8 +332,8 @@ class Recorder:
         result = await self._read([*plan.fields, *self._confirmation(), *self._guarded()], moment, is_wanted)
         if result is None:
             return
-        if self._is_reset():
-            self._due, self._matched, self._settled, progress.obstacle = None, version, version, ""
+        if self._is_reset() or (writes.may_have_arrived and self._is_acknowledged()):
+            self._due, self._settled, progress.obstacle = None, version, ""
             return
         if result.failure:
             progress.counts.failed_reads_total += 1
@@ -305,8 +345,12 @@ class Recorder:
             progress.counts.incomplete_total += 1
             progress.lose("a record is incomplete", result.failure)
         self._due, progress.obstacle = None, ""
-        if await self._store(result.samples[: len(plan.fields)]):
-            self._stored = self._writable = version
+        samples = result.samples[: len(plan.fields)]
+        if not (writes.may_have_arrived and _values(samples) == _values(self._last_record)):
+            if not await self._store(samples):
+                return
+            self._last_record, writes.is_counted = samples, False
+        self._stored = self._writable = version
 
     async def _store(self, samples: Sequence[Sample]) -> bool:
         """Put a record into the journal, and return whether it is on disk."""
@@ -329,18 +373,22 @@ class Recorder:
             if not committed.is_set() and hub.is_blocked():
                 progress.fail("cannot store a record", "the journal is full")
         if failure:  # the record was delivered live at most; repeating it would not store it
-            self._settled = self._version if self._due is None else self._settled
-            progress.fail("cannot store a record", failure)
+            self._withhold(failure)
             return False
         progress.counts.stored_total += 1
         progress.obstacle = ""
         return True
 
+    def _withhold(self, failure: str) -> None:
+        """Leave the trigger unacknowledged, because the journal has failed."""
+        if self._due is None:
+            self._settled, self._writes.is_withheld = self._version, True
+        self.progress.fail("cannot store a record", failure)
+
     async def _acknowledge(self, tag: Source) -> None:
         """Make the acknowledgement follow the trigger, or find that the trigger still needs a record."""
-        version, level, progress = self._version, self.level, self.progress
-        is_on_rise = self.plan.spec.is_on_rise
-        is_reset = is_on_rise and not level
+        version, progress, writes = self._version, self.progress, self._writes
+        is_reset = self.plan.spec.is_on_rise and not self.level
         if self._writable != version:
             sources = [tag, *self._confirmation()]
             result = await self._read(sources, self._now(), lambda: self._version == version)
@@ -351,20 +399,46 @@ class Recorder:
                 await self._fail("cannot read the handshake of a record", result.failure, version)
                 return
             if self._matches(result.samples[0]):
-                self._matched, self._settled, progress.obstacle = version, version, ""
+                self._settled, progress.obstacle = version, ""
                 return
+            if writes.is_exhausted:
+                self._report_overwritten(tag, result.samples[0].value)
+                return
+            if writes.confirmed:
+                progress.note("the acknowledgement differs from the trigger after a confirmed write")
             if not is_reset and self._stored != version:
-                progress.note("found an unacknowledged trigger; its record may repeat the previous one")
+                if not writes.may_have_arrived:
+                    progress.note("found an unacknowledged trigger; its record may repeat the previous one")
                 self._due = self._now()
                 return
+        await self._write_acknowledgement(tag.column.point, is_reset=is_reset)
+
+    def _report_overwritten(self, tag: Source, value: Value) -> None:
+        self._settled, self._writes.is_reported = self._version, True
+        self.progress.counts.failed_acknowledgements_total += 1
+        self.progress.fail(
+            "cannot acknowledge a record",
+            f"{tag.column.point.name} is still {value!r} after {self._writes.confirmed} "
+            f"confirmed writes, expected {self.level!r} within "
+            f"{duration_text(self.plan.within_ns)}: check whether the device's program overwrites it, or "
+            "raise its `write.within`; then reload the gateway",
+        )
+
+    async def _write_acknowledgement(self, point: Point, *, is_reset: bool) -> None:
+        version, level, progress, writes = self._version, self.level, self.progress, self._writes
+        is_on_rise = self.plan.spec.is_on_rise
         self._writable, progress.counts.step = -1, "acknowledging"
-        point = tag.column.point
         written = int(bool(level)) if is_on_rise and point.type is not ValueType.BOOL else level
         self._guard.expect(written)
         outcome = await self._write(point, written)
-        if outcome.outcome in {Outcome.SENT, Outcome.VERIFIED}:
+        if is_on_rise and level and not outcome.outcome.is_unexecuted:
+            # The device may clear both tags and set the trigger again between two scans.
+            self._stored, writes.may_have_arrived = -1, True
+        if outcome.outcome.is_confirmed:
             self._settled, progress.obstacle = version, ""
-            progress.counts.acknowledged_total += not is_reset
+            progress.counts.acknowledged_total += not (is_reset or writes.is_counted)
+            writes.confirmed, writes.is_counted = writes.confirmed + 1, True
+            writes.shown_by_ns = self._ports.clock.monotonic_ns() + self.plan.within_ns
         else:
             progress.counts.failed_acknowledgements_total += 1
             reason = f"{point.name} = {written!r} is {outcome.outcome.value}: {outcome.reason}"

@@ -127,6 +127,7 @@ class Plc:
         self.quality = {}  # by tag
         self.is_online, self.is_polled, self.rejects = True, True, False
         self.loses_writes = False
+        self.overwrites = 0  # the next writes that the program undoes before a scan shows them
         self.response_s = dict.fromkeys(PERIODS_S, RESPONSE_S)
         self.writes = []  # (tag, value, records on disk at that time)
         self.layouts = {layout.scan: layout for layout in layouts}
@@ -175,7 +176,10 @@ class Plc:
             return CommandResult(id="", outcome=Outcome.REJECTED, reason="inhibited")
         if self.loses_writes:
             return CommandResult(id="", outcome=Outcome.UNKNOWN, reason="no response")
-        self.memory[tag] = value
+        if self.overwrites:
+            self.overwrites -= 1
+        else:
+            self.memory[tag] = value
         self.writes.append((tag, value, len(self._journal.batches)))
         return CommandResult(id="", outcome=Outcome.SENT)
 

@@ -17,6 +17,7 @@ from gateway.features.records.fresh_read import FreshRead
 from gateway.features.records.plan import Column, plan_records
 from gateway.pipeline.plan.compiled import fingerprint
 from tests.features.records.record_rig import compiled_site, running, site
+from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.slow
@@ -196,8 +197,78 @@ async def test_an_acknowledgement_is_not_repeated_while_the_device_still_shows_t
     await rig.set(done=True)
     await rig.set(0, ack=False)
     rig.plc.scan("slow")
-    await rig.set(10)
+    await rig.set(1)
+    await rig.set(10, ack=True)
     assert (len(rig.records), rig.plc.writes) == (1, [("ack", True, 1)])
+
+
+@pytest.mark.parametrize("overwrites", [1, 3])
+@pytest.mark.parametrize(
+    ("record", "trigger", "write"),
+    [(ACK, {"done": True}, ("ack", True, 1)), (ECHO, {"count": 1}, ("echo", 1, 1))],
+)
+def test_an_overwritten_acknowledgement_is_written_again(tmp_path, record, trigger, write, overwrites):
+    async def main():
+        async with running(tmp_path, **record) as rig:
+            rig.plc.overwrites = overwrites
+            await rig.set(30, serial=5, **trigger)
+            assert (rig.records, rig.plc.writes) == ([(5, 0)], [write] * (overwrites + 1))
+            assert (rig.status.acknowledged_total, rig.status.problem) == (1, "")
+
+    run(main())
+
+
+@with_rig(**ACK)
+async def test_an_acknowledgement_that_is_set_after_its_handshake_is_cleared(rig):
+    await rig.set(done=True)
+    await rig.set(20, done=False)
+    await rig.set(0, ack=True)
+    rig.plc.scan("slow")
+    await rig.set()
+    assert (len(rig.records), rig.plc.memory["ack"]) == (1, False)
+
+
+@reaches("gateway.features.records.acknowledgement_writes.REWRITES_MAX")
+@pytest.mark.parametrize("remedy", ["reload", "operator"])
+@with_rig(**ECHO)
+async def test_an_acknowledgement_that_never_stays_is_reported(rig, remedy):
+    rig.plc.overwrites = 4
+    await rig.set(20, count=1)
+    rig.plc.scan("slow")
+    await rig.set(20)
+    assert rig.plc.writes == [("echo", 1, 1)] * 4
+    assert "press/echo is still 0 after 4 confirmed writes, expected 1 within 2s" in rig.status.problem
+    if remedy == "reload":
+        rig.service.resume_after_reload()
+    else:
+        rig.plc.memory["echo"] = 1
+        rig.plc.scan("slow")
+    await rig.set(5)
+    assert (len(rig.records), rig.plc.memory["echo"], rig.status.problem) == (1, 1, "")
+
+
+@pytest.mark.parametrize("is_confirmed", [True, False])
+@with_rig(**ACK)
+async def test_a_cycle_that_looks_like_an_overwritten_acknowledgement_gets_its_record(rig, is_confirmed):
+    rig.plc.loses_writes = not is_confirmed
+    await rig.set(0.7, serial=1, done=True)
+    assert rig.records == [(1, 0)]
+    rig.plc.loses_writes = False
+    await rig.set(10, serial=2, ack=False)
+    assert (rig.records, rig.plc.writes[-1]) == ([(1, 0), (2, 0)], ("ack", True, 2))
+    assert ("ack", True, 1) not in rig.plc.writes[is_confirmed:]
+
+
+@pytest.mark.parametrize("done", [True, False])
+@with_rig(**ACK)
+async def test_a_late_acknowledgement_during_the_second_read_makes_no_record_and_no_alarm(rig, done, caplog):
+    caplog.set_level("INFO")
+    rig.plc.overwrites = 1
+    await rig.set(0, serial=1, done=True)
+    while "differs from the trigger" not in caplog.text:
+        await rig.set(0.01)
+    await rig.set(10, serial=0, ack=True, done=done)
+    assert (rig.records, rig.status.problem) == ([(1, 0)], "")
 
 
 def test_a_crash_at_any_moment_loses_no_cycle_and_acknowledges_none_without_a_record(tmp_path):
@@ -259,7 +330,9 @@ async def test_a_full_disk_delays_the_acknowledgement(rig):
 @with_rig(**ACK)
 async def test_a_failed_disk_is_never_acknowledged(rig):
     rig.journal.failure = "I/O error"
-    await rig.set(60, done=True)
+    await rig.set(30, done=True)
+    rig.plc.scan("slow")
+    await rig.set(30)
     assert (rig.plc.writes, rig.status.problem) == ([], "cannot store a record: I/O error")
     assert rig.hub.counters.records == 1
 

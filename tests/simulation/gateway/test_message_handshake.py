@@ -351,3 +351,21 @@ def test_a_record_from_a_disabled_device_has_no_problem(tmp_path):
             assert (await line.status())["problem"] == ""
 
     run(story())
+
+
+@pytest.mark.parametrize(
+    ("on", "force", "values"),
+    [("change", 10, [(1, 10)]), ("rise", 10, [(1, 10)]), ("rise", 11, [(1, 10), (1, 11)])],
+)
+def test_a_device_that_still_waits_gets_its_acknowledgement_again(tmp_path, on, force, values):
+    async def story():
+        async with running(tmp_path, kind=Handshake, on=on, acknowledge="tool/ack") as line:
+            await line.send(*parts(0))
+            await line.send(*parts(1))
+            await asyncio.sleep(30)
+            assert line.written() == [1]  # silence does not show that the tags differ
+            await line.send({"serial": 1, "force": force, "ack": 0})
+            await asyncio.sleep(30)
+            assert (line.values(), line.written()) == (values, [1, 1])
+
+    run(story())
