@@ -115,7 +115,6 @@ class TextDriver:
         if self._lost_reason and not self._session.is_ready:
             self._on_lost(self._lost_reason)
         self._session.is_polled = parts.is_polled
-        self._endpoint.set_probing(is_enabled=not parts.is_polled)
         self._adapted.set()
 
     async def run(self) -> None:

@@ -11,6 +11,7 @@ from gateway.aio.link_log import LinkLog
 from gateway.aio.tasks.backoff import Backoff
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.aio.transport.close_cause import CloseCause
+from gateway.aio.transport.device_socket import Attempt
 from gateway.aio.transport.error_text import explain
 from gateway.aio.transport.pump import Owner, Pump, Traffic, unsent_level
 from gateway.core.bounded import QueueLevel
@@ -89,7 +90,9 @@ class Endpoint:
         open_timeout_s: float = 5.0,
         backoff: Backoff | None = None,
         back: RestoredWhen = RestoredWhen.OPEN,
+        is_device: bool = True,
     ) -> None:
+        """Pass `is_device=False` for an uplink or a cluster's member, which get no attempts and no probes."""
         self.name: Final = name
         self.address: Final = opener.address
         self.traffic: Final = Traffic()
@@ -107,6 +110,7 @@ class Endpoint:
         self._reopen: Reopen | None = None  # set from an expected close until the next connection
         self._opened_ns = 0
         self._futile = 0
+        self._is_device: Final = is_device
         self._is_probing = False
         self._demand: Final = asyncio.Event()
         self._skip_backoff: Final = asyncio.Event()
@@ -121,10 +125,25 @@ class Endpoint:
         self._log.up()
 
     def set_probing(self, *, is_enabled: bool) -> None:
-        """Switch TCP keep-alive probes on or off. A link needs them if it has no requests or heartbeat."""
+        """Switch TCP keep-alive probes on or off. A connection to a device always has them."""
         self._is_probing = is_enabled
         if self._pump is not None:
             self._pump.set_probing(is_enabled=is_enabled)
+
+    def attempt(self, timeout_s: float) -> Attempt:
+        """Return a context manager for one write, from queueing it on the session until it is given up.
+
+        The session must release the write with its next bytes. If the peer's TCP has not acknowledged them
+        at the end, the connection is reset, so that they cannot arrive later.
+        """
+        attempt = Attempt(timeout_s)
+        self.start_attempt(attempt)
+        return attempt
+
+    def start_attempt(self, attempt: Attempt) -> None:
+        """Like `attempt`, for a write that has waited in a queue. The caller ends the attempt."""
+        if self._pump is not None:
+            self._pump.start_attempt(attempt)
 
     def reset_backoff(self) -> None:
         """Reset the reconnect delay to its minimum. For an owner that knows why the link was lost."""
@@ -324,6 +343,7 @@ class Endpoint:
             on_first_data=self.mark_established if self._restored_when is RestoredWhen.HEARD else None,
             ending=self._on_ending,
             may_send=self._owns_bus,
+            is_device=self._is_device,
         )
 
     def _on_ending(self, reason: str) -> None:

@@ -88,6 +88,7 @@ class _Peer:
             clock=clock,
             backoff=Backoff(first_s=_FIRST_WAIT_S, limit_s=_LIMIT_WAIT_S),
             back=RestoredWhen.OWNER,
+            is_device=False,
         )
 
     def link_up(self) -> None:

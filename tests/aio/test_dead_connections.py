@@ -1,4 +1,4 @@
-"""Connections without requests or a heartbeat are probed, and others get no additional traffic."""
+"""Connections to devices are probed, and accepted ones only if nothing else would find a dead peer."""
 
 import asyncio
 import socket
@@ -28,14 +28,12 @@ def is_probed(sock):
 
 
 @pytest.mark.parametrize("keys", [{}, {"request": "?"}], ids=["pushing", "polled"])
-def test_a_text_link_is_probed_unless_it_polls(tmp_path, keys):
+def test_a_link_to_a_device_is_probed(tmp_path, keys):
     async def main():
         async with connected_driver(tmp_path, {"d": {"tags": {"t": {}}, **keys}}) as (driver, *_):
             await asyncio.sleep(0.1)
             sock = driver._endpoint._pump._socket
-            assert is_probed(sock) == (not keys)
-            driver._endpoint.set_probing(is_enabled=bool(keys))  # as at a reload
-            assert is_probed(sock) == bool(keys)
+            assert is_probed(sock)
 
     in_virtual_time(main)
 

@@ -360,7 +360,7 @@ def test_keepalive_and_user_timeout_are_set(factory: Callable[[], asyncio.Abstra
             return options
 
     with asyncio.Runner(loop_factory=factory) as runner:
-        assert runner.run(main()) == (20_000, 1)
+        assert runner.run(main()) == (60_000, 1)
 
 
 def test_reason_is_available_in_the_link_down_callback() -> None:

@@ -13,6 +13,7 @@ from drivers.modbus.polling.write import Steps
 from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.wire.client import Lost
 from gateway.aio.endpoint import Endpoint
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.point import Value
@@ -124,10 +125,13 @@ class Commands:
     async def _send_request(self, step: Step) -> Reply:
         if self._queue.phase is ConnectionPhase.LOST:
             return Lost(None, was_sent=False)
-        reply = self._queue.urgent.add(step.unit, step.pdu, step.deadline_ns, step.is_withdrawn)
-        self._queue.fill(self._clock.monotonic_ns())
-        self._endpoint.flush()
-        return await reply
+        with Attempt(self._queue.timeout_ns / 1e9, may_be_kept=step.may_arrive_late) as attempt:
+            reply = self._queue.urgent.add(
+                step.unit, step.pdu, step.deadline_ns, step.is_withdrawn, attempt if step.is_write else None
+            )
+            self._queue.fill(self._clock.monotonic_ns())
+            self._endpoint.flush()
+            return await reply
 
 
 def _result(command: Command, failure: Failure | None) -> CommandResult | None:

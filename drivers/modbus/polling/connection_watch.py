@@ -14,6 +14,7 @@ from drivers.modbus.polling.requests import Request
 from drivers.modbus.polling.scanning import Scanning
 from drivers.modbus.wire.client import Event, Lost
 from gateway.aio.endpoint import Endpoint
+from gateway.aio.transport.device_socket import GIVEN_UP
 from gateway.core.clock import Clock
 
 _log = logging.getLogger("drivers.modbus")
@@ -111,6 +112,9 @@ class ConnectionWatch:
             self._queue.probe_device = probe_device or fallback
         elif cause is TimeoutCause.OF_CONNECTION:
             self._replace()
+        is_reset = isinstance(job, Request) and job.attempt is not None and job.attempt.end()
+        if is_reset and cause is not TimeoutCause.OF_CONNECTION:
+            self.renew(GIVEN_UP)
 
     def is_still_unresponsive(self) -> bool:
         """Return whether the previous connection was unresponsive and this one has

@@ -100,6 +100,7 @@ class ModbusDriver:
             changed=self._set_timer,
             dropped=self._drop,
             renew=self._renew,
+            start_attempt=endpoint.start_attempt,
         )
         line = "the connection" if is_network else "the serial line"
         self._load: Final = LinkLoad(line, session.counters, self.units, clock.monotonic_ns())

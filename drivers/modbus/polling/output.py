@@ -14,6 +14,7 @@ import msgspec
 
 from drivers.modbus.address import Address
 from drivers.modbus.polling.rejections import describe_write_rejection
+from drivers.modbus.polling.requests import READ_FUNCTIONS
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import (
     Broadcast,
@@ -64,6 +65,12 @@ class Step(msgspec.Struct, frozen=True):
     pdu: bytes
     deadline_ns: int
     is_withdrawn: Callable[[], bool] | None = None  # called when its turn comes
+    may_arrive_late: bool = True  # as the end of a pulse; a whole register would undo its other bits
+
+    @property
+    def is_write(self) -> bool:
+        """Whether the request can change the device."""
+        return self.pdu[0] not in READ_FUNCTIONS
 
 
 SendRequest: TypeAlias = Callable[[Step], Awaitable[Event | None]]
@@ -290,7 +297,8 @@ class OutputWriter:
             return Failure(rejection.outcome, rejection.reason, rejection.cause)
         request = output.write_pdu(data)
         is_inhibited = None if command is None else inhibition_check(command)
-        event = await self.send_request(Step(output.unit, request, deadline_ns, is_inhibited))
+        step = Step(output.unit, request, deadline_ns, is_inhibited, may_arrive_late=not output.is_read_first)
+        event = await self.send_request(step)
         if event is None and command is not None and (rejection := reject_if_inhibited(command)) is not None:
             return Failure(rejection.outcome, rejection.reason, rejection.cause)
         if isinstance(event, Response):

@@ -12,6 +12,7 @@ from drivers.modbus.polling.device_scan import Device, ReadJob
 from drivers.modbus.polling.identify import IdentityInquiry
 from drivers.modbus.polling.requests import IN_FLIGHT, READS, CommandRequests
 from drivers.modbus.transport import AnySession
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.bounded import QueueLevel
 from gateway.core.ports import Sink
 
@@ -45,6 +46,7 @@ class RequestQueue:
         changed: Callable[[], None],
         dropped: Callable[[ReadJob], None],
         renew: Callable[[str], None],
+        start_attempt: Callable[[Attempt], None],
     ) -> None:
         """Initialise the queue.
 
@@ -65,11 +67,12 @@ class RequestQueue:
         self._session: Final = session
         self._sink: Final = sink
         self._connections: Final = connections
-        self._timeout_ns: Final = timeout_ns
+        self.timeout_ns: Final = timeout_ns
         self._reads_max: Final = reads_max
         self._changed: Final = changed
         self._dropped: Final = dropped
         self._renew: Final = renew
+        self._start_attempt: Final = start_attempt
 
     def __bool__(self) -> bool:
         """Return whether any request is waiting to be sent."""
@@ -154,8 +157,10 @@ class RequestQueue:
                 if (request := urgent.take(now_ns)) is not None:
                     request.sent_ns = now_ns
                     capacity -= 1
+                    if request.attempt is not None:
+                        self._start_attempt(request.attempt)
                     session.request(
-                        request.unit, request.pdu, token=request, timeout_ns=self._timeout_ns, now_ns=now_ns
+                        request.unit, request.pdu, token=request, timeout_ns=self.timeout_ns, now_ns=now_ns
                     )
             elif self.probe_device is not None:
                 device, self.probe_device = self.probe_device, None

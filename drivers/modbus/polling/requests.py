@@ -8,12 +8,13 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from drivers.modbus.wire.client import Event, Lost
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.ordered_set import OrderedSet
 
 URGENT_MAX: Final = 256  # maximum number of queued command requests; more are rejected
 
-_READS: Final = frozenset({1, 2, 3, 4})  # function codes
+READ_FUNCTIONS: Final = frozenset({1, 2, 3, 4})
 
 Reply: TypeAlias = Event | None
 """The result of a request; None if it expired or was withdrawn before it was sent."""
@@ -22,7 +23,7 @@ Reply: TypeAlias = Event | None
 class Request:
     """One request of a command. It is sent before any queued read."""
 
-    __slots__ = ("deadline_ns", "is_withdrawn", "pdu", "reply", "sent_ns", "unit", "was_cut")
+    __slots__ = ("attempt", "deadline_ns", "is_withdrawn", "pdu", "reply", "sent_ns", "unit", "was_cut")
 
     def __init__(self, *, unit: int, pdu: bytes, deadline_ns: int, reply: asyncio.Future[Reply]) -> None:
         self.unit = unit
@@ -30,6 +31,7 @@ class Request:
         self.deadline_ns = deadline_ns
         self.reply = reply
         self.is_withdrawn: Callable[[], bool] | None = None
+        self.attempt: Attempt | None = None  # of a write, which must not arrive after it was given up
         self.sent_ns = 0
         self.was_cut = False  # the peer closed the connection instead of responding to this request
 
@@ -53,12 +55,17 @@ class CommandRequests:
         return not is_full
 
     def add(
-        self, unit: int, pdu: bytes, deadline_ns: int, is_withdrawn: Callable[[], bool] | None = None
+        self,
+        unit: int,
+        pdu: bytes,
+        deadline_ns: int,
+        is_withdrawn: Callable[[], bool] | None = None,
+        attempt: Attempt | None = None,
     ) -> asyncio.Future[Reply]:
         """Queue a request and return a future for its reply. `is_withdrawn` is called at its turn."""
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         request = Request(unit=unit, pdu=pdu, deadline_ns=deadline_ns, reply=future)
-        request.is_withdrawn = is_withdrawn
+        request.is_withdrawn, request.attempt = is_withdrawn, attempt
         self._pending.add(request)
         future.add_done_callback(lambda _future: self._pending.discard(request))
         self.waiting.append(request)
@@ -66,7 +73,7 @@ class CommandRequests:
 
     def requeue(self, request: Request, *, was_sent: bool) -> bool:
         """Requeue a request lost with its connection if that is safe, and return whether it was requeued."""
-        if was_sent and (request.was_cut or request.pdu[0] not in _READS):
+        if was_sent and (request.was_cut or request.pdu[0] not in READ_FUNCTIONS):
             return False
         request.was_cut = request.was_cut or was_sent
         self.waiting.appendleft(request)

@@ -8,6 +8,7 @@ from typing import Final
 _IDLE_S: Final = 30
 _INTERVAL_S: Final = 10
 _PROBES: Final = 3
+DEAD_PEER_MS: Final = (_IDLE_S + _PROBES * _INTERVAL_S) * 1000
 _LINUX_IDLE_S: Final = 7200
 _LINUX_INTERVAL_S: Final = 75
 
@@ -28,7 +29,7 @@ def start_probing(sock: socket.socket) -> None:
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _IDLE_S)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _INTERVAL_S)
     # This timeout overrides TCP_KEEPCNT. With a shorter one, a single lost probe would end the connection.
-    limit_unacknowledged(sock, (_IDLE_S + _PROBES * _INTERVAL_S) * 1000)
+    limit_unacknowledged(sock, DEAD_PEER_MS)
 
 
 def stop_probing(sock: socket.socket, timeout_ms: int) -> None:

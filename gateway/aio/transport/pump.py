@@ -17,6 +17,7 @@ from gateway.aio.tasks.pacing import SLICE_NS
 from gateway.aio.transport import keepalive
 from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.closing import wait_flushed
+from gateway.aio.transport.device_socket import GIVEN_UP, Attempt, DeviceSocket
 from gateway.aio.transport.error_text import explain
 from gateway.aio.transport.ip_bytes import ip_bytes
 from gateway.aio.transport.read_threshold import ReadThreshold
@@ -118,12 +119,15 @@ class Pump(Receiver):
     # For speed: CPython is slower with 30 or more attributes in `__dict__`.
     __slots__ = (
         "_acknowledged_bytes",
+        "_attempts",
         "_backlog",
         "_clock",
+        "_device_socket",
         "_drain_poll_s",
         "_drain_wait_s",
         "_is_closed",
         "_is_datagram",
+        "_is_device",
         "_is_drain_due",
         "_is_gathering",
         "_is_paused",
@@ -165,13 +169,14 @@ class Pump(Receiver):
         on_first_data: Callable[[], None] | None = None,
         ending: Callable[[str], None] = lambda _reason: None,
         may_send: Callable[[], bool] | None = None,
+        is_device: bool = False,
     ) -> None:
         """Create a pump.
 
         `made` is called before the owner's `link_up`, and `on_first_data` when the first bytes arrive.
 
         `ending` is called with the reason before the owner's `link_down`. If `may_send()` is false, the
-        connection is dropped instead of written to.
+        connection is dropped instead of written to. With `is_device`, a `DeviceSocket` sets TCP's options.
         """
         self.lost: asyncio.Future[str] = loop.create_future()
         self.close_cause = CloseCause.OTHER  # set before `ending` and `link_down` are called
@@ -200,6 +205,9 @@ class Pump(Receiver):
         self._drain_wait_s: Callable[[], float] = self._buffer_wait_s
         self._socket: socket.socket | None = None  # a duplicate of the transport's socket, for socket options
         self._is_tcp = False
+        self._is_device = is_device
+        self._device_socket: DeviceSocket | None = None
+        self._attempts: list[Attempt] = []  # whose bytes the session has not released yet
         self._threshold: ReadThreshold | None = None
         self._is_closed = False
         self._is_paused = False
@@ -225,6 +233,20 @@ class Pump(Receiver):
     def flush(self) -> None:
         """Send the session's queued data immediately, unlike `wake`."""
         self._flush()
+
+    def start_attempt(self, attempt: Attempt) -> None:
+        """Start an attempt, whose bytes are among the next that the session releases."""
+        attempt.start(self._device_socket)
+        if self._device_socket is not None:
+            self._attempts.append(attempt)
+
+    def _mark_written(self, attempts: list[Attempt]) -> None:
+        if not self.unsent_bytes:
+            for attempt in attempts:
+                attempt.mark_written()
+
+    def _on_reset(self) -> None:
+        self.drop(GIVEN_UP)
 
     def expect(self, size_bytes: int, timeout_s: float) -> None:
         """Defer the next read of a TCP connection until `size_bytes` have arrived, or until the timeout."""
@@ -274,7 +296,7 @@ class Pump(Receiver):
             self._detect_dead_peer(was_probing=was_enabled)
 
     def _detect_dead_peer(self, *, was_probing: bool = False) -> None:
-        if self._socket is None or not self._is_tcp:
+        if self._socket is None or not self._is_tcp or self._is_device:
             return
         timeout_ms = _UNACKNOWLEDGED_MS if self._on_send_progress is None else _SLOW_READER_TIMEOUT_MS
         if self._is_probing:
@@ -374,6 +396,10 @@ class Pump(Receiver):
             self._socket = socket.socket(fileno=os.dup(transport_socket.fileno()))
             self._is_tcp = keepalive.is_tcp(self._socket)
             self._detect_dead_peer()
+        if self._is_device and (kernel := transport.get_extra_info("device_socket")) is not None:
+            self._device_socket = DeviceSocket(kernel, self._on_reset)
+        elif self._is_device and self._is_tcp:
+            self._device_socket = DeviceSocket.of(transport_socket, self._on_reset)
         self._is_datagram = bool(transport.get_extra_info("is_datagram"))
         self._drain_wait_s = transport.get_extra_info("drain_wait_s") or self._buffer_wait_s
         self._traffic.connects += 1
@@ -469,6 +495,8 @@ class Pump(Receiver):
         self._backlog = b""
         self._timer.cancel()
         self._end_threshold()
+        if self._device_socket is not None:
+            self._device_socket.close()
         if self._socket is not None:
             self._traffic.ip_bytes += ip_bytes(self._socket)
             self._socket.close()
@@ -540,6 +568,9 @@ class Pump(Receiver):
                     data = chunks[0] if len(chunks) == 1 else b"".join(chunks)
                     self._traffic.bytes_sent += len(data)
                     transport.write(data)
+                    if self._attempts:  # uvloop passes the data to the kernel after this callback
+                        self._loop.call_soon(self._mark_written, self._attempts)
+                        self._attempts = []
                 if self._reports_drain and not self._is_drain_due:
                     self._is_drain_due = True
                     self._loop.call_soon(self._check_drained)

@@ -11,6 +11,7 @@ from typing import Any, Final, Generic, Protocol, Self, TypeVar
 import msgspec
 
 from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.transport.device_socket import never_given_up
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.contracts.pulses import NO_LINK, PulseEnd, PulseStore, SharedPulseStore
@@ -230,6 +231,13 @@ class Pulses(Generic[OutputT]):
         INHIBITION.set(None)
         HOLDS_ROLE.set(None)
         URGENCY.set(Urgency.COMMAND)
+        with never_given_up():
+            await self._send_end(store, output, end)
+        self._spawn(self._read_after(end))
+        await _remove(store, end)
+
+    async def _send_end(self, store: PulseStore, output: OutputT, end: PulseEnd) -> None:
+        """Repeat the end of a pulse until the device confirms it."""
         backoff = Backoff(first_s=0.1, limit_s=5.0)
         while True:
             self._retry.clear()
@@ -251,12 +259,10 @@ class Pulses(Generic[OutputT]):
                 store.mark_overdue(end, f"its end is held, because {error}; {remedy}", is_held=True)
             else:
                 if failure is None:
-                    break
+                    return
                 store.mark_overdue(end, failure.reason)
             if not await _is_set_within(self._retry, backoff.wait_s()):
                 self._reconnect_now()
-        self._spawn(self._read_after(end))
-        await _remove(store, end)
 
     async def _read_after(self, end: PulseEnd) -> None:
         for delay_s in _READ_DELAYS_S:

@@ -43,6 +43,7 @@ def create_endpoint(name: str, model: BrokerUplink, opener: Opener, clock: Clock
         open_timeout_s=model.connect_timeout_ns / 1e9,
         backoff=Backoff(first_s=model.backoff.min_ns / 1e9, limit_s=model.backoff.max_ns / 1e9),
         back=RestoredWhen.OWNER,
+        is_device=False,
     )
 
 

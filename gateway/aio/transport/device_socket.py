@@ -1,0 +1,253 @@
+"""Ensures that a command or document which the gateway has given up never leaves this machine.
+
+Closing a socket is not enough: the kernel keeps resending its unacknowledged data, for minutes, and a new
+connection can overtake it. So each connection to a device or a document's destination has a `DeviceSocket`,
+which sets its options, and each write is an `Attempt`:
+
+    device_socket = DeviceSocket.of(sock)  # once it is connected
+    with Attempt(timeout_s) as attempt:    # create it in the command's task
+        attempt.start(device_socket)
+        sock.sendall(request)
+        attempt.mark_written()             # only if other requests may follow before the attempt ends
+        response = sock.recv(size)
+    device_socket.close()                  # with the socket, in either order
+
+During an attempt, the kernel ends the connection if the bytes stay unacknowledged for the timeout or the
+process dies. That covers a freeze and a kill. When the attempt ends, the connection is reset if its bytes are
+still unacknowledged, and otherwise stays. All methods may be called from any thread. A driver with an
+`Endpoint` only needs `Endpoint.attempt`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Final, Protocol, Self
+
+from gateway.aio.transport.tcp_socket import KernelConnection, TcpSocket
+
+GIVEN_UP: Final = "connection reset, so that an unacknowledged write cannot arrive late"
+_POLL_S: Final = 0.001  # the first interval between checks for an acknowledgement; it doubles
+_POLL_S_MAX: Final = 0.05
+
+
+class HasFileno(Protocol):
+    """A socket, or asyncio's wrapper of one."""
+
+    def fileno(self) -> int:
+        """Return the file descriptor."""
+        ...
+
+
+class DeviceSocket:
+    """One TCP connection to a device or destination. It is probed while idle, so that firewalls keep it."""
+
+    def __init__(self, kernel: KernelConnection, on_reset: Callable[[], None] | None = None) -> None:
+        """`on_reset` is called after an attempt has reset the connection, in the thread that ended it."""
+        self._kernel: KernelConnection | None = kernel
+        self._on_reset: Final = on_reset
+        self._lock: Final = threading.RLock()
+        self._attempts: Final[list[Attempt]] = []
+        self._timeout_s: float | None = None  # the kernel's present limit
+        self._is_closed = False  # by its owner; the handle stays while a kept attempt is unacknowledged
+        self.was_reset = False
+
+    @classmethod
+    def of(cls, sock: HasFileno, on_reset: Callable[[], None] | None = None) -> Self:
+        """Set the options of a connected TCP socket, and return its `DeviceSocket`."""
+        return cls(TcpSocket(sock.fileno()), on_reset)
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the connection has been neither closed nor reset."""
+        return not self._is_closed
+
+    def close(self) -> None:
+        """Give up the open attempts, because the owner closes the connection. It may be called twice."""
+        with self._lock:
+            if self._is_closed or self._kernel is None:
+                return
+            self._is_closed = True
+            for attempt in list(self._attempts):
+                if not attempt.is_kept or self.is_acknowledged(attempt):
+                    self.remove(attempt, is_recalled=True)
+            if self._attempts:
+                self._kernel.finish_sending()
+            else:
+                self._release()
+
+    # Called by `Attempt`
+
+    def add(self, attempt: Attempt) -> None:
+        """Limit the connection for an attempt."""
+        with self._lock:
+            if not self._is_closed:
+                self._attempts.append(attempt)
+                self._apply_limit()
+
+    def mark_written(self, attempt: Attempt) -> None:
+        """Record where in the stream an attempt's bytes end."""
+        with self._lock:
+            if (kernel := self._kernel) is None or attempt not in self._attempts:
+                return
+            before, acknowledged, outstanding = -1, kernel.acknowledged_bytes(), 0
+            while before != acknowledged:  # an acknowledgement may arrive between the two calls
+                before, outstanding = acknowledged, kernel.unacknowledged_bytes()
+                acknowledged = kernel.acknowledged_bytes()
+            attempt.end_position = acknowledged + outstanding
+
+    def is_acknowledged(self, attempt: Attempt) -> bool:
+        """Return whether the peer has acknowledged an attempt's bytes."""
+        with self._lock:
+            if (kernel := self._kernel) is None or attempt not in self._attempts:
+                return attempt.was_acknowledged
+            if not kernel.unacknowledged_bytes():
+                return True
+            return attempt.end_position is not None and kernel.acknowledged_bytes() >= attempt.end_position
+
+    def remove(self, attempt: Attempt, *, is_recalled: bool) -> None:
+        """Lift an attempt's limit. With `is_recalled`, discard its bytes unless they are acknowledged."""
+        with self._lock:
+            if (kernel := self._kernel) is None or attempt not in self._attempts:
+                return
+            attempt.was_acknowledged = self.is_acknowledged(attempt)
+            self._attempts.remove(attempt)
+            if attempt.was_acknowledged or not is_recalled:
+                self._apply_limit()
+                if self._is_closed and not self._attempts:
+                    self._release()
+                return
+            for other in self._attempts:
+                other.was_acknowledged = self.is_acknowledged(other)
+            self._attempts.clear()
+            kernel.reset()
+            self._release()
+            was_open, self._is_closed, self.was_reset = not self._is_closed, True, True
+        if was_open and self._on_reset is not None:
+            self._on_reset()
+
+    def _apply_limit(self) -> None:
+        # The kernel counts from the oldest unacknowledged byte, so each attempt gets its whole timeout.
+        timeout_s = min((each.timeout_s for each in self._attempts if not each.is_kept), default=None)
+        if timeout_s != self._timeout_s and self._kernel is not None:
+            self._timeout_s = timeout_s
+            self._kernel.limit(timeout_s)
+
+    def _release(self) -> None:
+        kernel, self._kernel = self._kernel, None
+        if kernel is not None:
+            kernel.close()
+
+
+class Attempt:
+    """One attempt to send a command or document. Leaving it as a context manager calls `end`."""
+
+    __slots__ = ("_keeper", "_socket", "end_position", "timeout_s", "was_acknowledged")
+
+    def __init__(self, timeout_s: float, *, may_be_kept: bool = True) -> None:
+        """`timeout_s` is the time from `start` until the caller gives up.
+
+        Pass `may_be_kept=False` if even within `never_given_up` a late arrival would do harm.
+        """
+        self.timeout_s = timeout_s
+        self.end_position: int | None = None  # in the stream; None: all written bytes count
+        self.was_acknowledged = False  # set when it ends
+        self._keeper: Final = _KEEPER.get() if may_be_kept else None
+        self._socket: DeviceSocket | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        self.end()
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether it was created within `never_given_up`."""
+        return self._keeper is not None
+
+    def start(self, device_socket: DeviceSocket | None) -> None:
+        """Limit a connection, just before the bytes are written to it. None stands for one without TCP."""
+        self.leave(is_recalled=True)
+        if self._keeper is not None:
+            self._keeper.replace(self)
+        self._socket, self.end_position, self.was_acknowledged = device_socket, None, False
+        if device_socket is not None:
+            device_socket.add(self)
+
+    def mark_written(self) -> None:
+        """Record that the kernel has all of the attempt's bytes, so that later ones cause no reset."""
+        if self._socket is not None:
+            self._socket.mark_written(self)
+
+    def is_acknowledged(self) -> bool:
+        """Return whether the peer's TCP has acknowledged the bytes. Without TCP, that is always so."""
+        return self._socket is None or self._socket.is_acknowledged(self)
+
+    async def wait_acknowledged(self) -> bool:
+        """Wait until the written bytes are acknowledged or the connection ends, and return which.
+
+        A write without a response counts as sent only after this. The caller limits the time.
+        """
+        poll_s = _POLL_S
+        while True:
+            await asyncio.sleep(poll_s)  # first, because the event loop may still hold the bytes
+            if self.is_acknowledged() or not self.is_connected:
+                return self.is_acknowledged()
+            poll_s = min(2 * poll_s, _POLL_S_MAX)
+
+    def end(self) -> bool:
+        """End the attempt, with or without a response. Return whether the connection had to be reset."""
+        if self._keeper is None:
+            self.leave(is_recalled=True)
+        return self._socket is not None and self._socket.was_reset and not self.was_acknowledged
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether it was started on a TCP connection that is still open."""
+        return self._socket is not None and self._socket.is_open
+
+    def leave(self, *, is_recalled: bool) -> None:
+        """Leave the connection, even if the attempt is kept; see `DeviceSocket.remove`."""
+        if self._socket is not None:
+            self._socket.remove(self, is_recalled=is_recalled)
+
+
+class _Keeper:
+    """Holds the latest attempt that was started within `never_given_up`."""
+
+    def __init__(self) -> None:
+        self._attempt: Attempt | None = None
+
+    def replace(self, attempt: Attempt) -> None:
+        previous, self._attempt = self._attempt, attempt
+        if previous is not None and previous is not attempt:
+            previous.leave(is_recalled=not previous.is_connected)  # otherwise the new one follows it
+
+    def finish(self, *, is_confirmed: bool) -> None:
+        if self._attempt is not None:
+            self._attempt.leave(is_recalled=is_confirmed)
+
+
+_KEEPER: Final[ContextVar[_Keeper | None]] = ContextVar("attempt_keeper", default=None)
+
+
+@contextmanager
+def never_given_up() -> Iterator[None]:
+    """Let the attempts that this task creates outlast their timeout, a close and the process.
+
+    This is for a write that makes an output safe, such as the end of a pulse. The block repeats it until it
+    is confirmed. Earlier copies are then discarded, so that they cannot undo a later command. If the block
+    is cancelled instead, the kernel keeps sending the last copy.
+    """
+    keeper, is_confirmed = _Keeper(), False
+    token = _KEEPER.set(keeper)
+    try:
+        yield
+        is_confirmed = True
+    finally:
+        _KEEPER.reset(token)
+        keeper.finish(is_confirmed=is_confirmed)
