@@ -99,6 +99,7 @@ GOALS: Final = (
     Goal("console, table rows rendered for 10,000 tags", "console pages", "rows", 200.0, ""),
     Goal("console, editor page, compressed", "console pages", "editor kb", 220.0, "kB"),
     Goal("console, saving one edit with 100,000 tags vs 1,000", "console edit", "save x", 3.0),
+    Goal("console, CPU for the Overview with 300 links vs 0.5.0", "console overview", "overview x", 1.1),
     Goal("console, largest trend response", "console pages", "trend kb", 60.0, "kB"),
     Goal("Modbus client, CPU per read of 120 registers", "modbus client", "client us", 45.0, "us"),
     Goal("Modbus client, sequential reads, pymodbus CPU vs gateway",

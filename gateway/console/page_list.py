@@ -28,6 +28,7 @@ from gateway.console.pages.system import (
 )
 from gateway.console.pages.tag import show_tag
 from gateway.console.pages.tags import show_tags
+from gateway.console.pages.traffic import show_traffic
 from gateway.console.pages.translation import show_translation
 from gateway.console.pages.trends import show_trends
 from gateway.console.parts import Parts, collect
@@ -53,6 +54,7 @@ _PAGES: Final = (
         order=0,
         scripts=("overview.js",),
     ),
+    Page(path="/traffic", template="traffic.html", show=show_traffic),
     Page(path="/links/{link}", template="link.html", show=show_link, scripts=("link.js",)),
     Page(path="/uplinks/{uplink}", template="uplink.html", show=show_uplink, scripts=("forms.js",)),
     Page(path="/servers/{server}", template="server.html", show=show_server, scripts=("forms.js",)),

@@ -14,6 +14,8 @@ UPLINK = {
     "state": "up",
     "peer": "",
     "reason": "",
+    "messages_per_s": 0,
+    "sends_less": "",
     "backlog": 0,
     "backlog_age_s": 0,
 }

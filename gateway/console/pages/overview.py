@@ -1,4 +1,4 @@
-"""The Overview page: connections, backlog and problems, with the worst first."""
+"""The Overview page: what needs attention, and a picture of the site."""
 
 from __future__ import annotations
 
@@ -12,10 +12,17 @@ import msgspec
 
 from gateway.config.starter import STARTER_NAME
 from gateway.console.page import FilledPanel, PageRequest
+from gateway.console.site_parts import SitePart, grouped, input_parts, output_parts
 from gateway.core.health.accounting import DropReason
 from gateway.core.health.attention import Attention, AttentionCause, describe_reason
 
-_ORDER: Final = {"down": 0, "connecting": 1, "stopped": 2, "up": 3}
+_INNER_PARTS: Final = {  # by the kind or the id of a component
+    "journal": "journal",
+    "service/history": "history",
+    "service/bridges": "bridges",
+    "member": "cluster",
+}
+_KINDS_WITH_PAGE: Final = ("link", "uplink", "server")
 _UNHEALTHY_STATES: Final = ("down", "degraded")
 USAGE_WARNING_RATIO: Final = 0.9  # fraction of memory or disk in use at which the figure is highlighted
 _ALARM: Final = re.compile(r"alarm=(?P<name>.+?) priority=(?P<priority>\w+) text=(?P<text>.+?)( value=\S+)?")
@@ -39,21 +46,7 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         request.fill("overview"),
         request.fill("overview-figures"),
     )
-    endpoints = [
-        *({**link, "category": "device"} for link in status["links"]),
-        *({**server, "category": "server", "peer": server["address"]} for server in status["servers"]),
-        *({**uplink, "category": "uplink", "driver": uplink["kind"]} for uplink in status["uplinks"]),
-    ]
-    states = {
-        (component["kind"], component["name"]): component["state"] for component in status["components"]
-    }
-    for endpoint in endpoints:
-        endpoint["health"] = states.get(_component_of(endpoint), "")
-        endpoint["silent"] = [
-            device["name"] for device in endpoint.get("devices", ()) if device["state"] == "demoted"
-        ]
-        endpoint["level"] = _level(endpoint)
-    endpoints.sort(key=lambda endpoint: (_ORDER[endpoint["state"]], endpoint["level"] == "good"))
+    inputs, outputs = input_parts(status), output_parts(status)
     findings = [component for component in status["components"] if component["state"] in _UNHEALTHY_STATES]
     if status.get("losses"):  # they have a table of their own
         findings = [component for component in findings if component["id"] != "service/losses"]
@@ -62,7 +55,7 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
     from_panels = " ".join(_sentences(panels, "headline"))
     return {
         "attention": attention,
-        "causes": [_headline_link(cause, endpoints) for cause in attention.leading_causes],
+        "causes": [_headline_link(cause, [*inputs, *outputs]) for cause in attention.leading_causes],
         "headline": from_panels or ("" if attention.causes else _healthy_headline(status, panels)),
         "is_wrong": attention.verdict == "fault" or bool(from_panels),
         "neutral_tags": {describe_reason(reason): tags for reason, tags in attention.neutral_tags.items()},
@@ -71,13 +64,14 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         "findings": findings,
         "health_notices": status.get("health", {}).get("notices", ()),
         "losses": status.get("losses", ()),
-        "receivers": status.get("receivers", ()),
         "drop_reasons": {reason.value: reason.description for reason in DropReason},
         "panels": panels,
         "figures": figures,
         "status": status,
         "machine": machine,
-        "endpoints": endpoints,
+        "inputs": grouped(inputs),
+        "outputs": grouped(outputs),
+        "levels": _inner_levels(findings),
         "backlog": sum(uplink["backlog"] for uplink in status["uplinks"]),
         "backlog_age_s": max((uplink["backlog_age_s"] or 0 for uplink in status["uplinks"]), default=0),
         "disk_used": 1 - machine["disk_free_bytes"] / machine["disk_bytes"],
@@ -129,32 +123,28 @@ def _first_steps(request: PageRequest, status: Mapping[str, Any]) -> list[FirstS
     return [] if all(step.is_done for step in steps) else [naming, *steps]
 
 
-def _level(endpoint: Mapping[str, Any]) -> str:
-    if endpoint["state"] != "up" and not (endpoint["state"] == "stopped" and endpoint["health"] == "standby"):
-        return "uncertain" if endpoint["state"] == "connecting" else "bad"
-    return (
-        "uncertain"
-        if endpoint["silent"] or endpoint.get("warning") or endpoint["health"] in _UNHEALTHY_STATES
-        else "good"
-    )
+def _inner_levels(findings: list[dict[str, Any]]) -> dict[str, str]:
+    """Return the level of each part that is drawn inside the gateway; it is empty for a healthy one."""
+    levels = dict.fromkeys(_INNER_PARTS.values(), "")
+    for finding in findings:
+        part = _INNER_PARTS.get(finding["kind"]) or _INNER_PARTS.get(finding["id"])
+        if part is not None and levels[part] != "bad":
+            levels[part] = "bad" if finding["state"] == "down" else "uncertain"
+    return levels
 
 
 def _sentences(panels: list[FilledPanel], key: str) -> list[str]:
     return [panel.values[key] for panel in panels if panel.values.get(key)]
 
 
-def _headline_link(cause: AttentionCause, endpoints: list[dict[str, Any]]) -> tuple[str, str]:
+def _headline_link(cause: AttentionCause, parts: list[SitePart]) -> tuple[str, str]:
     """Return the sentence for a cause, and the address of its page, or else of the tables below."""
     page = f"{cause.kind}s/{quote(cause.name)}"
     if cause.kind in {"device", "tag"}:  # their names begin the sentence, and keep their case
         return cause.text, page
     table = "#losses" if (cause.kind, cause.name) == ("service", "losses") else "#findings"
-    has_page = (cause.kind, cause.name) in map(_component_of, endpoints)
+    has_page = cause.kind in _KINDS_WITH_PAGE and any(part.address == page for part in parts)
     return cause.text[0].upper() + cause.text[1:], page if has_page else table
-
-
-def _component_of(endpoint: Mapping[str, Any]) -> tuple[str, str]:
-    return "link" if endpoint["category"] == "device" else endpoint["category"], endpoint["name"]
 
 
 def _healthy_headline(status: Mapping[str, Any], panels: list[FilledPanel]) -> str:

@@ -181,7 +181,7 @@ def test_rejected_messages_are_resent_or_discarded_on_the_uplink_page(console, o
     assert erik.page("/uplinks/other").code == 404
 
     page = open_page("erik")
-    page.click(".endpoints a:text-is('cloud')")
+    page.click(".outputs a:has(b:text-is('cloud'))")
     page.wait_for_selector("#rejected :text('not authorized')")
     assert page.locator("#accounts tbody tr").count() == 2
     check_accessibility(page)

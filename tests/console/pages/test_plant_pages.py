@@ -23,15 +23,22 @@ def console(whole_site: Console) -> Console:
     return whole_site
 
 
-def test_overview_lists_worst_first(open_page: Callable[..., Any], console: Console) -> None:
+def test_overview_colours_the_faults_and_leads_to_a_table_with_the_worst_first(
+    open_page: Callable[..., Any], console: Console
+) -> None:
     vera = console.client("vera")
     until(
         lambda: vera("GET", "links").json["links"][0]["state"] == "up", "the link that works, the first one"
     )
     page = open_page("vera")
     page.wait_for_selector("h1.bad:has-text('hoist does not respond. Uplink cloud is down.')")
-    rows = page.locator("#overview table.endpoints tbody tr")
-    assert [name.split()[0] for name in rows.all_inner_texts()] == ["crane", "cloud", "plc"]
+    assert page.locator(".side li.bad b").all_inner_texts() == ["crane", "cloud"]
+    left, hub, right = (page.locator(part).bounding_box()["x"] for part in (".inputs", ".hub", ".outputs"))
+    assert left < hub < right
+    page.click("#journal")
+    page.wait_for_selector("#receivers")
+    rows = page.locator("table.endpoints tbody tr")
+    assert [name.split()[0] for name in rows.all_inner_texts()[:2]] == ["crane", "cloud"]
     assert "good" in rows.last.get_attribute("class")
 
 
