@@ -203,10 +203,12 @@ class ResourceDelivery:
             with_id = resource if resource.get("id") == stored_id else {**resource, "id": stored_id}
             data = item.data if with_id is item.resource else write_json(with_id)
             conditions = {"If-Match": f'W/"{version}"'} if version else {}
+            if stored is None:  # if this request is delayed, it must not replace a later version
+                conditions = {"If-None-Match": "*"}
             response = await self._write("PUT", f"{type_}/{stored_id}", with_id, data, conditions)
             if response.status not in CONFLICTS:
                 return self._check_response(response)
-            if not self._overwrites:
+            if not self._overwrites and not (stored is None and item.may_be_there):
                 return "another client changed the resource at the same time, and `conflict` is refuse"
         raise LinkError("repeated version conflicts: another client keeps changing the same resource")
 
@@ -218,7 +220,7 @@ class ResourceDelivery:
         """Send a create or update. A resource with conditional references is wrapped in a transaction."""
         if not has_conditional_references(resource):
             return await self._request(method, path, conditions, data)
-        names = {"If-None-Exist": "ifNoneExist", "If-Match": "ifMatch"}
+        names = {"If-None-Exist": "ifNoneExist", "If-Match": "ifMatch", "If-None-Match": "ifNoneMatch"}
         request = {"method": method, "url": path, **{names[key]: value for key, value in conditions.items()}}
         entry = {"fullUrl": f"urn:uuid:{uuid.uuid4()}", "resource": resource, "request": request}
         bundle = write_json({"resourceType": "Bundle", "type": "transaction", "entry": [entry]})

@@ -87,6 +87,8 @@ class RemoteState:
 
         Results are checked, so that a server that ignores the identifier cannot yield another patient.
         """
+        if condition.startswith("_id=") and ID.fullmatch(id_ := condition.removeprefix("_id=")):
+            return [stored] if (stored := await self._read_once(f"{type_}/{id_}")) else []
         hits = await self.search(type_, condition)
         token = _ONE_IDENTIFIER.fullmatch(condition)
         if token is None:

@@ -8,7 +8,15 @@ from typing import Any, Final
 
 from drivers.fhir.definitions.resource import ID, Resource
 from drivers.fhir.rest.resources import token_query, value_query
-from drivers.fhir.results.identity import Token, identifier_tokens, legacy_token, objects, path_of, targets
+from drivers.fhir.results.identity import (
+    UNIQUE,
+    Token,
+    identifier_tokens,
+    legacy_token,
+    objects,
+    path_of,
+    targets,
+)
 from drivers.fhir.results.numbers import value_tokens
 from drivers.fhir.updates.instructions import BundleEntry, condition_of
 from drivers.fhir.updates.server_state import ServerState
@@ -78,6 +86,13 @@ class ResultLookup:
         if subject.startswith("Patient?"):
             return subject.removeprefix("Patient?")
         return condition_of(self._entries.get(subject, {}), "Patient")
+
+    def has_taken_number(self, subject: str) -> bool:
+        """Return whether a patient's number may have been another patient's second number.
+
+        That patient's resources can then have the identifiers that the maps derive for this one.
+        """
+        return self.patient_condition(subject).startswith(f"identifier={UNIQUE}|")
 
     def with_identifiers(self, type_: str, *tokens: Token) -> list[Resource]:
         """Return the loaded resources that have any of these identifiers."""

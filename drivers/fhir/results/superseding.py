@@ -52,7 +52,13 @@ from drivers.fhir.results.numbers import FILLER, derived_urn, numbers_of
 from drivers.fhir.results.originals import as_separate_reading, require_same_specimen
 from drivers.fhir.results.report_numbers import adopt_stored_numbers
 from drivers.fhir.results.versions import continues
-from drivers.fhir.updates.instructions import BundleEntry, update_instructions, without_instructions
+from drivers.fhir.updates.instructions import (
+    NEW,
+    BundleEntry,
+    update_instructions,
+    with_instructions,
+    without_instructions,
+)
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.server_state import ServerState
 from drivers.fhir.updates.sets import update_entry
@@ -154,7 +160,9 @@ class _Rewriter:
         if group.type_ == ORDER and is_mention and (ended := ended_by_result(group, resource, stored)):
             return {**bare_entry, **(update_entry(stored, ended) if stored else {"resource": ended})}
         if stored is None:
-            return {**bare_entry, "resource": _stamped(group, entry, None, resource)}
+            new = {**bare_entry, "resource": _stamped(group, entry, None, resource)}
+            is_conditional = not is_mention and "?" in str(entry["request"].get("url"))
+            return with_instructions(new, {NEW: ["true"]}) if is_conditional else new
         if is_mention:
             condition = token_query(
                 "identifier", *next(filter(is_derived, map(identifier_token, stored["identifier"])))

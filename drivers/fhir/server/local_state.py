@@ -56,7 +56,7 @@ def complete_locally(bundle: Resource, store: ResourceStore, *, now_s: float) ->
 
     Call this on the store's thread. It may also raise `UpdateRejectedError`.
     """
-    completion = complete(bundle, LocalState(store), now_s=now_s)
+    completion = complete(bundle, LocalState(store), now_s=now_s, is_exclusive=True)
     try:
         completion.send(None)
     except StopIteration as done:

@@ -54,6 +54,7 @@ class _Incoming(NamedTuple):
     candidates: list[Resource]
     records: frozenset[str]  # of its patient
     is_retired: bool  # it came with a retired patient number
+    has_taken_number: bool = False  # see `ResultLookup.has_taken_number`
 
 
 async def identify_chart_entries(entries: list[BundleEntry], server: ServerState) -> list[BundleEntry]:
@@ -180,7 +181,7 @@ async def _incoming(
     survivors = {url: (await surviving_record(url, lookup, server))[0] for url in patients}
     if retired := {url: survivor for url, survivor in survivors.items() if url != survivor}:
         entry = {**entry, "resource": with_patients(resource, retired)}
-    return _Incoming(entry, candidates, records, bool(retired))
+    return _Incoming(entry, candidates, records, bool(retired), any(map(lookup.has_taken_number, patients)))
 
 
 def _match(incoming: dict[int, _Incoming]) -> dict[int, Resource]:
@@ -292,7 +293,9 @@ async def _as_new(item: _Incoming, used: set[str], server: ServerState) -> Bundl
     original = unique = identifier_value(resource, UNIQUE)
     while True:
         holders = await server.matching(type_, f"identifier={UNIQUE}|{unique}")
-        if any(item.records and item.records.isdisjoint(patient_references(holder)) for holder in holders):
+        if holders and item.has_taken_number:
+            used.add(unique)
+        elif any(item.records and item.records.isdisjoint(patient_references(holder)) for holder in holders):
             raise DoubtfulMatchError(MOVED.format(type_))
         # An appointment without a patient has no candidates, and is found by this identifier alone.
         if unique not in used and not (holders and item.records):

@@ -17,10 +17,12 @@ from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.identity import objects
 from drivers.fhir.results.superseding import supersede
 from drivers.fhir.transactions import with_references
+from drivers.fhir.updates.anonymous import omit_anonymous_patients
 from drivers.fhir.updates.chart_lookup import LenientState
 from drivers.fhir.updates.chart_matching import identify_chart_entries
 from drivers.fhir.updates.chart_merges import merge_charts
 from drivers.fhir.updates.instructions import (
+    NEW,
     BundleEntry,
     has_instructions,
     update_instructions,
@@ -28,6 +30,7 @@ from drivers.fhir.updates.instructions import (
 )
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import removed_labels, with_stored_times
+from drivers.fhir.updates.patient_details import with_former_names
 from drivers.fhir.updates.patient_links import link_patients
 from drivers.fhir.updates.patients import identify_patients
 from drivers.fhir.updates.separation import require_separate_patients
@@ -47,6 +50,7 @@ STEPS: Final[Sequence[Step]] = (
     merge_charts,
     identify_chart_entries,
     supersede,
+    omit_anonymous_patients,
 )
 """The steps that run before entries are merged. A step may append entries, or point one at `Type/id`."""
 
@@ -80,11 +84,13 @@ async def complete(
     now_s: float,
     written_types: Collection[str] = (),
     skipped_types: Collection[str] = (),
+    is_exclusive: bool = False,
 ) -> Completed:
     """Return the transaction completed for the server's current state.
 
     `written_types` has the resource types that the destination's other transactions may write.
     `skipped_types` has the `Completed.optional_types` that are left as they are.
+    `is_exclusive` means that nothing else is written before this transaction.
     Raise `UpdateRejectedError` if completing is impossible.
     """
     entries: list[BundleEntry] = bundle["entry"]
@@ -119,6 +125,8 @@ async def complete(
         path, _, condition = request["url"].partition("?")
         if existing is not None:
             request["url"] = locations[number]
+            if existing["resourceType"] == "Patient":
+                resource = with_former_names(resource, existing, incoming)
             resource = with_stored_times(existing, resource)
             if removed := removed_labels(existing, resource):
                 labels[locations[number]] = removed
@@ -129,7 +137,14 @@ async def complete(
             created.append(number)
         else:
             resource["id"] = path.partition("/")[2]
+            request.setdefault("ifNoneMatch", "*")
         ready[number] = {**entry, "resource": resource, "request": request}
+    for number, entry in enumerate(() if is_exclusive else entries):
+        if NEW in update_instructions(entry):
+            path, _, condition = entry["request"]["url"].partition("?")
+            request = {"method": "POST", "url": path, "ifNoneExist": condition}
+            ready[number] = {**ready[number], "request": request}
+            created.append(number)
     if sets:
         addressed = {str(request.get("url")) for entry in ready for request in objects(entry.get("request"))}
         ready += end_omitted(sets, addressed, now_s=now_s)

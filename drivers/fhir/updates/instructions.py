@@ -16,6 +16,11 @@ from gateway.pipeline.translate.steps import to_text
 
 KEY: Final = "update"
 RELATION: Final = "urn:edge-gateway:update"
+NEW: Final = "new"
+"""The instruction with which a step marks a conditional update whose resource the server does not have.
+
+It is sent as a conditional create, so that it cannot replace a later version if it is delayed.
+"""
 _CACHED_LENGTH_MAX: Final = 4096
 
 BundleEntry: TypeAlias = dict[str, Any]

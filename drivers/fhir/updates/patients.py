@@ -2,58 +2,96 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
-from urllib.parse import unquote
-
-from msgspec.structs import replace
+from typing import Final
 
 from drivers.fhir.definitions.resource import Resource, objects_in
 from drivers.fhir.rest.resources import value_query
-from drivers.fhir.results.numbers import Number, as_identifier, has_authority, kind_of
+from drivers.fhir.results.identity import identifier_tokens, path_of
+from drivers.fhir.results.lookup import ResultLookup
+from drivers.fhir.results.numbers import Number, has_authority
 from drivers.fhir.updates.instructions import BundleEntry, condition_of, update_instructions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.parts import assemble_resource, split_resource
+from drivers.fhir.updates.patient_details import agrees, contradicts
+from drivers.fhir.updates.patient_numbers import (
+    find_number,
+    identity_of,
+    links_of,
+    number_condition,
+    typed_number,
+    with_condition,
+)
+from drivers.fhir.updates.second_numbers import CheckedLookup, require_record_number
 from drivers.fhir.updates.server_state import ServerState
 from gateway.core.documents.clinical_identity import (
     Demographics,
     DoubtfulMatchError,
-    Identifier,
     Match,
-    PatientIdentity,
     select_match,
 )
 
 _NOT_INHERITED: Final = frozenset({"id", "active", "link", "text"})  # a new record does not inherit these
+_CONTRADICTION: Final = (
+    "found a patient number that the server has with another date of birth (PID-7, PatientBirthDate) and "
+    "another family name (PID-5.1, PatientName): check who is meant, then send a copy with the right number "
+    "or details, or correct the server and retry"
+)
 
 
 async def identify_patients(entries: list[BundleEntry], server: ServerState) -> list[BundleEntry]:
-    """Return the entries, with each Patient entry addressed to the record that the server has for it."""
+    """Return the entries, with each Patient entry addressed to the record that the server has for it.
+
+    Raises `DoubtfulMatchError`.
+    """
     entries = [await _with_stored_authority(entry, server) for entry in entries]
     patients = {entry.get("fullUrl"): entry for entry in entries if condition_of(entry, "Patient")}
     changed: dict[int, BundleEntry | None] = {}
+    added: list[BundleEntry] = []
     for entry in patients.values():
-        retired = [patients[url] for url in _links(entry["resource"], "replaces") if url in patients]
-        is_retired = bool(_links(entry["resource"], "replaced-by"))
-        has_several = not is_retired and len(objects_in(entry["resource"], "identifier")) > 1
-        if not retired and not has_several and "numbers" not in update_instructions(entry):
+        if links_of(entry["resource"], "replaced-by"):
             continue
-        addressed = await _readdress_entry(
-            entry, [condition_of(retired_entry, "Patient") for retired_entry in retired], server
+        retired = [patients[url] for url in links_of(entry["resource"], "replaces") if url in patients]
+        former = [other["resource"] for other in retired]
+        lookup = CheckedLookup(entry, former, server)
+        addressed = await lookup.address(
+            await _readdress_entry(entry, [condition_of(other, "Patient") for other in retired], lookup)
         )
         stored = await server.matching("Patient", condition_of(addressed, "Patient"))
-        _require_same_person(entry["resource"], [other["resource"] for other in retired], stored)
+        _require_same_person(entry["resource"], former, stored)
+        if entry["request"].get("method") == "POST" and "renames" not in update_instructions(entry):
+            await _require_no_contradiction(entry["resource"], stored, server)
+        others = [
+            token
+            for other in patients.values()
+            if other is not entry
+            for token in identifier_tokens(other["resource"])[:1]
+        ]
+        addressed = await lookup.mark_numbers(addressed, next(iter(stored), None), others)
+        added += lookup.moved_numbers()
         for other in retired:
             prior = await server.matching("Patient", condition_of(other, "Patient"))
             await _require_certain_merge(other, entry, prior, server)
-            if len(prior) == 1 and not stored and "inherits" in update_instructions(entry):
-                addressed = _inheriting(addressed, prior[0])
-            elif len(prior) == len(stored) == 1 and prior[0].get("id") == stored[0].get("id"):
+            if len(prior) == len(stored) == 1 and prior[0].get("id") == stored[0].get("id"):
                 changed[id(other)] = None  # one record has both numbers, so there is nothing to merge
                 addressed = _without(
-                    addressed, "link", _links(addressed["resource"], "replaces")[other["fullUrl"]]
+                    addressed, "link", links_of(addressed["resource"], "replaces")[other["fullUrl"]]
                 )
+                continue
+            await require_record_number(condition_of(other, "Patient"), entry["resource"], server)
+            if len(prior) == 1 and not stored and "inherits" in update_instructions(entry):
+                addressed = _inheriting(addressed, prior[0])
         changed[id(entry)] = addressed
-    return [result for entry in entries if (result := changed.get(id(entry), entry)) is not None]
+    return [*(result for entry in entries if (result := changed.get(id(entry), entry)) is not None), *added]
+
+
+async def _require_no_contradiction(patient: Resource, stored: list[Resource], server: ServerState) -> None:
+    """Raise `DoubtfulMatchError` if a message that cannot change a patient describes somebody else."""
+    for record in stored:
+        if contradicts(patient, record):
+            lookup = ResultLookup(server, [])
+            merged = [await lookup.read(path) for path in await lookup.patient_records(path_of(record))]
+            if not any(other and agrees(patient, other) for other in merged):
+                raise DoubtfulMatchError(_CONTRADICTION)
 
 
 async def condition_for_number(number: Number, server: ServerState, patient: Resource | None = None) -> str:
@@ -61,7 +99,7 @@ async def condition_for_number(number: Number, server: ServerState, patient: Res
 
     A record whose details contradict `patient` is not considered. Raises `DoubtfulMatchError`.
     """
-    ours, condition = _typed(number), _condition(number)
+    ours, condition = typed_number(number), number_condition(number)
     if not ours.authority or await server.matching("Patient", condition):
         return condition
     candidates = []
@@ -69,11 +107,11 @@ async def condition_for_number(number: Number, server: ServerState, patient: Res
         named = [
             (theirs, stored)
             for stored in objects_in(record, "identifier")
-            if (theirs := _typed(stored)).authority == ours.authority and theirs.value == ours.value
+            if (theirs := typed_number(stored)).authority == ours.authority and theirs.value == ours.value
         ]
         is_same = bool(named) and all(ours.compare(theirs) is Match.SAME for theirs, _ in named)
         if is_same and not _details(patient or {}).contradicts(_details(record)):
-            candidates.append((Match.SAME, _condition(named[0][1])))
+            candidates.append((Match.SAME, number_condition(named[0][1])))
     return select_match(candidates, noun="record") or condition
 
 
@@ -82,7 +120,7 @@ def _require_same_person(patient: Resource, retired: list[Resource], stored: lis
     for record in stored:
         # A merge explains why the same person is stored with another record number.
         merged = [] if _details(patient).contradicts(_details(record)) else retired
-        if doubt := _identity(patient, *merged).confirm(_identity(record)).patient_doubt:
+        if doubt := identity_of(patient, *merged).confirm(identity_of(record)).patient_doubt:
             raise DoubtfulMatchError(doubt)
 
 
@@ -90,46 +128,30 @@ async def _require_certain_merge(
     retired: BundleEntry, survivor: BundleEntry, prior: list[Resource], server: ServerState
 ) -> None:
     """Raise `DoubtfulMatchError` if a merge may mean another record than `prior`, which its number finds."""
-    former, patient = _identity(retired["resource"]), survivor["resource"]
+    former, patient = identity_of(retired["resource"]), survivor["resource"]
     for record in prior:
         _require_same_person(retired["resource"], [], [record])
-        if _identity(record).is_doubtful_merge(former=former, survivor=_identity(patient)):
+        if identity_of(record).is_doubtful_merge(former=former, survivor=identity_of(patient)):
             raise DoubtfulMatchError(Match.CONFLICT.patient_doubt)
     old, new = (
-        _identifier(entry["resource"], condition_of(entry, "Patient")) for entry in (retired, survivor)
+        find_number(entry["resource"], condition_of(entry, "Patient")) for entry in (retired, survivor)
     )
     if prior or old is None or new is None or has_authority(old) or old.get("value") == new.get("value"):
         return
-    if await server.matching("Patient", _condition({**new, "value": old.get("value")})):
+    if await server.matching("Patient", number_condition({**new, "value": old.get("value")})):
         raise DoubtfulMatchError(
             "the server has the former patient number with the authority of PID-3, but not with that of "
             "MSH-4: state its authority in MRG-1.4"
         )
 
 
-def _identity(*patients: Resource) -> PatientIdentity:
-    return PatientIdentity(
-        tuple(_typed(number) for patient in patients for number in objects_in(patient, "identifier"))
-    )
-
-
-def _typed(number: Number) -> Identifier:
-    return replace(as_identifier(number), type=kind_of(number))
-
-
 async def _with_stored_authority(entry: BundleEntry, server: ServerState) -> BundleEntry:
     primary = condition_of(entry, "Patient")
-    number = _identifier(entry["resource"], primary) if primary else None
+    number = find_number(entry["resource"], primary) if primary else None
     if number is None or "assigner" not in number or await server.matching("Patient", primary):
         return entry
     condition = await condition_for_number(number, server, entry["resource"])
-    return entry if condition == _condition(number) else _with_condition(entry, condition)
-
-
-def _condition(number: Number) -> str:
-    """Return the condition for a number, with the literal `|` by which `matching` knows to check results."""
-    system, value = (value_query("", str(number.get(name)))[1:] for name in ("system", "value"))
-    return f"identifier={system.replace('%3A', ':')}|{value}"
+    return entry if condition == number_condition(number) else with_condition(entry, condition)
 
 
 async def _readdress_entry(entry: BundleEntry, retired: list[str], server: ServerState) -> BundleEntry:
@@ -140,11 +162,11 @@ async def _readdress_entry(entry: BundleEntry, retired: list[str], server: Serve
     stored = await server.matching("Patient", primary)
     candidates: dict[str, str] = {}  # a condition for each record that may be this patient
     for condition in update_instructions(entry).get("numbers", ()):
-        number = _identifier(entry["resource"], condition)
-        if condition == primary or number is None or any(_identifier(record, condition) for record in stored):
+        number = find_number(entry["resource"], condition)
+        if condition == primary or number is None or any(find_number(record, condition) for record in stored):
             continue
         owners = [] if condition in retired else await server.matching("Patient", condition)
-        if condition in retired or any(_links(owner, "replaced-by") for owner in owners):
+        if condition in retired or any(links_of(owner, "replaced-by") for owner in owners):
             entry = _without(entry, "identifier", number)  # the number must keep identifying a single record
         elif (
             len(owners) == 1
@@ -155,17 +177,11 @@ async def _readdress_entry(entry: BundleEntry, retired: list[str], server: Serve
     if stored or len(candidates) != 1:
         return entry
     (condition,) = candidates.values()
-    return _with_condition(entry, condition)
-
-
-def _with_condition(entry: BundleEntry, condition: str) -> BundleEntry:
-    request = entry["request"]
-    address = {"ifNoneExist": condition} if request.get("ifNoneExist") else {"url": f"Patient?{condition}"}
-    return {**entry, "request": {**request, **address}}
+    return with_condition(entry, condition)
 
 
 def _is_other_record(incoming: Resource, stored: Resource) -> bool:
-    ours, theirs = _identity(incoming), _identity(stored)
+    ours, theirs = identity_of(incoming), identity_of(stored)
     return ours.compare(theirs) is Match.DIFFERENT and ours.contradicts(theirs)
 
 
@@ -187,22 +203,6 @@ def _inheriting(entry: BundleEntry, prior: Resource) -> BundleEntry:
     new_identifiers = objects_in(entry["resource"], "identifier")
     resource.get("identifier", []).sort(key=lambda identifier: identifier not in new_identifiers)
     return {**entry, "resource": resource}
-
-
-def _identifier(patient: Resource, condition: str) -> Resource | None:
-    """Return the identifier that a condition searches for, or None if the patient does not have it."""
-    for identifier in objects_in(patient, "identifier"):
-        if unquote(_condition(identifier)) == unquote(condition):
-            return identifier
-    return None
-
-
-def _links(patient: Resource, type_: str) -> dict[Any, Resource]:
-    """Return the links of one type by their target."""
-    links = [link for link in objects_in(patient, "link") if link.get("type") == type_]
-    return {
-        str(link["other"].get("reference")): link for link in links if isinstance(link.get("other"), dict)
-    }
 
 
 def _without(entry: BundleEntry, key: str, item: Resource) -> BundleEntry:

@@ -15,9 +15,10 @@ from typing import Final, NamedTuple
 from urllib.parse import unquote
 
 from drivers.fhir.definitions.resource import ID, Resource
-from drivers.fhir.patient_types import visit_references
+from drivers.fhir.patient_types import patient_references, visit_references
 from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.identity import WITHDRAWN, Token, identifier_tokens, objects, path_of
+from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.updates.chart_lookup import visit_addresses
 from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
 from drivers.fhir.updates.instructions import BundleEntry, Instructions, update_instructions
@@ -76,6 +77,7 @@ async def find_sets(entries: Sequence[BundleEntry], server: ServerState, *, now_
                 match[1], token, omitted_status(match[1], instructions), text, [], is_late=False
             )
             members = list(filter(empty.has, await server.search(match[1], match[2])))
+            members = await _without_strangers(members, entry, ResultLookup(server, entries))
             if match[1] == "Condition" and _type_of(entry) == "Condition":
                 if not (visit := await visit_addresses(entry["resource"], entries, server)):
                     continue
@@ -90,6 +92,17 @@ async def find_sets(entries: Sequence[BundleEntry], server: ServerState, *, now_
                 categories=frozenset(instructions.get("categories", ())),
             )
     return list(sets.values())
+
+
+async def _without_strangers(
+    members: list[Resource], entry: BundleEntry, lookup: ResultLookup
+) -> list[Resource]:
+    """Return the members without those of a patient whose second number the entry's patient has taken."""
+    for url in (str(entry.get("fullUrl")), *patient_references(entry.get("resource") or {})):
+        if lookup.has_taken_number(url):
+            records = await lookup.patient_records(url)
+            return [member for member in members if not records.isdisjoint(patient_references(member))]
+    return members
 
 
 def omitted_status(type_: str, instructions: Instructions) -> str:

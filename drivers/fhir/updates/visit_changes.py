@@ -17,6 +17,7 @@ from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.parts import ACCOUNT_ID
 from drivers.fhir.updates.patients import condition_for_number
 from drivers.fhir.updates.prior_numbers import PriorNumbers, prior_numbers, read_number
+from drivers.fhir.updates.second_numbers import require_record_number
 from drivers.fhir.updates.server_state import ServerState
 from drivers.fhir.updates.sets import update_entry
 from drivers.fhir.updates.visit_data import VisitData
@@ -121,7 +122,10 @@ class _VisitChange:
         if self._kind not in {"move", "move-account", "merge-patient"}:
             return self._url
         if prior.patient:
-            return f"Patient?{await condition_for_number(prior.patient, self._server)}"
+            condition = await condition_for_number(prior.patient, self._server)
+            if self._kind != "merge-patient":  # `identify_patients` checks the number of a merge
+                await require_record_number(condition, {}, self._server)
+            return f"Patient?{condition}"
         if (
             entry is None
             or self._kind == "merge-patient"

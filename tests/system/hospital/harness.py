@@ -126,6 +126,12 @@ class Hospital:
                     self.records.sent.pop()  # only applied messages are repeated
         return None
 
+    def send(self, text: str) -> str:
+        """Deliver a message. Return the reason if it is dead-lettered."""
+        rejected = self._queue()["refused"]
+        self._deliver(text, [])
+        return self._last_reason() if self._queue()["refused"] > rejected else ""
+
     def _text(self, event: Message | Repeat) -> str:
         """Return the next message; empty if there is nothing to repeat yet."""
         sent = self.records.sent

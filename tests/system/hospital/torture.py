@@ -10,6 +10,7 @@ from pathlib import Path
 
 from tests.system.hospital.harness import hospital
 from tests.system.hospital.histories import STEPS, Generator, with_failures
+from tests.system.hospital.people_model import ROUTES, check_people
 from tests.system.hospital.server import MemoryServer
 
 FAILURES_EVERY = 5  # seeds; a restart takes as long as a whole history
@@ -26,12 +27,12 @@ def main() -> int:
     first = random.SystemRandom().randrange(10**6) if options.seed is None else options.seed
     with (
         tempfile.TemporaryDirectory(prefix="gateway-torture-") as folder,
-        hospital(Path(folder), MemoryServer()) as site,
+        hospital(Path(folder), MemoryServer(), ROUTES) as site,
     ):
         site.start()
         for seed in range(first, first + options.histories):
             history = Generator(seed).history(STEPS) if seed % FAILURES_EVERY else with_failures(seed)
-            if mismatch := site.check(history):
+            if mismatch := site.check(history) or check_people(site, seed):
                 print(mismatch, file=sys.stderr)
                 print(f"hospital: the server differs from the model; repeat with --histories 1 --seed {seed}")
                 return 1
