@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import BUSY, NO_MEMORY, NOT_SUPPORTED, TIMED_OUT, TOO_LONG, UNKNOWN_ERROR
-from firmware_bridge.wire.session import Request, SmpSession
+from firmware_bridge.wire.session import ATTEMPTS, Request, SmpSession
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
 from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.health.wire_counts import WireCounts
@@ -106,7 +108,7 @@ class Board:
         *,
         is_write: bool = False,
         may_repeat: bool = True,
-        attempts: int = 4,
+        attempts: int = ATTEMPTS,
         timeout_ns: int | None = None,
         sign: Callable[[bytes], bytes] | None = None,
         rest_ns: int = 0,
@@ -129,11 +131,15 @@ class Board:
             raise LinkError(self.endpoint.reason_down)
         if sent_within_s is not None and sent_within_s <= 0:
             raise NotSentInTimeError(_TOO_LATE)
+        timeout_ns = timeout_ns or self.timeout_ns
+        attempt = Attempt(timeout_ns * (attempts if may_repeat else 1) / 1e9)
         request = Request(
             group=group, command=command, body=body or {}, is_write=is_write, may_repeat=may_repeat,
-            attempts=attempts, timeout_ns=timeout_ns or self.timeout_ns, sign=sign, rest_ns=rest_ns,
+            attempts=attempts, timeout_ns=timeout_ns, sign=sign, rest_ns=rest_ns,
             waits_for_busy=not is_change, is_withdrawn=is_withdrawn,
         )  # fmt: skip
+        if is_write or is_change:
+            request.on_first_send = partial(self.endpoint.start_attempt, attempt, is_one_piece=False)
         completed = asyncio.get_running_loop().create_future()
         self._pending[request] = completed
         self.session.enqueue(request)
@@ -148,6 +154,7 @@ class Board:
         finally:
             self._pending.pop(request, None)
             self.session.abandon(request)
+            attempt.end()
         if request.answer is not None:
             return request.answer
         if request.error is not None:

@@ -31,6 +31,7 @@ DIRECT_WAYS = {
     ),
     r"socket\.(socket|create_connection|getaddrinfo)\(": (
         "drivers/opcua/security/host_names.py",  # lists the network interfaces
+        "gateway/aio/transport/tcp_socket.py",  # duplicates a connected socket
         "gateway/change/probes.py",  # blocks a thread, and is not simulated
         "gateway/runtime/systemd.py",  # only under systemd
     ),

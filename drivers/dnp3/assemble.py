@@ -156,6 +156,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
         outstation.device.name: CommandChannel(
             make_session(link, parts.keys.get(device_model(outstation.device).remote)),
             make_intake(outstation, zone=Zone(link.time_zone)),
+            is_one_piece=not (link.confirmed_data or parts.keys),
         )
         for outstation in parts.remotes
     }
@@ -195,7 +196,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
         ]
 
     def commands(driver: Dnp3Driver) -> tuple[OutstationCommands, Executor]:
-        protocol = OutstationCommands(ways=command_channels, clock=clock, wake=driver.wake)
+        protocol = OutstationCommands(ways=command_channels, clock=clock, endpoint=driver.endpoint)
         executor = CommandExecutor(
             protocol,
             dict(target for outstation in parts.remotes for target in write_targets(outstation)),

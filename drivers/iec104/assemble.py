@@ -163,6 +163,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Iec104Driver:
             zone=zone,
             clock=clock,
             send=driver.send,
+            start_attempt=driver.start_attempt,
             line=driver.line if isinstance(driver, Iec101Driver) else None,
             originator=link.originator,
         )

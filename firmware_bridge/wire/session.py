@@ -29,6 +29,7 @@ from gateway.core.session import Address
 MAC: Final = "mac"
 MAC_BYTES: Final = 32
 BUSY_WAIT_NS: Final = 200_000_000
+ATTEMPTS: Final = 4  # how often a request is sent by default
 SILENT_TIMEOUTS: Final = 4  # consecutive timeouts after which queued requests fail too
 
 
@@ -41,7 +42,7 @@ class Request(msgspec.Struct, eq=False, kw_only=True):
     is_write: bool = False
     may_repeat: bool = True  # whether the board can safely receive it twice
     timeout_ns: int = 2_000_000_000
-    attempts: int = 4  # applies only with `may_repeat`
+    attempts: int = ATTEMPTS  # applies only with `may_repeat`
     waits_for_busy: bool = True  # retry with the same sequence number if the board is busy
     rest_ns: int = 0  # pause after the response before the next request is sent
     # returns a 32-byte MAC of the preceding bytes, which ends the message
@@ -49,6 +50,7 @@ class Request(msgspec.Struct, eq=False, kw_only=True):
     is_withdrawn: Callable[[], bool] | None = (
         None  # while it returns True, the request is not sent or repeated
     )
+    on_first_send: Callable[[], None] | None = None
 
     answer: Mapping[str, Value] | None = None
     error: tuple[int, int | None] | None = None  # (code, group) if the board returned an error
@@ -230,6 +232,8 @@ class SmpSession:
         self._attempts = 0
         self.requests += 1
         self._encode(request)
+        if request.on_first_send is not None:
+            request.on_first_send()
         self._send(request, now_ns)
 
     def _encode(self, request: Request) -> None:

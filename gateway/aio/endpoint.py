@@ -140,10 +140,13 @@ class Endpoint:
         self.start_attempt(attempt)
         return attempt
 
-    def start_attempt(self, attempt: Attempt) -> None:
-        """Like `attempt`, for a write that has waited in a queue. The caller ends the attempt."""
+    def start_attempt(self, attempt: Attempt, *, is_one_piece: bool = True) -> None:
+        """Like `attempt`, for a write that has waited in a queue. The caller ends the attempt.
+
+        Unless `is_one_piece`, all bytes until then belong to the write, such as a reply to a challenge.
+        """
         if self._pump is not None:
-            self._pump.start_attempt(attempt)
+            self._pump.start_attempt(attempt, is_one_piece=is_one_piece)
 
     def reset_backoff(self) -> None:
         """Reset the reconnect delay to its minimum. For an owner that knows why the link was lost."""

@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import asyncio
 import enum
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
@@ -22,6 +23,8 @@ from drivers.dnp3.wire.events import Event, Failed, ResponseComplete, Sent
 from drivers.dnp3.wire.master import MasterSession, Request
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Function, Status
+from gateway.aio.endpoint import Endpoint
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RejectionCause
 from gateway.core.pair.late_inhibition import inhibition_check
@@ -34,6 +37,7 @@ from gateway.kit.writes.read_back import ReadBack
 # Beyond: The command waits. CLOSE, TRIP, pulses and selections are rejected.
 COMMANDS_MAX: Final = 16  # in progress per outstation
 COMMANDS, SELECTIONS = command_limits("dnp3", "outstations")
+_SENDING_POLL_S: Final = 0.02
 
 
 class Mode(enum.Enum):
@@ -69,15 +73,17 @@ class CommandChannel(NamedTuple):
 
     session: MasterSession
     intake: Intake
+    is_one_piece: bool = True  # false if link confirmations or a challenge can add frames to a request
 
 
 class _PendingRequest:
     """A command's pending request. It serves as the request token in the session."""
 
-    __slots__ = ("end",)
+    __slots__ = ("end", "was_queued")
 
     def __init__(self) -> None:
         self.end: asyncio.Future[Event] = asyncio.get_running_loop().create_future()
+        self.was_queued = False  # it was still waiting for its turn when it was given up
 
 
 class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
@@ -86,11 +92,12 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
     The driver passes it every response. A selection is represented by its SELECT request.
     """
 
-    def __init__(self, *, ways: Mapping[str, CommandChannel], clock: Clock, wake: Callable[[], None]) -> None:
-        """`ways` holds the channel of each device. `wake()` is called when there is a request to send."""
+    def __init__(self, *, ways: Mapping[str, CommandChannel], clock: Clock, endpoint: Endpoint) -> None:
+        """`ways` holds the channel of each device."""
         self._channels: Final = dict(ways)
         self._clock: Final = clock
-        self._wake: Final = wake
+        self._endpoint: Final = endpoint
+        self._wake: Final = endpoint.wake
 
     # Events from the driver
 
@@ -209,12 +216,9 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
         if session.capacity() <= 0:
             reason = f"too many requests are already queued for {target.device}"
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.CROWDED)
-        request = msgspec.structs.replace(request, is_withdrawn=inhibition_check(command))
-        session.submit(request, token=pending, urgent=True)
-        self._wake()
-        done, _ = await asyncio.wait([pending.end], timeout=left_ns / 1e9)
-        if not done:
-            if session.withdraw(pending):
+        await self._exchange(command, target, request, pending, left_ns / 1e9)
+        if not pending.end.done():
+            if pending.was_queued:
                 return command.result(Outcome.EXPIRED, "expired in the queue and was not sent")
             return command.result(Outcome.UNKNOWN, "sent, but the response timed out")
         event = pending.end.result()
@@ -226,6 +230,29 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
                 outcome, f"sent, then failed: {event.reason}" if event.sent else event.reason
             )
         return None
+
+    async def _exchange(
+        self, command: Command, target: Target, request: Request, pending: _PendingRequest, timeout_s: float
+    ) -> None:
+        """Send a request, and wait for its end or the timeout. None of its frames is sent afterwards."""
+        session, _, is_one_piece = self._channels[target.device]
+        with Attempt(timeout_s) as attempt, suppress(TimeoutError):
+            on_send = partial(self._endpoint.start_attempt, attempt, is_one_piece=is_one_piece)
+            request = msgspec.structs.replace(
+                request, is_withdrawn=inhibition_check(command), on_send=on_send
+            )
+            session.submit(request, token=pending, urgent=True)
+            self._wake()
+            try:
+                async with asyncio.timeout(timeout_s):
+                    if isinstance(await asyncio.shield(pending.end), Sent):  # no response shows its arrival
+                        while session.is_connected and session.is_sending:  # noqa: ASYNC110 - no event
+                            await asyncio.sleep(_SENDING_POLL_S)
+                        await attempt.wait_acknowledged()
+            finally:
+                pending.was_queued = session.withdraw(pending)
+                if not (pending.end.done() and isinstance(pending.end.result(), ResponseComplete)):
+                    session.give_up(pending)
 
 
 def _end(token: object, event: Event) -> None:

@@ -185,6 +185,9 @@ class Channel:
         for station in self._stations.values():
             session = station.session
             if isinstance(session, MasterSession):
+                if session.must_drop_frames:
+                    session.must_drop_frames = False
+                    station.layer.drop_data()
                 may_ask = not self.settings.is_shared or self._active_station in (None, station)
                 fragments = session.to_send(now_ns, may_ask=may_ask)
                 if self.settings.is_shared and session.is_busy:
@@ -196,6 +199,8 @@ class Channel:
                 if self.frames.until_ns:
                     self.frames.add(now_ns, "sent", None, fragment)
             frames = station.layer.to_send(now_ns)
+            if isinstance(session, MasterSession):
+                session.has_frames_to_confirm = station.layer.has_unconfirmed_data
             if self.frames.until_ns:
                 for octets in frames:
                     self.frames.add(now_ns, "sent", octets, b"")

@@ -94,6 +94,18 @@ class LinkLayer:
                 (self.remote if destination is None else destination, segment) for segment in new_segments
             ]
 
+    @property
+    def has_unconfirmed_data(self) -> bool:
+        """Whether confirmed data still waits for its turn or its ACK."""
+        return bool(self._waiting)
+
+    def drop_data(self) -> None:
+        """Stop sending the confirmed data. If the peer may have a frame, the link is then reset."""
+        self._waiting.clear()
+        if self._awaited in {Primary.CONFIRMED_DATA, Primary.RESET_LINK}:
+            self._awaited, self._nacks = None, 0
+            self._is_reset = self._repeat = False
+
     def receive(self, frame: Frame, now_ns: int) -> bytes | None:
         """Process a frame from the peer and return its segment, or None if it carries no new data."""
         self._last_received_ns = now_ns

@@ -90,6 +90,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     `repeats`: how often the identical request is resent if no response arrives; an outstation responds to a
     repeated request without executing it twice. `selection`: token of the SELECT that this OPERATE follows.
     `is_withdrawn`: called when its turn comes; if it returns True, the request fails without being sent.
+    `on_send`: called just before it is sent for the first time.
     """
 
     function: Function
@@ -98,6 +99,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     repeats: int = 0
     selection: object = None
     is_withdrawn: Callable[[], bool] | None = None
+    on_send: Callable[[], None] | None = None
 
 
 class Counters(msgspec.Struct, kw_only=True):
@@ -163,6 +165,9 @@ class MasterSession:
         self.indications = Indications(0)  # the outstation's latest internal indications
         self.cleared = ~Indications(0)  # indications that were clear at least once since `mark_handled`
         self.is_connected = False
+        self.has_frames_to_confirm = False  # the link layer may still repeat them; set by the `Channel`
+        self.must_drop_frames = False  # they belong to a request that was given up; reset by the `Channel`
+        self._last_token: object = None  # of the last request that was sent
         self._response_ns: Final = int(self.settings.response_s * NS_PER_S)
         self._acknowledge_ns: Final = int(self.settings.acknowledge_s * NS_PER_S)
         self._on_receipt: Final = self.settings.acknowledgement is Acknowledgement.ON_RECEIPT
@@ -199,6 +204,21 @@ class MasterSession:
         before = len(self._queue)
         self._queue = deque(queued for queued in self._queue if queued.token != token)
         return len(self._queue) != before
+
+    @property
+    def is_sending(self) -> bool:
+        """Whether the last request may need further frames, although it expects no response."""
+        return self.has_frames_to_confirm
+
+    def give_up(self, token: object) -> None:
+        """Send nothing more for a request. Its response is still awaited, so that the next one follows it."""
+        if token is self._last_token:
+            self._stop_repeating()
+
+    def _stop_repeating(self) -> None:
+        self._repeat, self.must_drop_frames = False, self.has_frames_to_confirm
+        if self._in_flight is not None:
+            self._in_flight.repeats = 0
 
     def release(self, selection: object) -> None:
         """Cancel a SELECT that no OPERATE will follow, so that other requests can proceed."""
@@ -391,6 +411,9 @@ class MasterSession:
         self._pending.pop(False, None)  # a new request invalidates the CONFIRM of the last response
         self._selected = None
         self.counters.requests += 1
+        self._last_token = waiting.token
+        if request.on_send is not None:
+            request.on_send()
         if request.function in NO_RESPONSE_FUNCTIONS:
             self._advance_sequence(self._sequence)
             self._events.append(Sent(waiting.token))

@@ -23,6 +23,7 @@ from drivers.iec104.wire import elements as e
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.line import Line
 from drivers.iec104.wire.terms import Cause, TypeId
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.command import Action, Command, CommandResult, Operation, Outcome, RejectionCause
 from gateway.core.encoding.float32 import as_singles, shortest_singles
@@ -137,7 +138,7 @@ def set_point_value(target: Target, value: Value) -> Value:
 class _Pending:
     """An activation that awaits the station's response. It also serves as the token of its frame."""
 
-    __slots__ = ("answer", "cause", "columns", "end", "is_withdrawn", "sent", "target")
+    __slots__ = ("answer", "cause", "columns", "end", "is_withdrawn", "mark_sending", "sent", "target")
 
     def __init__(self, target: Target, cause: int, columns: Columns, *, must_match: bool) -> None:
         """With `must_match`, only a response that echoes `columns` is accepted, because a response to an
@@ -152,6 +153,7 @@ class _Pending:
         self.cause = cause  # cause of transmission of the expected response
         self.sent = columns if must_match else None
         self.is_withdrawn: Callable[[], bool] = lambda: False
+        self.mark_sending: Callable[[], None] = lambda: None
 
     def mark_unsent(self) -> None:
         """Complete a command that was withdrawn while it waited for its turn on a line."""
@@ -169,6 +171,7 @@ class StationCommands(DeviceCommands[Target, Action]):
         zone: Zone,
         clock: Clock,
         send: Callable[[Asdu, object], str],
+        start_attempt: Callable[[Attempt], None],
         line: Line | None = None,
         originator: int = 0,
     ) -> None:
@@ -181,6 +184,7 @@ class StationCommands(DeviceCommands[Target, Action]):
         self._zone: Final = zone
         self._clock: Final = clock
         self._send: Final = send
+        self._start_attempt: Final = start_attempt
         self._line: Final = line
         self._originator: Final = originator
         self._pending: dict[Key, _Pending] = {}  # at most one for each target
@@ -379,10 +383,14 @@ class StationCommands(DeviceCommands[Target, Action]):
             pending.is_withdrawn = partial(copy_context().run, is_withdrawn, command, self._clock)
         self._pending[key] = pending
         try:
-            reason = self._send(asdu, pending)
-            if reason:
-                return (Reply.UNSENT, reason), _DONE
-            first = await _wait_for_reply(pending.answer, within_ns)
+            with Attempt(within_ns / 1e9) as attempt:
+                pending.mark_sending = partial(self._start_attempt, attempt)
+                if reason := self._send(asdu, pending):
+                    return (Reply.UNSENT, reason), _DONE
+                if self._line is None:
+                    pending.mark_sending()
+                first = await _wait_for_reply(pending.answer, within_ns)
+            pending.mark_sending = lambda: None  # a line repeats a frame whose acknowledgement was lost
             if first[0] is Reply.SILENT and self._line is not None and self._line.withdraw(pending):
                 return (Reply.UNSENT, "the station did not accept the command in time"), _DONE
             if first[0] is Reply.SILENT or (self._line is not None and first[0] in _UNCERTAIN):

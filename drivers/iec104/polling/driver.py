@@ -37,6 +37,7 @@ from gateway.aio.endpoint import Endpoint, LinkState, Reopen
 from gateway.aio.link_report import link_report
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.aio.transport.close_cause import CloseCause
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkReport
@@ -461,6 +462,11 @@ class Iec104Driver:
         Commands are never queued.
         """
         return WINDOW_FULL if self.is_window_full() else self.request(asdu, token)
+
+    def start_attempt(self, attempt: Attempt) -> None:
+        """Start the attempt of a command that is sent with the next frames of the active connection."""
+        if self._active is not None:
+            self._active.endpoint.start_attempt(attempt)
 
     def is_window_full(self, common_address: int | None = None) -> bool:  # noqa: ARG002 - one window for all
         """Return whether an ASDU would have to wait for the station's acknowledgement of earlier ones."""

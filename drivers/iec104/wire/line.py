@@ -198,6 +198,8 @@ class Line(abc.ABC):
         self._turns.remove(remote)
         self._turns.append(remote)
         message = self._next_message(remote)
+        if message.token is not None and isinstance(message.token, Withdrawable):
+            message.token.mark_sending()
         control = ft12.PRM | message.function
         if message.function in _COUNTED:
             control |= ft12.FCV | (ft12.FCB if remote.fcb else 0)

@@ -29,6 +29,10 @@ class Withdrawable(Protocol):
         """Return whether the command must no longer be sent."""
         ...
 
+    def mark_sending(self) -> None:
+        """Note that the command's frame is being sent or repeated."""
+        ...
+
     def mark_unsent(self) -> None:
         """Note that the command was dropped before it was sent."""
         ...

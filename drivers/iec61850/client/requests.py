@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from ssl import SSLContext
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from drivers.iec61850.config import Iec61850Link, OsiAddress
 from drivers.iec61850.wire import data, mms
@@ -17,6 +17,9 @@ from drivers.iec61850.wire.mms import Name
 from drivers.iec61850.wire.session import MmsSession
 from gateway.kit import driver as kit
 from gateway.kit.driver import LinkError, ber
+
+if TYPE_CHECKING:
+    from gateway.aio.transport.device_socket import Attempt
 
 T = TypeVar("T")
 
@@ -83,6 +86,7 @@ class Client:
         self._waiting: Final = deque[_Request]()
         self._current: _Request | None = None
         self._timer: asyncio.TimerHandle | None = None
+        self._attempt: Attempt | None = None  # of the command in flight
 
     def link_up(self) -> None:
         """Start to associate."""
@@ -134,8 +138,8 @@ class Client:
     ) -> T:
         """Send a request, and return what `parse` makes of the response.
 
-        `parse` is called on arrival, in order with the reports. `is_withdrawn` is checked just before
-        sending.
+        `parse` is called on arrival, in order with the reports. A command passes `is_withdrawn`, which is
+        checked just before sending.
         """
         if not self.session.is_associated:
             raise UnsentError(self.reason)
@@ -144,7 +148,12 @@ class Client:
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Request(service, parse, future, is_withdrawn))
         self._send_next()
-        return await future
+        try:
+            return await future
+        except asyncio.CancelledError:
+            if self._attempt is not None and self._current is not None and self._current.future is future:
+                self._attempt.end()
+            raise
 
     async def read(self, names: Sequence[Name]) -> list[tuple[int, bytes]]:
         """Return the tag and content of each variable's value. The tag of an error is `data.FAILURE`."""
@@ -201,6 +210,8 @@ class Client:
             pdu = mms.confirmed(mms.REQUEST, self._invoke_id, request.service)
             self.session.send(pdu, self._clock.monotonic_ns())
             self._start_timer("a request")
+            if request.is_withdrawn is not None and isinstance(self.connection, kit.Endpoint):
+                self._attempt = self.connection.attempt(self._link.timeout_ns / 1e9)
             self.connection.flush()
 
     @property
@@ -242,6 +253,8 @@ class Client:
     def _stop_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
+        if self._attempt is not None:
+            self._attempt.end()
 
     def _on_timeout(self, reason: str) -> None:
         self.timeouts += 1

@@ -81,6 +81,10 @@ class DeviceSocket:
 
     # Called by `Attempt`
 
+    def has(self, attempt: Attempt) -> bool:
+        """Return whether an attempt is in progress on this connection."""
+        return attempt in self._attempts
+
     def add(self, attempt: Attempt) -> None:
         """Limit the connection for an attempt."""
         with self._lock:
@@ -170,7 +174,13 @@ class Attempt:
         return self._keeper is not None
 
     def start(self, device_socket: DeviceSocket | None) -> None:
-        """Limit a connection, just before the bytes are written to it. None stands for one without TCP."""
+        """Limit a connection, just before the bytes are written to it. None stands for one without TCP.
+
+        Call it again if the protocol repeats the request.
+        """
+        if device_socket is self._socket and device_socket is not None and device_socket.has(self):
+            self.end_position = None
+            return
         self.leave(is_recalled=True)
         if self._keeper is not None:
             self._keeper.replace(self)

@@ -234,10 +234,10 @@ class Pump(Receiver):
         """Send the session's queued data immediately, unlike `wake`."""
         self._flush()
 
-    def start_attempt(self, attempt: Attempt) -> None:
-        """Start an attempt, whose bytes are among the next that the session releases."""
+    def start_attempt(self, attempt: Attempt, *, is_one_piece: bool = True) -> None:
+        """As `Endpoint.start_attempt`."""
         attempt.start(self._device_socket)
-        if self._device_socket is not None:
+        if self._device_socket is not None and is_one_piece:
             self._attempts.append(attempt)
 
     def _mark_written(self, attempts: list[Attempt]) -> None:

@@ -221,6 +221,16 @@ class SecureMasterSession(KeyedMasterSession):
     def _can_send_request(self, now_ns: int) -> bool:
         return not self._quiet_until_ns and super()._can_send_request(now_ns)
 
+    @property
+    def is_sending(self) -> bool:
+        """As `MasterSession.is_sending`. A challenge may still arrive."""
+        return super().is_sending or bool(self._quiet_until_ns)
+
+    def _stop_repeating(self) -> None:
+        super()._stop_repeating()
+        # A reply to a late challenge, or a copy without the MAC, would make the outstation execute it.
+        self._last_request = self._aggressive_state.plain = b""
+
     def _use_keys(self, keys: SessionKeys) -> None:
         super()._use_keys(keys)
         self._aggressive_state.end()
