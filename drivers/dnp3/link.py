@@ -11,6 +11,7 @@ from drivers.dnp3.wiring import StationAddress, Wiring
 from gateway.config.form_hints import NETWORK, SERIAL_CHOICES, TIMING, FormHints
 from gateway.config.model import Model
 from gateway.config.models import Device, Link
+from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef
 from gateway.core.errors import Problem
 from gateway.core.pair.duty import Output
@@ -200,6 +201,9 @@ class Dnp3Link(Wiring, Link):
         ]
         if names:
             yield f"the gateway sets the clock of {', '.join(names)}; `time_sync: never` prevents that"
+
+    def write_timeout_ns(self, device: Device, _tag: Tag) -> int:
+        return 0 if self.transport in {"serial", "udp"} else getattr(device, "command_timeout_ns", 0)
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.BUS if self.transport == "serial" or self.shared_line else Output.SESSION

@@ -23,6 +23,7 @@ from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.station_zone import ZoneField
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device, Link
+from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Text, duration_text, fault, host_port
 from gateway.core.errors import Problem
 from gateway.core.pair.duty import Output
@@ -335,6 +336,10 @@ class Iec104Link(ProtocolParameters, Link):
         if names:
             yield f"the gateway sets the clock of {', '.join(names)}; remove `clock` to prevent that"
         yield "time-tagged commands, if any are configured, are sent"
+
+    def write_timeout_ns(self, device: Device, tag: Tag) -> int:
+        assert isinstance(device, Iec104Device)
+        return 0 if self.port else getattr(tag.write, "timeout_ns", None) or device.command_timeout_ns
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.BUS if self.protocol == "iec101" else Output.SESSION

@@ -11,6 +11,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 from drivers.rtos.address import AddressField
 from drivers.rtos.condition import ConditionField
 from firmware_bridge.agent_client import GROUP
+from firmware_bridge.wire.session import ATTEMPTS
 from gateway.config.form_hints import MONITORING, SERIAL_CHOICES, FormHints
 from gateway.config.keys.lines import Line, Port, canonical_port
 from gateway.config.keys.reconnect import Reconnect
@@ -118,6 +119,9 @@ class RtosLink(Link):
         if self.transport == "udp" and "serial" in self.model_fields_set:
             yield Problem(("serial",), "serial with transport: udp", "no serial, or transport: serial")
         yield from self.reconnect.problems()
+
+    def write_timeout_ns(self, device: Device, tag: Tag) -> int:
+        return ATTEMPTS * super().write_timeout_ns(device, tag)
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         # a firmware update keeps writing long after its command

@@ -57,6 +57,15 @@ class StoredPulses:
         """As `SharedPulseStore.share`."""
         self._sharing = sharing
 
+    @property
+    def is_shared(self) -> bool:
+        """As `SharedPulseStore.is_shared`."""
+        return self._sharing is not None
+
+    def partner_wait_s(self, end: PulseEnd) -> float:
+        """As `SharedPulseStore.partner_wait_s`."""
+        return 0 if self._gate is None else self._gate.partner_writes.wait_ns(end.device) / 1e9
+
     def watch(self, on_lost: Callable[[], None], on_added: Callable[[], None]) -> Callable[[], None]:
         """As `SharedPulseStore.watch`."""
         self._drivers.append((on_lost, on_added))

@@ -80,6 +80,13 @@ class Link(Model):
         """Return whether the peer may end the connection because the other gateway of a pair connects."""
         return (self.wire() or "").startswith("tcp ")
 
+    def write_timeout_ns(self, device: Device, tag: Tag) -> int:  # noqa: ARG002 - used by subclasses
+        """Return for how long the kernel may resend a write to a tag. A partner waits for that at a takeover.
+
+        It must cover the timeout of the driver's `Endpoint.attempt`. The default is a TCP link's `timeout`.
+        """
+        return getattr(self, "timeout_ns", 0) if (self.wire() or "").startswith("tcp ") else 0
+
     def tcp_peers(self) -> tuple[HostPort, ...]:
         """Return the addresses of which the link needs one, for a standby to test; none if unknown."""
         host = getattr(self, "host", None)

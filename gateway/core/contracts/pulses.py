@@ -74,6 +74,15 @@ class SharedPulseStore(PulseStore, Protocol):
         """
         ...
 
+    @property
+    def is_shared(self) -> bool:
+        """Whether a partner sends the ends that this gateway leaves."""
+        ...
+
+    def partner_wait_s(self, end: PulseEnd) -> float:
+        """Return for how long the partner's write that began this pulse can still arrive."""
+        ...
+
     def share(self, sharing: PulseSharing) -> None:
         """Keep new ends in `sharing`."""
         ...

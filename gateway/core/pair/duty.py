@@ -7,6 +7,7 @@ from enum import Enum
 from typing import Final
 
 from gateway.core.clock import Clock
+from gateway.core.pair.partner_writes import PartnerWrites
 
 
 class Duty(Enum):
@@ -46,6 +47,7 @@ class OutputGate:
         self._until_ns: int | None = None
         self._listeners: Final[list[Callable[[], None]]] = []
         self._totals_listeners: Final[list[Callable[[], None]]] = []
+        self.partner_writes: Final = PartnerWrites(clock)
         self.term = 0  # increases each time that this gateway becomes active
         self.has_current_totals = True  # false while the partner may have newer ones
 

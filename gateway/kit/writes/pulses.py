@@ -21,6 +21,7 @@ from gateway.kit.line_queue import URGENCY, Urgency
 
 _QUEUE_TIMEOUT_NS: Final = 5 * NS_PER_S  # for one attempt to end a pulse
 _ROLE_LOST: Final = "this gateway lost the active role while the pulse began"
+_REPEATED: Final = "its end is sent again when the former active gateway's last write has expired"
 _READ_DELAYS_S: Final = (0.0, 0.2, 1.8)  # between the reads after a pulse, as a device may apply its end late
 
 
@@ -231,10 +232,21 @@ class Pulses(Generic[OutputT]):
         INHIBITION.set(None)
         HOLDS_ROLE.set(None)
         URGENCY.set(Urgency.COMMAND)
-        with never_given_up():
-            await self._send_end(store, output, end)
+        if isinstance(store, SharedPulseStore) and store.is_shared:
+            await self._send_shared_end(store, output, end)
+        else:
+            with never_given_up():
+                await self._send_end(store, output, end)
         self._spawn(self._read_after(end))
         await _remove(store, end)
+
+    async def _send_shared_end(self, store: SharedPulseStore, output: OutputT, end: PulseEnd) -> None:
+        """Send an end in a pair. No copy outlasts the role, because it could end the partner's next pulse."""
+        if store.partner_wait_s(end):
+            await self._send_end(store, output, end)
+            store.mark_overdue(end, _REPEATED)
+            await asyncio.sleep(store.partner_wait_s(end))
+        await self._send_end(store, output, end)
 
     async def _send_end(self, store: PulseStore, output: OutputT, end: PulseEnd) -> None:
         """Repeat the end of a pulse until the device confirms it."""

@@ -24,7 +24,7 @@ from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import CommandTarget, validate_command
 from gateway.core.values.conversion import step_operation
 from gateway.core.values.point_kind import PointKind
-from gateway.pipeline.commands.authority import check_duty
+from gateway.pipeline.commands.authority import check_duty, partner_write_pending
 from gateway.pipeline.commands.checks import (
     Queue,
     Rejection,
@@ -157,7 +157,19 @@ class Admission:
             or self.queues.check_capacity(command)
             or self._check_deadline(command)
             or self.check_online(command)
+            or self._check_partner_writes(command)
         )
+
+    def _check_partner_writes(self, command: Command) -> Rejection | None:
+        """Just after a takeover, reject a command that cannot wait until the partner's writes expire."""
+        if not (wait_ns := self.gate.partner_writes.wait_ns(command.device)):
+            return None
+        traits = self.points[command.target].traits
+        is_repeatable = command.action.operation is Operation.SET and (traits is None or traits.is_repeatable)
+        left_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
+        if not is_repeatable:  # a switch must not move after its sender has stopped waiting
+            left_ns //= 2
+        return None if wait_ns < left_ns else partner_write_pending(wait_ns)
 
     def check_target_and_value(self, command: Command, route: CommandTarget | None) -> Rejection | None:
         """Check the command's target and value, which do not depend on timing."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from gateway.core.command import RejectionCause
 from gateway.core.pair.duty import Duty, Output, OutputGate
-from gateway.pipeline.commands.checks import Rejection, rejection
+from gateway.pipeline.commands.checks import Rejection, rejection, seconds
 
 ROLE_LOST: Final = rejection("not sent, because this gateway lost the active role", RejectionCause.STANDBY)
 DRAINING: Final = rejection(
@@ -26,6 +26,12 @@ def check_duty(gate: OutputGate) -> Rejection | None:
     if gate.allows(Output.WRITE):
         return None
     return _STANDBY if gate.duty is Duty.STANDBY else _ISOLATED
+
+
+def partner_write_pending(wait_ns: int) -> Rejection:
+    """Return the result of a command that cannot wait until the former active gateway's writes expire."""
+    reason = f"the former active gateway's last write can still arrive; send it again in {seconds(wait_ns)}"
+    return rejection(f"not sent, because {reason}", RejectionCause.BUSY)
 
 
 def late_check(gate: OutputGate, inhibition: Callable[[str], str]) -> Callable[[str], str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -151,7 +152,13 @@ class Execution:
         Several commands must have passed `can_combine`.
         """
         gate = self._admission.gate
-        if not is_in_term(gate, term := gate.term):
+        term = gate.term
+        if wait_ns := gate.partner_writes.wait_ns(commands[0].device):
+            await asyncio.sleep(wait_ns / 1e9)
+            for command in commands:
+                if (late := self._admission.recheck_after_audit(command)) is not None:
+                    return _with_others_skipped(commands, late.result(command))
+        if not is_in_term(gate, term):
             return [ROLE_LOST.result(command) for command in commands]
         HOLDS_ROLE.set(lambda: is_in_term(gate, term))
         INHIBITION.set(late_check(gate, self._admission.inhibition))

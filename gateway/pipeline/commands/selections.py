@@ -16,7 +16,7 @@ from gateway.core.errors import StorageError
 from gateway.core.pair.duty import Output, OutputGate
 from gateway.core.pair.late_inhibition import INHIBITION
 from gateway.core.ports import CommandTarget, is_select_target
-from gateway.pipeline.commands.authority import ROLE_LOST, late_check
+from gateway.pipeline.commands.authority import ROLE_LOST, late_check, partner_write_pending
 from gateway.pipeline.commands.checks import Rejection, rejection
 
 log = logging.getLogger("gateway.flow.selections")
@@ -129,6 +129,12 @@ class Selections:
     async def _request(self, selected: OpenSelection) -> CommandResult:
         command, route = selected.command, selected.route
         accepted = command.result(Outcome.ACCEPTED)
+        if wait_ns := self._gate.partner_writes.wait_ns(
+            command.device
+        ):  # the selection could lapse meanwhile
+            result = partner_write_pending(wait_ns).result(command)
+            await self._audit_or_log(command, result, "select")
+            return result
         try:
             await self._audit(command, accepted, "select")
         except StorageError as error:

@@ -10,6 +10,7 @@ from gateway.cluster.embedded.service import EmbeddedMember
 from gateway.cluster.keyvalue.reserved_keys import RESERVED_ERROR
 from gateway.cluster.service import CLIENTS_GROUP
 from gateway.cluster.wire.commands import Grant, Put, Revoke
+from gateway.core.command import Outcome, RejectionCause
 from gateway.features.redundancy.commands import receipts
 from gateway.features.redundancy.role.lease import ROLE_KEY
 from gateway.pipeline.bridges.bridges import Bridges
@@ -254,5 +255,30 @@ def test_a_successor_waits_out_a_lease_that_another_program_has_revoked(tmp_path
             await revoking
             assert rig.active() == 1
             assert await rig.until_active(2) < 9  # `active` fails while both are
+
+    run(main())
+
+
+def test_after_a_failure_commands_wait_until_the_partners_writes_have_expired(tmp_path):
+    horn = {"at": "hr:4", "type": "bool", "bit": 0, "write": {"pulse": "1s"}}
+    site = command_site({"horn": horn})
+    site["links"]["plc"]["timeout"] = "8s"
+
+    async def main():
+        async with CommandRig(tmp_path, site) as rig:
+            now = asyncio.get_running_loop().time
+            await rig.switch()
+            began = now()
+            assert (await rig.write(2, 1)).outcome is Outcome.SENT
+            assert now() - began < 1  # a planned switch leaves no write unfinished
+            await rig[2].kill()
+            await rig.until_active(1)
+            began = now()
+            pulse = await rig.write(1, True, "horn")
+            assert (pulse.outcome, pulse.cause) == (Outcome.REJECTED, RejectionCause.BUSY)
+            assert "the former active gateway's last write can still arrive" in pulse.reason
+            assert (await rig.write(1, 2)).outcome is Outcome.SENT
+            assert 7 < now() - began < 9
+            assert (await rig.write(1, True, "horn")).outcome is Outcome.SENT
 
     run(main())

@@ -61,7 +61,7 @@ def test_the_partner_ends_a_pulse_and_the_returning_gateway_does_not(tmp_path):
             assert (await rig.write(1, True, "horn")).outcome is Outcome.SENT
             rig.isolate(1)
             await asyncio.sleep(11)
-            assert rig.written(4) == [(1, 1), (2, 0)]
+            assert rig.written(4) == [(1, 1), (2, 0), (2, 0)]  # again when the first write has expired
             assert "may still be on" in next(pulses.components()).reason
             rig.heal()
             await rig.until(lambda: rig.duty(1) is Duty.STANDBY and rig.service(1).status().has_majority)

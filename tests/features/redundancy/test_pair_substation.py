@@ -139,6 +139,8 @@ def test_centres_get_every_event_and_each_breaker_ends_as_commanded(tmp_path, se
                 await asyncio.sleep(job.chance.uniform(RECENT_MS / 1000, 4))
                 await fault()
                 await job.catch_up()
+                if fault in {job.kill_and_restart, job.take_over}:
+                    await asyncio.sleep(10)  # `command_timeout`: the failed gateway's commands have expired
                 await job.switch_breakers()
                 counting.cancel()
                 await asyncio.sleep(3)

@@ -103,6 +103,8 @@ class PairCommands(PairPart):
 
     async def before_active(self) -> None:
         """Collect the ids that the store lacks, and put the shared overrides into effect."""
+        if self._pulses.ends():  # even after a planned switch, the partner may have been writing one
+            self._pair.gate.partner_writes.expect()
         await self._forced.catch_up()
         while True:
             try:

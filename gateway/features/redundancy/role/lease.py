@@ -15,6 +15,8 @@ from gateway.features.redundancy.role.state import USABLE_SHARE, RoleState
 ROLE_KEY: Final = b"role"  # its value is the holder's member number, in decimal
 # The member number and lease time in ms of a holder that has not released the role. It outlasts the lease.
 _UNRELEASED_KEY: Final = b"unreleased"
+# The member number of a gateway that has released the role before its last writes had ended.
+_UNSETTLED_KEY: Final = b"unsettled"
 _EXTENSION_SHARE: Final = 0.04  # of a lease, for each of the two steps of an extension
 _EXTENSION_PAUSE: Final = 2  # leases after a failed extension, in which none delays the renewals
 
@@ -29,12 +31,15 @@ class RoleLease:
         store: SharedStore,
         clock: Clock,
         on_change: Callable[[], None],
+        on_unsettled: Callable[[], None],
     ) -> None:
+        """`on_unsettled` is called at a claim if the partner may have left writes unfinished."""
         self._spec: Final = spec
         self._state: Final = state
         self._store: Final = store
         self._now_ns: Final = clock.monotonic_ns
         self._on_change: Final = on_change
+        self._on_unsettled: Final = on_unsettled
         self._timeout_s: Final = spec.lease_ns / NS_PER_S / 2
         self._lease = 0  # the latest lease that this process was granted
         # A new consensus leader counts every lease from its beginning, so the standby keeps its own count.
@@ -116,7 +121,9 @@ class RoleLease:
         self._on_change()
         # a claim of this process was either released, or never confirmed to it
         if item is not None and self.is_in_store:
-            released = [Delete(_UNRELEASED_KEY)]
+            released: list[Put | Delete] = [Delete(_UNRELEASED_KEY)]
+            if not state.is_settled:
+                released.append(Put(_UNSETTLED_KEY, b"%d" % self._spec.member))
             await store.commit(released, [Check(ROLE_KEY, item.changed)], timeout_s=self._timeout_s)
             await store.change_lease(Revoke(self._lease), timeout_s=self._timeout_s)
         elif revocation := self._overdue():
@@ -158,7 +165,11 @@ class RoleLease:
         requested_ns, timeout_s = self._now_ns(), self._timeout_s
         grant = Grant(self._spec.lease_ns // 1_000_000)
         self._lease = (await self._store.change_lease(grant, timeout_s=timeout_s)).revision
-        claim = [
+        unfinished = filter(None, map(self._store.get, (_UNRELEASED_KEY, _UNSETTLED_KEY)))
+        if any(int(item.value.split()[0]) != self._spec.member for item in unfinished):
+            self._on_unsettled()
+        claim: list[Put | Delete] = [
+            Delete(_UNSETTLED_KEY),
             Put(ROLE_KEY, b"%d" % self._spec.member, self._lease),
             Put(_UNRELEASED_KEY, b"%d %d" % (self._spec.member, grant.ttl_ms)),
         ]

@@ -58,7 +58,9 @@ class RoleRunner:
         self._sample: Final = sample
         self._interval_s: Final = spec.lease_ns / NS_PER_S / RENEWALS_PER_LEASE
         self.state: Final = RoleState(spec)
-        self.lease: Final = RoleLease(spec, self.state, store, clock, self.publish)
+        self.lease: Final = RoleLease(
+            spec, self.state, store, clock, self.publish, gate.partner_writes.expect
+        )
         self.comparison: Final = Comparison(spec.switch_after_ns)
         self.parts: Sequence[PairPart] = ()
         self.failure = ""  # why the last attempt to become active failed
@@ -244,7 +246,9 @@ class RoleRunner:
     async def _prepare(self) -> None:
         attempt = self.state.attempt
         try:
-            if not self.is_forced:
+            if self.is_forced:
+                self._gate.partner_writes.expect()
+            else:
                 await self._store.sync()
         except StoreUnavailableError:  # the lease's task reports it
             await asyncio.sleep(self._interval_s / 2)
@@ -262,7 +266,8 @@ class RoleRunner:
         self.state.on_drained()
         self.publish()
         if self.state.phase is Phase.CLOSING:
-            await self._run_step("hand over", lambda part: part.after_active(), CLOSE_S)
+            failure = await self._run_step("hand over", lambda part: part.after_active(), CLOSE_S)
+            self.state.is_settled = not failure
             self._release()
 
     def _release(self) -> None:

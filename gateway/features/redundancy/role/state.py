@@ -55,6 +55,7 @@ class RoleState:
         self.servers: tuple[RunningServer, ...] = ()
         self.is_forced = False
         self.is_stopping = False
+        self.is_settled = True  # none of its writes can be in progress
         self.is_newcomer = False  # it has joined the pair, and lacks its partner's state
         self.is_replaced = False  # another member no longer accepts it
         self.has_majority = False
@@ -204,7 +205,7 @@ class RoleState:
     def on_prepared(self, attempt: int) -> None:
         """Open the gate, unless the role was lost during the preparation."""
         if self.phase is Phase.PREPARING and attempt == self.attempt:
-            self.phase, self._is_last_active = Phase.SERVING, True
+            self.phase, self._is_last_active, self.is_settled = Phase.SERVING, True, False
 
     def start_draining(self) -> None:
         """Start a planned switch, if this gateway is serving."""
