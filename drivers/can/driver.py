@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.bus.interface import Bus, BusReport, ConfirmingBus, FramesCallback
+from drivers.can.bus.interface import Bus, BusReport, ConfirmingBus, FramesCallback, RemoteBus
 from drivers.can.bus.opening import open_bus
 from drivers.can.combined_writes import CombinedWrites
 from drivers.can.frame_formatter import FrameFormatter
@@ -268,7 +268,8 @@ class CanDriver(DeviceCommands[Writable, None]):
             readings.on_open(now_ns)
             readings.health.reason = ""
         confirmations = bus.confirmations if isinstance(bus, ConfirmingBus) else None
-        self._transmitter.open(partial(self._send, bus), confirmations)
+        device_socket = bus.device_socket if isinstance(bus, RemoteBus) else None
+        self._transmitter.open(partial(self._send, bus), confirmations, device_socket)
         try:
             for protocol in self._protocols.values():
                 protocol.on_open(now_ns)
@@ -432,7 +433,7 @@ class CanDriver(DeviceCommands[Writable, None]):
     # there are none
     async def operate(self, command: Command, target: Writable, selection: None) -> CommandResult | None:  # noqa: ARG002
         """Send a command through its protocol. The outcome is unknown if the frame is not confirmed."""
-        return await self._combined.write(command, target)
+        return await self._transmitter.attempt(command, partial(self._combined.write, command, target))
 
     def read_back(self, target: Writable, value: Value) -> ReadBack | None:
         """Return how to verify a written value, or None if the tag has no read-back."""

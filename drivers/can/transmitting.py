@@ -7,15 +7,18 @@ one frame at a time, and all others wait here, where they can expire.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from drivers.can.bus.interface import Confirmations, UnconfirmedFrameError
 from drivers.can.wire.frame import Frame
 from drivers.can.wire.withdrawal import WithdrawableFrame
+from gateway.aio.transport.device_socket import Attempt, DeviceSocket
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.clock import Clock
+from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.contracts.gated_driver import NOT_ACTIVE, OWNS_BUS
 from gateway.core.errors import LinkError
 
@@ -38,6 +41,7 @@ UNSENT: Final = QueueLimit(
 _NOT_CONFIRMED: Final = (
     "the adapter has the frame but has not transmitted it, and may still do so: is another node switched on?"
 )
+_NOT_RECEIVED: Final = "the adapter's TCP connection did not acknowledge the frame"
 
 
 class _QueuedFrame:
@@ -71,20 +75,28 @@ class Transmitter:
         self._rejected = 0
         self._bus_send: Callable[[Frame], bool] | None = None
         self._confirmations: Confirmations | None = None
+        self._device_socket: DeviceSocket | None = None
         self._retry: asyncio.TimerHandle | None = None
         self._reason = "the bus is not open yet"
         self._dropped_ns = -1  # monotonic time when a protocol's frame was last dropped
 
-    def open(self, give: Callable[[Frame], bool], confirmations: Confirmations | None = None) -> None:
+    def open(
+        self,
+        give: Callable[[Frame], bool],
+        confirmations: Confirmations | None = None,
+        device_socket: DeviceSocket | None = None,
+    ) -> None:
         """Start sending through `give`, a `Bus.send`.
 
-        Without `confirmations`, an accepted frame counts as sent.
+        Without `confirmations`, an accepted frame counts as sent. `device_socket` leads to an adapter on TCP.
         """
         self._bus_send, self._confirmations = give, confirmations
+        self._device_socket = device_socket
 
     def close(self, reason: str) -> None:
         """Discard all queued frames, because the bus is down."""
         self._bus_send, self._confirmations, self._reason = None, None, reason
+        self._device_socket = None
         self._dropped_ns = self._clock.monotonic_ns()
         if self._retry is not None:
             self._retry.cancel()
@@ -93,6 +105,20 @@ class Transmitter:
         for entry in waiting:
             if entry.accepted is not None and not entry.accepted.done():
                 entry.accepted.set_exception(LinkError(reason))
+
+    async def attempt(
+        self, command: Command, write: Callable[[], Awaitable[CommandResult | None]]
+    ) -> CommandResult | None:
+        """Run the write of a command, so that the kernel resends none of its frames after it has ended."""
+        deadline_ns = command.deadline_monotonic_ns
+        with Attempt(self._left_s(deadline_ns)) as attempt:
+            attempt.start(self._device_socket)
+            result = await write()
+            if result is not None and result.outcome is Outcome.UNKNOWN:
+                await self._is_received(attempt, deadline_ns)
+            else:  # its frames have arrived or were never sent; others may be on their way
+                attempt.leave(is_recalled=False)
+            return result
 
     async def send(
         self, frame: Frame, *, deadline_ns: int, is_withdrawn: Callable[[], bool] | None = None
@@ -144,11 +170,27 @@ class Transmitter:
         return UNSENT.at(len(self._waiting), WAITING_MAX, self._rejected)
 
     async def _confirm(self, confirmation: asyncio.Future[str], deadline_ns: int) -> None:
-        if not confirmation.done():
-            left_ns = max(RESPONSE_TIMEOUT_NS, deadline_ns - self._clock.monotonic_ns())
-            await asyncio.wait([confirmation], timeout=left_ns / 1e9)
-        if error := confirmation.result() if confirmation.done() else _NOT_CONFIRMED:
+        with Attempt(self._left_s(deadline_ns)) as attempt:
+            attempt.start(self._device_socket)
+            if not confirmation.done():
+                await asyncio.wait([confirmation], timeout=attempt.timeout_s)
+            error = confirmation.result() if confirmation.done() else _NOT_CONFIRMED
+            if not await self._is_received(attempt, deadline_ns):
+                error = _NOT_RECEIVED
+        if error:
             raise UnconfirmedFrameError(error)
+
+    async def _is_received(self, attempt: Attempt, deadline_ns: int) -> bool:
+        """Wait until an adapter on TCP has all frames so far, and return False if it does not get them."""
+        attempt.mark_written()
+        if not attempt.is_acknowledged():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._left_s(deadline_ns)):
+                    await attempt.wait_acknowledged()
+        return attempt.is_acknowledged()
+
+    def _left_s(self, deadline_ns: int) -> float:
+        return max(RESPONSE_TIMEOUT_NS, deadline_ns - self._clock.monotonic_ns()) / 1e9
 
     def _confirmation(self) -> asyncio.Future[str]:
         if self._confirmations is not None:

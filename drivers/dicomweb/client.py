@@ -31,7 +31,14 @@ _HINTS: Final = {
 def create_client(model: DicomWebDestination, clock: Clock) -> WebClient:
     """Read the credentials and return a client. Blocks. Raises `LinkError`."""
     credentials, timeout_s = destination_credentials(model), model.timeout_ns / 1e9
-    return WebClient(model, credentials, clock=clock, timeout_s=timeout_s, body_bytes_max=RESPONSE_BYTES_MAX)
+    return WebClient(
+        model,
+        credentials,
+        clock=clock,
+        timeout_s=timeout_s,
+        body_bytes_max=RESPONSE_BYTES_MAX,
+        is_device=True,
+    )
 
 
 def describe_status(response: HttpResponse) -> str:

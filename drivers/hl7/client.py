@@ -10,6 +10,7 @@ from drivers.hl7.wire.acks import Ack, read_ack
 from drivers.hl7.wire.mllp import MllpSession
 from drivers.hl7.wire.receipts import COMMIT, is_receipt
 from gateway.aio.tls import TlsFiles
+from gateway.aio.transport.device_socket import Attempt
 from gateway.aio.transport.pump import Pump
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
@@ -65,12 +66,14 @@ class MllpClient:
         connection = self._connection
         return connection is not None and connection.pump is not None and not connection.pump.lost.done()
 
-    async def send(self, message: bytes) -> Pump:
-        """Send a message and return the pump that carries it. Raises `LinkError` if connecting fails."""
+    async def send(self, message: bytes, attempt: Attempt | None = None) -> Pump:
+        """Start `attempt`, send a message and return its pump. Raises `LinkError` if connecting fails."""
         connection = self._connection
         if connection is None or not self.is_connected:
             connection = await self.connect()
         assert connection.pump is not None
+        if attempt is not None:
+            attempt.start(connection.pump.as_device())
         connection.session.send(message)
         connection.pump.flush()
         return connection.pump
@@ -79,6 +82,7 @@ class MllpClient:
         """Open a new connection. Raises `LinkError`."""
         connection = self._connection = Connection(self._on_ack)
         connection.pump = await connect(self._host, self._tls, connection, clock=self._clock)
+        connection.pump.as_device()
         if address := connection.pump.peer_address:
             self.addresses.add(address)
         return connection

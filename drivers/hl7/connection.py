@@ -26,6 +26,7 @@ from gateway.aio.endpoint import STOPPING
 from gateway.aio.tasks.cancellation import CancelledAfterStoring
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.transport.close_cause import CloseCause
+from gateway.aio.transport.device_socket import Attempt
 from gateway.aio.transport.pump import Pump
 from gateway.core.clock import Clock
 from gateway.core.contracts.document_transport import (
@@ -41,7 +42,7 @@ _log = logging.getLogger("gateway.documents")
 
 SILENCE_S: Final = 1.0  # how long the next message waits for an acknowledgement that may never arrive
 ADMISSION_S: Final = 0.2  # a receiver that rejects a new connection is expected to close it within this time
-DRAIN_POLL_S: Final = 0.01
+DRAIN_POLL_S: Final = 0.01  # the longest interval; the first checks follow each other faster
 
 
 class ReceiverConnection:
@@ -203,19 +204,10 @@ class ReceiverConnection:
         trusts_silence = not exchange.is_ack_required and self._model.ack_mode != "none"
         if trusts_silence and not was_connected:
             await self._connect_and_wait()
-        pump = await self._client.send(exchange.message)
-        self._client.take_unreadable()  # earlier data, such as a banner, is not a response to this message
-        exchange.copies += 1
-        if not exchange.was_written:
-            self._record_written(exchange)
-        if exchange.is_ack_required:
-            await exchange.wait(pump, self._timeout_s)
-        else:
-            await self._drain(pump)
-            if self._model.ack_mode != "none":
-                await exchange.wait(pump, min(SILENCE_S, self._timeout_s))
-        if exchange.outcome.done() or exchange.is_stored:
-            return
+        with Attempt(self._timeout_s) as attempt:
+            pump = await self._client.send(exchange.message, attempt)
+            if await self._follow_copy(exchange, pump, attempt):
+                return
         self._check_silence(is_trusted=trusts_silence)
         if exchange.shares_id and not pump.lost.done():  # its own acknowledgement may have been ambiguous
             await self._free_control_id(exchange.header.control_id)
@@ -226,7 +218,8 @@ class ReceiverConnection:
             await self._send_and_wait(exchange)
         elif pump.lost.done():
             # A receiver that closes with unread data resets the connection instead.
-            if not trusts_silence or pump.close_cause is not CloseCause.PEER_CLOSED:
+            has_read = pump.close_cause is CloseCause.PEER_CLOSED and attempt.is_acknowledged()
+            if not trusts_silence or not has_read:
                 raise LinkError(
                     f"{self._client.peer_name}: {pump.lost.result()} before the acknowledgement arrived"
                 )
@@ -270,18 +263,57 @@ class ReceiverConnection:
         if pump.lost.done():
             raise LinkError(f"{self._client.peer_name}: {pump.lost.result()} before the message was sent")
 
-    async def _drain(self, pump: Pump) -> None:
-        """Wait until the operating system has the whole message. Raises TimeoutError."""
+    async def _follow_copy(self, exchange: Exchange, pump: Pump, attempt: Attempt) -> bool:
+        """Count a copy that was just sent and wait for it. Return whether it has certainly arrived."""
+        self._client.take_unreadable()  # earlier data, such as a banner, is not a response to this message
+        exchange.copies += 1
+        if not exchange.was_written:
+            self._record_written(exchange)
+        if self._model.ack_mode == "none":
+            if await self._drain(pump, attempt):
+                return True
+        elif exchange.is_ack_required:
+            await self._await_ack(exchange, pump, attempt)
+        else:
+            await self._drain(pump, attempt)
+            await exchange.wait(pump, min(SILENCE_S, self._timeout_s))
+        return exchange.outcome.done() or exchange.is_stored
+
+    async def _await_ack(self, exchange: Exchange, pump: Pump, attempt: Attempt) -> None:
+        """Wait for an acknowledgement for `timeout`, and again while the message is crossing a slow line."""
+        position = _acknowledged_bytes(pump)
+        while True:
+            await exchange.wait(pump, self._timeout_s)
+            if exchange.outcome.done() or exchange.is_stored or pump.lost.done() or attempt.is_acknowledged():
+                return
+            before, position = position, _acknowledged_bytes(pump)
+            if position <= before:
+                return
+
+    async def _drain(self, pump: Pump, attempt: Attempt) -> bool:
+        """Wait until the receiver's TCP has the whole message or the connection is lost, and return which.
+
+        Raises TimeoutError if the message has not advanced for `timeout`.
+        """
         await asyncio.sleep(0)  # a failed write is reported in the next iteration of the loop
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + self._timeout_s
-        while pump.unsent_bytes and not pump.lost.done():
-            if loop.time() >= deadline:
+        deadline, position = loop.time() + self._timeout_s, _acknowledged_bytes(pump)
+        is_written, poll_s = False, DRAIN_POLL_S / 16
+        while not pump.lost.done():
+            is_written = not pump.unsent_bytes
+            if is_written and attempt.is_acknowledged():
+                return True
+            before, position = position, _acknowledged_bytes(pump)
+            if position > before:
+                deadline = loop.time() + self._timeout_s
+            elif loop.time() >= deadline:
                 pump.drop("the receiver is not reading")
                 raise TimeoutError(
                     f"{self._client.peer_name}: did not read the message within {self._timeout_s:g} s"
                 )
-            await asyncio.wait([pump.lost], timeout=DRAIN_POLL_S)
+            await asyncio.wait([pump.lost], timeout=poll_s)
+            poll_s = min(2 * poll_s, DRAIN_POLL_S)
+        return is_written and attempt.is_acknowledged()  # some receivers close after each message
 
     async def _await_rejection(self, exchange: Exchange) -> str | None:
         """Handle CA, or silence that may mean success: the receiver has `timeout` to reject the message.
@@ -401,6 +433,11 @@ class ReceiverConnection:
 
     def _log_fields(self) -> dict[str, str]:
         return {"receiver": self._client.peer_name}
+
+
+def _acknowledged_bytes(pump: Pump) -> int:
+    device_socket = pump.as_device()
+    return 0 if device_socket is None else device_socket.acknowledged_bytes()
 
 
 def _unmatched_hint(exchange: Exchange) -> str:

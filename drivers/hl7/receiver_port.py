@@ -121,6 +121,7 @@ class ReceiverPort(MllpClient):
             return
         self.drop("replaced by a new connection")
         accepted.mark_valid()
+        accepted.pump.as_device()
         connection.pump = accepted.pump
         self._connection, self._peer_host = connection, accepted.peer.host
         self.addresses.clear()

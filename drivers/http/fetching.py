@@ -117,7 +117,7 @@ class Fetcher:
         model = self._model
         client = WebClient(
             model, self._credentials, clock=self._clock, timeout_s=model.timeout_ns / NS_PER_S,
-            body_bytes_max=model.message_bytes_max,
+            body_bytes_max=model.message_bytes_max, is_device=True,
         )  # fmt: skip
         self.clients.append(client)
         return client

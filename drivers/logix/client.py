@@ -53,7 +53,7 @@ class LogixClient:
     async def send(self, request: bytes, sending: Callable[[], None] | None = None) -> Reply:
         """Send a request once, and return the response whatever its status.
 
-        `sending` is called just before the request leaves, and may raise to prevent that.
+        A write has `sending`, which is called just before the request leaves, and may raise to prevent that.
         """
 
         def make_frame() -> bytes:
@@ -61,7 +61,7 @@ class LogixClient:
                 sending()
             return self.transport.session.connected(request)
 
-        return self._reply(request, await self.transport.exchange(make_frame))
+        return self._reply(request, await self.transport.exchange(make_frame, is_write=sending is not None))
 
     async def read(self, path: bytes, count: int) -> Reply:
         """Read elements of a tag, in fragments if necessary. The data starts with the type field."""

@@ -10,6 +10,7 @@ from typing import Final, cast
 from drivers.logix.wire.frames import format_frame
 from drivers.logix.wire.session import Session
 from gateway.aio.environment import current_environment
+from gateway.aio.transport.device_socket import GIVEN_UP, Attempt, DeviceSocket
 from gateway.aio.transport.error_text import explain
 from gateway.aio.transport.pump import CLOSED_BY_PEER, Receiver, Traffic
 from gateway.core.clock import Clock
@@ -48,12 +49,14 @@ class Transport(Receiver):
         self._timeout_s: Final = timeout_s
         self._monitor: Final = monitor
         self._transport: asyncio.Transport | None = None
+        self._device_socket: DeviceSocket | None = None
+        self._attempt: Attempt | None = None  # while the pending request is a write
         # Released by the response and not by the caller, so cancelling a caller cannot mix up responses.
         self._turn: Final = monitor.line
         self._pending: tuple[asyncio.Future[bytes | None], asyncio.TimerHandle] | None = None
         self._received = b""  # the current response, while frames are captured
 
-    async def exchange(self, make_frame: Callable[[], bytes]) -> bytes:
+    async def exchange(self, make_frame: Callable[[], bytes], *, is_write: bool = False) -> bytes:
         """Wait for the turn, send `make_frame()` and return the response's message. Raises `LinkError`."""
         await self._turn.acquire()
         try:
@@ -70,8 +73,16 @@ class Transport(Receiver):
         monitor.traffic.bytes_sent += len(frame)
         if monitor.frames.until_ns:
             monitor.frames.add(monitor.clock.monotonic_ns(), "sent", frame)
+        attempt = self._attempt = Attempt(self._timeout_s) if is_write else None
+        if attempt is not None:
+            attempt.start(self._device_socket)
         self._transport.write(frame)
-        message = await response
+        try:
+            message = await response
+        except asyncio.CancelledError:
+            if attempt is not None:
+                attempt.end()
+            raise
         if message is None:
             raise LinkError(self.reason)
         return message
@@ -87,6 +98,8 @@ class Transport(Receiver):
         self.reason = self.reason or reason
         if self._transport is not None:
             self._transport.abort()
+        if self._device_socket is not None:
+            self._device_socket.close()
         self._finish(None)
         self.closed.set()
 
@@ -100,6 +113,8 @@ class Transport(Receiver):
         self._transport = cast("asyncio.Transport", transport)
         if self.reason:
             self._transport.abort()
+        else:
+            self._device_socket = DeviceSocket.of_transport(transport, lambda: self.abandon(GIVEN_UP))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.abandon(CLOSED_BY_PEER if exc is None else explain(exc))
@@ -128,6 +143,8 @@ class Transport(Receiver):
         if self._pending is not None:
             (response, timer), self._pending = self._pending, None
             timer.cancel()
+            if self._attempt is not None:  # before the next request is written
+                self._attempt.end()
             if not response.done():
                 response.set_result(message)
             self._turn.release()

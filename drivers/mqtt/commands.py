@@ -52,6 +52,7 @@ class MqttCommands(DeviceCommands[Target, None]):
                 target.payload(command.value),
                 qos=self._link.command_qos(target.write),
                 expiry_s=self._link.message_expiry_s(self._remaining_ttl_s(command)),
+                is_command=True,
             )
         except NotPublished as error:
             return command.result(Outcome.REJECTED, str(error), cause=RejectionCause.DEVICE)

@@ -27,6 +27,7 @@ from drivers.s7.models import S7Link
 from drivers.s7.texts import UNIT_BYTES, string_lengths
 from drivers.s7.variable import Variable
 from gateway.aio.environment import current_environment
+from gateway.aio.transport.device_socket import Attempt
 from gateway.aio.transport.error_text import explain
 from gateway.core.contracts.gated_driver import NOT_ACTIVE
 from gateway.core.errors import LinkError
@@ -75,6 +76,7 @@ class S7Client(AsyncClient):
     """
 
     protocol: _Protocol
+    connection: IsoConnection | None
 
     def __init__(
         self,
@@ -259,9 +261,11 @@ class S7Client(AsyncClient):
                 if written and has_lost_role():
                     raise ControllerError(f"{NOT_ACTIVE}, after a partial write", Cause.FAULT)
                 try:
-                    response = await self._request(
-                        wire.write_request(self.protocol.next_reference(), item, part)
-                    )
+                    with Attempt(self._timeout_s) as attempt:
+                        attempt.start(None if self.connection is None else self.connection.device_socket)
+                        response = await self._request(
+                            wire.write_request(self.protocol.next_reference(), item, part)
+                        )
                     if response.get("raw_parameters", b"")[:1] != bytes([wire.WRITE]):
                         raise LinkError("found another response, expected one to a write")
                     self._check_return_code(response)

@@ -12,6 +12,7 @@ from typing import Final
 from snap7.async_client import AsyncISOTCPConnection
 from snap7.error import S7ConnectionError
 
+from gateway.aio.transport.device_socket import DeviceSocket
 from gateway.core.frames import FrameDirection
 
 # Limit (S7): Size of one PLC response.
@@ -44,6 +45,21 @@ class IsoConnection(AsyncISOTCPConnection):
         self.pdu_size = 1 << self.tpdu_size  # as proposed, unless the peer confirms a smaller size
         self._record: Final = record
         self._header = b""  # of the packet that is being received
+        self.device_socket: DeviceSocket | None = None
+
+    async def _iso_connect(self) -> None:
+        assert self._writer is not None  # the library has just opened the TCP connection
+        transport = self._writer.transport
+        self.device_socket = DeviceSocket.of_transport(transport, transport.abort)
+        await super()._iso_connect()
+
+    async def disconnect(self) -> None:
+        """Close the connection. It may be called twice."""
+        try:
+            await super().disconnect()
+        finally:
+            if self.device_socket is not None:
+                self.device_socket.close()
 
     def _build_tpkt(self, payload: bytes) -> bytes:
         packet = super()._build_tpkt(payload)

@@ -78,13 +78,14 @@ class MetricCommands(DeviceCommands[Target, None]):
         # An unconfirmed write of another value may still change what the node shows.
         earlier, source.unconfirmed[tag.at] = source.unconfirmed.get(tag.at), expected
         is_settled = earlier is None or is_same_value(earlier, expected)
+        deadline_s = asyncio.get_running_loop().time() + timeout_s
         try:
             with contextlib.suppress(PublishUnconfirmed):  # the reported value decides
-                await self._subscriber.publish(topic, payload, qos=0)
+                await self._subscriber.publish(topic, payload, qos=0, is_command=True)
                 if is_settled and not reported.is_set() and self._shows(target, expected):
                     source.unconfirmed.pop(tag.at, None)
                     return None
-            async with asyncio.timeout(timeout_s):
+            async with asyncio.timeout_at(deadline_s):
                 await reported.wait()
             source.unconfirmed.pop(tag.at, None)
         except NotPublished as error:

@@ -9,6 +9,7 @@ from typing import Final, Protocol, TypeAlias, runtime_checkable
 import msgspec
 
 from drivers.can.wire.frame import Frame
+from gateway.aio.transport.device_socket import DeviceSocket
 from gateway.core.bounded import QueueLevel
 from gateway.core.errors import GatewayError
 
@@ -74,6 +75,16 @@ class Confirmations(Protocol):
 
         It is resolved at the latest when the bus is closed, and must not be cancelled.
         """
+        ...
+
+
+@runtime_checkable
+class RemoteBus(Protocol):
+    """A bus whose adapter may be reached over TCP."""
+
+    @property
+    def device_socket(self) -> DeviceSocket | None:
+        """The connection to the adapter, or None if it is local."""
         ...
 
 

@@ -30,7 +30,7 @@ from drivers.can.wire.frame import (
     STANDARD_MASK,
     Frame,
 )
-from gateway.aio.transport.keepalive import start_probing
+from gateway.aio.transport.device_socket import GIVEN_UP, Attempt, DeviceSocket
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.errors import LinkError
 
@@ -117,8 +117,9 @@ class LibraryBus:
         self._interface: Final = interface
         self._loop: Final = asyncio.get_running_loop()
         self._connection: Final = _tcp_socket(bus)
-        if self._connection is not None:
-            start_probing(self._connection)
+        self.device_socket: Final = (
+            None if self._connection is None else DeviceSocket.of(self._connection, self._on_reset)
+        )
         self._adapter: Final = select_reader(interface, bus)
         replies = self._adapter if isinstance(self._adapter, SerialReader) else None
         self.confirmations: Final = WriteConfirmations(replies)
@@ -142,7 +143,13 @@ class LibraryBus:
         """Deliver received frames until cancelled."""
         if self._datagrams is None:
             self._reader = self._start(self._read, "reads")
-        await self._blocks.run(on_frames)
+        try:
+            await self._blocks.run(on_frames)
+        except LinkError:
+            # Old cyclic frames that the kernel still holds must not follow those of the next connection.
+            with Attempt(SEND_TIMEOUT_S, may_be_kept=False) as unsent:
+                unsent.start(self.device_socket)
+            raise
 
     def send(self, frame: Frame) -> bool:
         """Queue a frame for the writer thread, or return False if the queue is full."""
@@ -205,6 +212,8 @@ class LibraryBus:
             _log.debug("adapter did not close cleanly", extra={"reason": _describe_error(error)})
             if port is not None:  # slcan leaves the port open in that case
                 port.close()
+        if self.device_socket is not None:
+            self.device_socket.close()
         if self._connection is not None:  # pyserial does not close a socket that the peer has reset
             self._connection.close()
 
@@ -261,6 +270,9 @@ class LibraryBus:
             pass  # the loop is closed, so the frames are no longer needed
 
     # In the event loop
+
+    def _on_reset(self) -> None:
+        self._call(self._blocks.fail, LinkError(GIVEN_UP))
 
     def _dropped_count(self) -> int:
         return max(0, self._arrivals - self._taken - len(self._arrived))

@@ -154,8 +154,11 @@ async def _transfer(node: Node, key: ObjectKey, value: bytes | None, command: Co
         if not completed.done():
             completed.set_result(result)
 
-    latest_ns = command.deadline_monotonic_ns
-    node.request(Transfer(key, on_done, value, latest_ns, partial(on_done, None), inhibition_check(command)))
+    def is_withdrawn() -> bool:  # a request can wait for the adapter for longer than `sdo_timeout`
+        return completed.done() or is_inhibited()
+
+    latest_ns, is_inhibited = command.deadline_monotonic_ns, inhibition_check(command)
+    node.request(Transfer(key, on_done, value, latest_ns, partial(on_done, None), is_withdrawn))
     result = await completed
     if result is None:
         raise WriteRejectedError(

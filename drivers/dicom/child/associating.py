@@ -12,6 +12,7 @@ from pynetdicom.association import Association
 from pynetdicom.pdu_primitives import A_ASSOCIATE
 
 from gateway.aio.tls import TlsFiles, client_context
+from gateway.aio.transport.device_socket import DeviceSocket
 
 
 def set_no_delay(connection: socket.socket) -> None:
@@ -24,12 +25,13 @@ def set_no_delay(connection: socket.socket) -> None:
 
 def _on_connect(event: evt.Event) -> None:
     transport: Any = event.assoc.dul.socket
+    transport.device_socket = DeviceSocket.of(transport.socket)  # `WaitingSocket.end` closes it
     set_no_delay(transport.socket)
     transport.socket.settimeout(event.assoc.network_timeout)  # else a stalled peer blocks forever
 
 
 NO_DELAY_HANDLER: Final[tuple[Any, Any]] = (evt.EVT_CONN_OPEN, _on_connect)
-"""An entry for the `evt_handlers` of an outgoing association that sets TCP_NODELAY and the socket timeout."""
+"""An entry for the `evt_handlers` of an outgoing association that sets its socket's options and timeout."""
 
 
 def tls_arguments(files: Mapping[str, str | None] | None, host: str) -> tuple[Any, str] | None:

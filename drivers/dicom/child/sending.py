@@ -28,7 +28,7 @@ from drivers.dicom.child.negotiation import CONTEXTS_MAX, UNCOMPRESSED, Context,
 from drivers.dicom.child.responses import describe_response
 from drivers.dicom.child.steps import send_step
 from drivers.dicom.child.storing import OutgoingFile, read_outgoing, store
-from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, Upload, WaitingAE, uploading
+from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, Upload, WaitingAE, attempt_on, uploading
 from drivers.dicom.wire.terms import COMMITMENT, PROCEDURE_STEP, VERIFICATION, is_accepted
 
 
@@ -157,11 +157,14 @@ class Sending:
         except OSError as error:
             return {"unprepared": f"{path.parent}: {error.strerror}"}
         try:
-            if kind.sop_class == PROCEDURE_STEP:
-                return send_step(association, path, may_be_repeated=message["may_be_repeated"])
-            with uploading(association, self._settings["timeout_s"]) as upload:
-                self._upload = upload
-                status = store(association, file)
+            with attempt_on(association, self._settings["timeout_s"]) as attempt:
+                if kind.sop_class == PROCEDURE_STEP:
+                    return send_step(association, path, may_be_repeated=message["may_be_repeated"])
+                with uploading(association, self._settings["timeout_s"]) as upload:
+                    self._upload = upload
+                    status = store(association, file)
+                if "Status" in status:  # another thread may just be answering a commitment report
+                    attempt.leave(is_recalled=False)
         except RuntimeError as error:  # the association has just ended
             self._association = None
             return {"error": str(error)}

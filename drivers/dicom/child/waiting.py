@@ -30,6 +30,7 @@ from drivers.dicom.child.connections import Connections
 from drivers.dicom.child.incoming_file import RECEIVING, IncomingFiles
 from drivers.dicom.child.messaging import WAIT_S, MessageExchange
 from drivers.dicom.child.store_messages import COMMAND
+from gateway.aio.transport.device_socket import Attempt, DeviceSocket
 
 # Limit (DICOM): Size of one PDU from a peer.
 # Beyond: The association is aborted.
@@ -118,6 +119,7 @@ class WaitingSocket(AssociationSocket):
         self.files: Final = IncomingFiles(ae.folder)
         self._connections: Final = ae.connections
         self._unread = bytearray()
+        self.device_socket: DeviceSocket | None = None  # set when an outgoing connection opens
 
     def track(self) -> None:
         """Let the endpoint interrupt this connection. The caller must make sure that `end` is called."""
@@ -181,6 +183,8 @@ class WaitingSocket(AssociationSocket):
         """Shut down and close all sockets, and close the files of unfinished objects."""
         self._connections.discard(self)
         self.files.close()
+        if self.device_socket is not None:
+            self.device_socket.close()
         for end in (self.socket, self._waker, self._woken):
             if end is not None:
                 with contextlib.suppress(OSError):
@@ -239,6 +243,13 @@ def uploading(association: Association, timeout_s: float) -> Iterator[Upload]:
         yield upload
     finally:
         connection.upload = None
+
+
+def attempt_on(association: Association, timeout_s: float) -> Attempt:
+    """Start an attempt to send a document over an association of a `WaitingAE`."""
+    attempt = Attempt(timeout_s)
+    attempt.start(cast("WaitingSocket", association.dul.socket).device_socket)
+    return attempt
 
 
 class _MessageService(MessageExchange):

@@ -71,6 +71,7 @@ class FhirClient:
             body_bytes_max=RESPONSE_BYTES_MAX,
             tokens=tokens,
             repeatable={"GET"},  # the server may have executed a write whose response was lost
+            is_device=True,
         )
 
     async def request(

@@ -38,7 +38,12 @@ _ADVICE: Final = {
 def create_client(model: Hl7Destination, credentials: WebCredentials, clock: Clock) -> WebClient:
     """Return a client of the receiver at the model's `url`."""
     return WebClient(
-        model, credentials, clock=clock, timeout_s=model.timeout_ns / NS_PER_S, body_bytes_max=ACK_BYTES_MAX
+        model,
+        credentials,
+        clock=clock,
+        timeout_s=model.timeout_ns / NS_PER_S,
+        body_bytes_max=ACK_BYTES_MAX,
+        is_device=True,
     )
 
 

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from asyncua import Client, ua
+
+from gateway.aio.transport.device_socket import DeviceSocket
 
 # Limit (OPC UA): Size of one response from a server. Each of its chunks must also fit the negotiated size.
 # Beyond: The limit is announced, so that requests are split. If a server ignores it, the link reconnects.
@@ -33,7 +35,7 @@ def guard_chunks(client: Client) -> None:
 
 class ChunkGuard(asyncio.Protocol):
     """Passes complete chunks to the library's protocol, and aborts the connection if a header exceeds the
-    limits.
+    limits. It also gives that protocol the attribute `device_socket`.
     """
 
     def __init__(self, protocol: Any) -> None:
@@ -41,13 +43,18 @@ class ChunkGuard(asyncio.Protocol):
         self._channel: Final = protocol._connection  # noqa: SLF001 - holds the negotiated limits
         self._buffer: Final = bytearray()
         self._response_bytes = 0
+        protocol.device_socket = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Hand the transport to the library, which writes to it directly."""
+        abort = cast("asyncio.Transport", transport).abort
+        self._protocol.device_socket = DeviceSocket.of_transport(transport, abort)
         self._protocol.connection_made(transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Free the unfinished response immediately, because the library's objects are in reference cycles."""
+        if self._protocol.device_socket is not None:
+            self._protocol.device_socket.close()
         self._buffer.clear()
         self._channel._incoming_parts.clear()  # noqa: SLF001 - no public API
         self._protocol.connection_lost(exc)

@@ -118,4 +118,7 @@ def failure_of(command: Command, error: Exception) -> CommandResult:
         )
     if isinstance(error, UnconfirmedError):
         return command.result(Outcome.UNKNOWN, f"not confirmed by the server: {error}")
-    return command.result(Outcome.UNKNOWN, f"no response: {describe_error(error)}")
+    reason = describe_error(error)
+    return command.result(
+        Outcome.UNKNOWN, reason if isinstance(error, TimeoutError) else f"no response: {reason}"
+    )

@@ -22,6 +22,7 @@ from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of
 from drivers.opcua.wire.values import DataValue, NodeId, QualifiedName
 from gateway.aio.host.backports import wait_for
 from gateway.aio.tasks.ordered_parsing import OrderedParser
+from gateway.aio.transport.device_socket import Attempt
 from gateway.aio.transport.error_text import explain
 from gateway.core import quality as q
 from gateway.core.errors import LinkError, RemoteProtocolError
@@ -92,7 +93,7 @@ class ServerSession:
         # The library will have filled in the header by the next event loop iteration.
         asyncio.get_running_loop().call_soon(self.on_message, "sent", partial(struct_to_binary, request), "")
         try:
-            data = await protocol.send_request(request, self.timeout_s if timeout_s is None else timeout_s)
+            data = await _exchange(protocol, request, self.timeout_s if timeout_s is None else timeout_s)
         except CODEC_ERRORS as error:
             raise LinkError(f"cannot decode the server's response: {error}") from error
         except (OSError, ua.UaError) as error:
@@ -253,6 +254,26 @@ class ServerSession:
             await asyncio.sleep(self._client.secure_channel_timeout * RENEW_SHARE / 1000)
             await self._client.open_secure_channel(renew=True)
             self._client.uaclient.revolve_security_token()
+
+
+async def _exchange(protocol: Any, request: Any, timeout_s: float) -> Any:
+    """Send a request with the library's protocol, and return the encoded response."""
+    try:
+        if not isinstance(request, ua.WriteRequest | ua.CallRequest):
+            return await protocol.send_request(request, timeout_s)
+        with Attempt(timeout_s) as attempt:
+            attempt.start(protocol.device_socket)
+            asyncio.get_running_loop().call_soon(_mark_written, attempt, protocol)
+            return await protocol.send_request(request, timeout_s)
+    except TimeoutError as error:
+        if not timeout_s:  # the kernel has ended the connection
+            raise
+        raise TimeoutError(f"no response within {timeout_s:g} s") from error
+
+
+def _mark_written(attempt: Attempt, protocol: Any) -> None:
+    if protocol.transport is not None and not protocol.transport.get_write_buffer_size():
+        attempt.mark_written()
 
 
 def new_client(url: str, timeout_s: float) -> Client:

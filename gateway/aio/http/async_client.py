@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from typing import Any, Final, NamedTuple
 
 from gateway.aio.http.client_session import INVALID_RESPONSE, ClientSession, HttpResponse
+from gateway.aio.transport.device_socket import Attempt
 from gateway.aio.transport.pump import Owner, Pump
 from gateway.core.errors import LinkError
 
@@ -38,9 +39,19 @@ class HttpClient:
     """A client of one server. It follows no redirects and does not retry."""
 
     def __init__(
-        self, address: str, connect: Callable[[Owner], Awaitable[Pump]], *, body_bytes_max: int
+        self,
+        address: str,
+        connect: Callable[[Owner], Awaitable[Pump]],
+        *,
+        body_bytes_max: int,
+        is_device: bool = False,
     ) -> None:
-        """`connect` opens a connection or raises `LinkError`. `address` names the server in errors."""
+        """`connect` opens a connection or raises `LinkError`. `address` names the server in errors.
+
+        Pass `is_device` for a device or a document's destination: a request that was given up then never
+        leaves this machine, and an idle connection is probed. See `device_socket`.
+        """
+        self._is_device: Final = is_device
         self._address: Final = address
         self._connect: Final = connect
         self._body_bytes_max: Final = body_bytes_max
@@ -51,7 +62,10 @@ class HttpClient:
         if not self._is_reusable():
             self.close()
             receiver = _Receiver(ClientSession(body_bytes_max=self._body_bytes_max))
-            self._connection = await self._connect(receiver), receiver
+            pump = await self._connect(receiver)
+            self._connection = pump, receiver
+            if self._is_device:
+                pump.as_device()
 
     async def request(
         self,
@@ -73,8 +87,9 @@ class HttpClient:
         await self.connect()
         assert self._connection is not None
         pump, receiver = self._connection
-        response = receiver.response
+        response, attempt = receiver.response, Attempt(timeout_s)
         try:
+            attempt.start(pump.as_device() if self._is_device else None)
             if isinstance(body, StreamedBody):
                 length = "Content-Length", str(body.size_bytes)
                 receiver.session.start_request(method, target, [*headers, length])
@@ -87,9 +102,11 @@ class HttpClient:
         except BaseException:
             self.close()
             raise
+        finally:
+            was_reset = attempt.end()
         if response.done():
             receiver.response = asyncio.get_running_loop().create_future()
-            if not receiver.session.is_ready:
+            if was_reset or not receiver.session.is_ready:
                 self.close()
             return response.result()
         self.close()  # a late response must not be taken for that of the next request

@@ -20,14 +20,17 @@ still unacknowledged, and otherwise stays. All methods may be called from any th
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Final, Protocol, Self
+from typing import TYPE_CHECKING, Final, Protocol, Self
 
+from gateway.aio.transport.keepalive import is_tcp
 from gateway.aio.transport.tcp_socket import KernelConnection, TcpSocket
+
+if TYPE_CHECKING:
+    from asyncio import BaseTransport
 
 GIVEN_UP: Final = "connection reset, so that an unacknowledged write cannot arrive late"
 _POLL_S: Final = 0.001  # the first interval between checks for an acknowledgement; it doubles
@@ -59,6 +62,21 @@ class DeviceSocket:
     def of(cls, sock: HasFileno, on_reset: Callable[[], None] | None = None) -> Self:
         """Set the options of a connected TCP socket, and return its `DeviceSocket`."""
         return cls(TcpSocket(sock.fileno()), on_reset)
+
+    @classmethod
+    def of_transport(
+        cls, transport: BaseTransport, on_reset: Callable[[], None] | None = None
+    ) -> Self | None:
+        """Like `of`, for the socket of a transport. Return None if it does not use TCP."""
+        if (kernel := transport.get_extra_info("device_socket")) is not None:
+            return cls(kernel, on_reset)
+        sock = transport.get_extra_info("socket")
+        return cls.of(sock, on_reset) if sock is not None and is_tcp(sock) else None
+
+    def acknowledged_bytes(self) -> int:
+        """Return the position in the stream up to which the peer has acknowledged; 0 once it is closed."""
+        with self._lock:
+            return 0 if self._kernel is None else self._kernel.acknowledged_bytes()
 
     @property
     def is_open(self) -> bool:
@@ -202,6 +220,8 @@ class Attempt:
 
         A write without a response counts as sent only after this. The caller limits the time.
         """
+        import asyncio  # the DICOM process uses this module, and saves the memory
+
         poll_s = _POLL_S
         while True:
             await asyncio.sleep(poll_s)  # first, because the event loop may still hold the bytes
@@ -211,7 +231,7 @@ class Attempt:
 
     def end(self) -> bool:
         """End the attempt, with or without a response. Return whether the connection had to be reset."""
-        if self._keeper is None:
+        if self._keeper is None or self.is_acknowledged():
             self.leave(is_recalled=True)
         return self._socket is not None and self._socket.was_reset and not self.was_acknowledged
 

@@ -234,6 +234,13 @@ class Pump(Receiver):
         """Send the session's queued data immediately, unlike `wake`."""
         self._flush()
 
+    def as_device(self) -> DeviceSocket | None:
+        """Treat an open connection as with `is_device`, and return its `DeviceSocket` if it uses TCP."""
+        if not self._is_device and self._transport is not None and not self._transport.is_closing():
+            self._is_device = True
+            self._device_socket = DeviceSocket.of_transport(self._transport, self._on_reset)
+        return self._device_socket
+
     def start_attempt(self, attempt: Attempt, *, is_one_piece: bool = True) -> None:
         """As `Endpoint.start_attempt`."""
         attempt.start(self._device_socket)
@@ -396,10 +403,8 @@ class Pump(Receiver):
             self._socket = socket.socket(fileno=os.dup(transport_socket.fileno()))
             self._is_tcp = keepalive.is_tcp(self._socket)
             self._detect_dead_peer()
-        if self._is_device and (kernel := transport.get_extra_info("device_socket")) is not None:
-            self._device_socket = DeviceSocket(kernel, self._on_reset)
-        elif self._is_device and self._is_tcp:
-            self._device_socket = DeviceSocket.of(transport_socket, self._on_reset)
+        if self._is_device:
+            self._device_socket = DeviceSocket.of_transport(transport, self._on_reset)
         self._is_datagram = bool(transport.get_extra_info("is_datagram"))
         self._drain_wait_s = transport.get_extra_info("drain_wait_s") or self._buffer_wait_s
         self._traffic.connects += 1

@@ -67,11 +67,13 @@ class WebClient:
         tokens: TokenCache | None = None,
         repeatable: Container[str] | None = None,
         connect_timeout_s: float | None = None,
+        is_device: bool = False,
     ) -> None:
         """`timeout_s` applies to each response, and to connecting unless `connect_timeout_s` is given.
 
         `tokens` replaces the login of `keys`, and several clients may share it. `repeatable` has the methods
-        that may be repeated after a lost connection; the default is all.
+        that may be repeated after a lost connection; the default is all. Pass `is_device` for a device or a
+        document's destination; see `HttpClient`.
         """
         self.address: Final = keys.address
         self.traffic: Final = Traffic()  # includes token requests
@@ -80,7 +82,7 @@ class WebClient:
         self._clock: Final = clock
         self._timeout_s: Final = timeout_s
         self._token_scheme: Final = token_scheme
-        self._http: Final = self._create_client(self.address, body_bytes_max)
+        self._http: Final = self._create_client(self.address, body_bytes_max, is_device=is_device)
         self._tokens: Final = tokens or (
             None if keys.client is None else TokenCache(self._fetch_token, clock)
         )
@@ -159,7 +161,9 @@ class WebClient:
             is_temporary = error.status >= 500 or error.status in {408, 429}
             raise (LinkError if is_temporary else LoginError)(f"{error.summary}: {status}") from None
 
-    def _create_client(self, address: WebAddress, body_bytes_max: int) -> HttpClient:
+    def _create_client(
+        self, address: WebAddress, body_bytes_max: int, *, is_device: bool = False
+    ) -> HttpClient:
         async def connect(owner: Owner) -> Pump:
             tls = self._credentials.tls if address.scheme == "https" else None
             assert (tls is not None) == (address.scheme == "https")
@@ -168,4 +172,4 @@ class WebClient:
                 opener, owner, clock=self._clock, within_s=self._connect_timeout_s, traffic=self.traffic
             )
 
-        return HttpClient(str(address.host), connect, body_bytes_max=body_bytes_max)
+        return HttpClient(str(address.host), connect, body_bytes_max=body_bytes_max, is_device=is_device)

@@ -9,6 +9,7 @@ from typing import Final
 
 from gateway.aio.endpoint import Endpoint, Reopen, RestoredWhen
 from gateway.aio.tasks.waiting import wait_at_most
+from gateway.aio.transport.device_socket import Attempt
 from gateway.config.site import LinkSpec
 from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S, Clock
@@ -36,6 +37,7 @@ _SLOW_PACKET_NS: Final = 30 * NS_PER_S  # each byte resets the keep-alive, so it
 _SHORT_CONNECTIONS: Final = 3  # closed by the broker in a row, before a duplicate client id is suspected
 WARNING_NS: Final = 600 * NS_PER_S  # how long the status shows a past incident
 TOO_SLOW: Final = "connected, but a message takes more than 30 s to arrive: check the network connection"
+_UNCONFIRMED: Final = "the broker did not confirm the message"
 _SESSION_LOST: Final = (
     "the broker has lost the session, so messages may be missing: enable its persistence, or raise "
     "session_expiry"
@@ -183,7 +185,7 @@ class BrokerConnection:
         accepted_ns, self._accepted_ns = self._accepted_ns, None
         self.session.withdraw(self.session.publishes())  # a command must not be repeated
         for outcome in self._outcomes:
-            _resolve(outcome, PublishUnconfirmed(f"the broker did not confirm the message: {reason}"))
+            _resolve(outcome, PublishUnconfirmed(f"{_UNCONFIRMED}: {reason}"))
         if self._closed is not None:
             self._closed.set()
             self.endpoint.reopen(Reopen.ON_DEMAND)  # an expected close is not logged
@@ -209,6 +211,7 @@ class BrokerConnection:
         retain: bool,
         expiry_s: int | None,
         on_sent: Callable[[], None] | None,
+        is_command: bool,
     ) -> None:
         """See `Subscriber.publish`."""
         name = topic.encode(errors="surrogatepass")
@@ -226,18 +229,26 @@ class BrokerConnection:
             raise NotPublished("the broker has not acknowledged the earlier messages yet")
         self.published += 1
         self._outcomes.add(outcome)
+        attempt = Attempt(self.model.connect_timeout_ns / 1e9)
         try:
+            if is_command:
+                self.endpoint.start_attempt(attempt)
             self.endpoint.flush()
             if on_sent is not None:
                 on_sent()
-            await asyncio.wait([outcome], timeout=self.model.connect_timeout_ns / 1e9)
+            async with asyncio.timeout(attempt.timeout_s):
+                await asyncio.wait([outcome])
+                if (error := outcome.result()) is not None:
+                    raise error
+                # At QoS 0, the outcome says only that the kernel has the message.
+                if not qos and not attempt.is_acknowledged() and not await attempt.wait_acknowledged():
+                    raise PublishUnconfirmed(f"{_UNCONFIRMED}: {self.endpoint.reason_down}")
+        except TimeoutError:
+            waited = duration_text(self.model.connect_timeout_ns)
+            raise PublishUnconfirmed(f"{_UNCONFIRMED} within {waited}") from None
         finally:
             self._outcomes.discard(outcome)
-        if not outcome.done():
-            waited = duration_text(self.model.connect_timeout_ns)
-            raise PublishUnconfirmed(f"the broker did not confirm the message within {waited}")
-        if (error := outcome.result()) is not None:
-            raise error
+            attempt.end()
 
     async def disconnect(self, timeout_s: float) -> None:
         """Publish the will, send DISCONNECT and wait until the broker closes the connection.

@@ -180,19 +180,23 @@ class Subscriber:
         retain: bool = False,
         expiry_s: int | None = None,
         on_sent: Callable[[], None] | None = None,
+        is_command: bool = False,
     ) -> None:
         """Publish a message once, and wait for PUBACK (QoS 1) or until it is written (QoS 0).
 
         `on_sent` is called when it is handed to the connection. It is never resent after a reconnect. Raises
         `NotPublished` if it certainly was not delivered, and `PublishUnconfirmed` if that is unknown.
         `expiry_s` limits how long the broker queues the message, and needs MQTT 5.
+
+        With `is_command`, the message does not leave this machine after the call has ended. So even at QoS 0,
+        the call waits until the broker's TCP has acknowledged it.
         """
         if self.is_connected:
             self.frames.add(
                 self._clock.monotonic_ns(), "sent", topic, payload[:_FRAME_BYTES], len(payload), ""
             )
         await self._connection.publish(
-            topic, payload, qos=qos, retain=retain, expiry_s=expiry_s, on_sent=on_sent
+            topic, payload, qos=qos, retain=retain, expiry_s=expiry_s, on_sent=on_sent, is_command=is_command
         )
 
     def count_unreadable(self, topic: str, reason: str) -> None:

@@ -52,6 +52,9 @@ class Cable:
         if response and (response := self.alter(frame, response)):
             loop.call_later(self.delay_s, self.protocol.data_received, response)
 
+    def get_extra_info(self, name):
+        return None
+
     def abort(self):
         pass
 

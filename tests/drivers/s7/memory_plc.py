@@ -101,6 +101,8 @@ class MemoryPlc:
 class _Writer:
     """The part of `asyncio.StreamWriter` that the client uses."""
 
+    transport = asyncio.Transport()  # without a socket
+
     def __init__(self, plc, reader):
         self._plc, self._reader, self._request = plc, reader, b""
 
