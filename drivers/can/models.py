@@ -7,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, TypeAli
 
 from pydantic import Field, PlainValidator, WithJsonSchema
 
-from drivers.can.bus.keys import INTERFACES, SOCKETCAN, BitRate, Channel, Files, is_interface
+from drivers.can.bus.keys import INTERFACES, SOCKETCAN, TCP_TIMEOUT_NS, BitRate, Channel, Files, is_interface
 from drivers.can.canopen import address as canopen
 from drivers.can.canopen.address import ObjectAddress
 from drivers.can.canopen.keys import CanopenKeys
@@ -180,6 +180,12 @@ class CanLink(J1939LinkKeys, Link):
 
     def is_shareable(self) -> bool:
         return self.listen_only
+
+    def write_timeout_ns(self, _device: Device, _tag: Tag) -> int:
+        is_on_tcp = self.interface == "socketcand" or self.channel.lower().startswith(
+            ("socket://", "rfc2217://")
+        )
+        return TCP_TIMEOUT_NS if is_on_tcp else 0
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.SESSION if self.listen_only else Output.BUS

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from drivers.can.bus.interface import Confirmations, UnconfirmedFrameError
+from drivers.can.bus.keys import TCP_TIMEOUT_NS
 from drivers.can.wire.frame import Frame
 from drivers.can.wire.withdrawal import WithdrawableFrame
 from gateway.aio.transport.device_socket import Attempt, DeviceSocket
@@ -190,7 +191,8 @@ class Transmitter:
         return attempt.is_acknowledged()
 
     def _left_s(self, deadline_ns: int) -> float:
-        return max(RESPONSE_TIMEOUT_NS, deadline_ns - self._clock.monotonic_ns()) / 1e9
+        left_ns = max(RESPONSE_TIMEOUT_NS, deadline_ns - self._clock.monotonic_ns())
+        return (left_ns if self._device_socket is None else min(left_ns, TCP_TIMEOUT_NS)) / 1e9
 
     def _confirmation(self) -> asyncio.Future[str]:
         if self._confirmations is not None:

@@ -180,7 +180,7 @@ def test_the_partner_ends_a_pulse(tmp_path, is_shared):
             assert device.byte() == 0b011
             await rig.until_active(2)
             await asyncio.sleep(2)
-            assert (device.byte(), device.plc.writes) == (0b001, 2)
+            assert (device.byte(), device.plc.writes) == (0b001, 3)
 
     with patch("asyncio.open_connection", open_connection):
         run(main())

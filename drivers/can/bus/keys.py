@@ -13,6 +13,9 @@ from gateway.config.values import FileRef, fault
 
 BIT_RATE_MIN: Final = 1000
 BIT_RATE_MAX: Final = 8_000_000
+# Limit (CAN): Time for an adapter on TCP to receive a command's frames, if its `ttl` is longer.
+# Beyond: The connection is reset, and the outcome is `unknown`.
+TCP_TIMEOUT_NS: Final = 10_000_000_000  # a partner must know this, and a CAN link has no `timeout`
 SOCKETCAN: Final = "socketcan"
 INTERFACES: Final = (
     "canalystii",

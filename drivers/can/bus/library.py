@@ -95,7 +95,8 @@ def _open(interface: str, channel: str, settings: Mapping[str, object]) -> can.B
 
 def _tcp_socket(bus: can.BusABC) -> socket.socket | None:
     """Return the connection to a `socket://` or socketcand adapter. The libraries have no API for it."""
-    of_port = getattr(getattr(bus, "serialPortOrig", None), "_socket", None)
+    port = getattr(bus, "serialPortOrig", None) or getattr(bus, "_ser", None)
+    of_port = getattr(port, "_socket", None)
     connection: socket.socket | None = of_port or getattr(bus, "_SocketCanDaemonBus__socket", None)
     return connection
 

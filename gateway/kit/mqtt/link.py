@@ -16,6 +16,7 @@ from gateway.config.model import defaults
 from gateway.config.models import Device, Link
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.site import LinkSpec
+from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Size, Text, duration_text
 from gateway.core.errors import Problem
 from gateway.core.pair.duty import Output
@@ -155,6 +156,10 @@ class BrokerLink(Link):
             yield Problem(("session_expiry",), duration_text(self.session_expiry_ns), "whole seconds")
         if self.password_file is not None and self.username is None:
             yield Problem(("password_file",), "password_file without username", "username: as well")
+
+    def write_timeout_ns(self, _device: Device, _tag: Tag) -> int:
+        # With one client id, the broker closes the old connection before it accepts the partner's.
+        return self.connect_timeout_ns if self.shared else 0
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.SESSION
