@@ -85,6 +85,7 @@ class Checkout:
             "--default-signal=INT",
             sys.executable,
             "-S",
+            "-B",  # cached bytecode would hide an edit of the same size within a second
             self.root / "script/release",
             *arguments,
         ]

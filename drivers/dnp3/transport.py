@@ -35,7 +35,7 @@ def open_tls(spec: LinkSpec, wiring: Wiring) -> tuple[ssl.SSLContext | None, lis
 
 def make_endpoint(name: str, wiring: Wiring, *, clock: Clock, tls: ssl.SSLContext | None) -> Endpoint:
     """Create the endpoint that connects or waits for the peer. Nothing is opened yet."""
-    return Endpoint(
+    endpoint = Endpoint(
         name,
         make_opener(wiring, clock, tls),
         clock=clock,
@@ -43,6 +43,8 @@ def make_endpoint(name: str, wiring: Wiring, *, clock: Clock, tls: ssl.SSLContex
         backoff=link_keys.backoff_of(wiring.reconnect),
         back=RestoredWhen.HEARD,  # a device server accepts connections even with no device behind it
     )
+    endpoint.set_probing(is_enabled=bool(wiring.keep_alive_ns))  # `keep_alive: 0s` keeps a metered line quiet
+    return endpoint
 
 
 def make_opener(wiring: Wiring, clock: Clock, tls: ssl.SSLContext | None) -> Opener:

@@ -179,6 +179,12 @@ server:
   conversion by kind, shared registers, held values, tags that are only commands: {status: done, proof: [tests/drivers/modbus/serving/test_server_commands.py]}
   a step position in a register that it shares with other tags: {status: done, how: "check warns; a code that equals the position needs function 22, and is otherwise rejected", proof: [tests/conversions/test_shared_step.py]}
   the response to a write reports its result: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
+  the server ignores a write that its client has given up:
+    status: exempt
+    risk: write
+    when: "If packets are lost, a Modbus client may give up a write, reconnect and write another value. Its operating system can deliver the first write afterwards, and the gateway's server executes it."
+    remedy: "Let the client reset a connection that it gives up (`SO_LINGER` 0), or read the value back."
+    why: "a host may have several connections, and Modbus has no time or sequence across them"
 
 diagnosis:
   human-readable requests and responses: {status: done, proof: [tests/drivers/modbus/wire/test_wire_describe.py]}

@@ -111,7 +111,7 @@ class Endpoint:
         self._opened_ns = 0
         self._futile = 0
         self._is_device: Final = is_device
-        self._is_probing = False
+        self._is_probing = is_device
         self._demand: Final = asyncio.Event()
         self._skip_backoff: Final = asyncio.Event()
         self._task: asyncio.Task[object] | None = None
@@ -125,7 +125,7 @@ class Endpoint:
         self._log.up()
 
     def set_probing(self, *, is_enabled: bool) -> None:
-        """Switch TCP keep-alive probes on or off. A connection to a device always has them."""
+        """Switch TCP keep-alive probes on or off. A connection to a device has them by default."""
         self._is_probing = is_enabled
         if self._pump is not None:
             self._pump.set_probing(is_enabled=is_enabled)

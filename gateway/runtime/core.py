@@ -319,7 +319,6 @@ class Core:
         self.hub.connect(streams, Image(layouts), "" if site.journal.history is None else HISTORY_STREAM)
         self.hub.set_last_values(plan_last_values(site, compiled.virtual, self.hub.image))
         self.written.set_site(site)
-        self.gate.partner_writes.set_site(site)
         policies = self.links.time_policies()
         self.hub.source_times.configure(policies, self.hub.image)
         self.hub.staleness = Staleness(stale_after(site, filter(self.hub.image.has, policies)))

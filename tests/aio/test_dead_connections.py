@@ -6,6 +6,8 @@ import socket
 import pytest
 
 from drivers.can.bus.library import open_library_bus
+from drivers.dnp3.link import Dnp3Link
+from drivers.dnp3.transport import make_endpoint
 from drivers.modbus.assemble_server import _listener
 from drivers.modbus.server_link import ModbusServerLink
 from gateway.aio.clock import SystemClock
@@ -82,5 +84,24 @@ def test_a_can_adapter_is_probed_and_its_end_is_noticed(interface):
                 assert is_probed(bus._connection)
                 with pytest.raises(LinkError):
                     await bus.receive(lambda _frames: None)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("keep_alive", ["0s", "15m"])
+def test_dnp3_is_probed_unless_it_must_stay_quiet(keep_alive):
+    async def main():
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            keys = {
+                "driver": "dnp3",
+                "host": f"127.0.0.1:{server.getsockname()[1]}",
+                "keep_alive": keep_alive,
+            }
+            endpoint = make_endpoint("line", Dnp3Link.model_validate(keys), clock=SystemClock(), tls=None)
+            async with asyncio.TaskGroup() as tasks:
+                task = tasks.create_task(endpoint.keep_connected(RecordingOwner()))
+                await until(lambda: endpoint._pump)
+                assert is_probed(endpoint._pump._socket) == (keep_alive != "0s")
+                task.cancel()
 
     asyncio.run(main())

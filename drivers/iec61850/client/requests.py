@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from ssl import SSLContext
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from drivers.iec61850.config import Iec61850Link, OsiAddress
 from drivers.iec61850.wire import data, mms
@@ -17,9 +17,6 @@ from drivers.iec61850.wire.mms import Name
 from drivers.iec61850.wire.session import MmsSession
 from gateway.kit import driver as kit
 from gateway.kit.driver import LinkError, ber
-
-if TYPE_CHECKING:
-    from gateway.aio.transport.device_socket import Attempt
 
 T = TypeVar("T")
 
@@ -86,7 +83,7 @@ class Client:
         self._waiting: Final = deque[_Request]()
         self._current: _Request | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._attempt: Attempt | None = None  # of the command in flight
+        self._attempt: Final = ExitStack()  # holds that of the command in flight
 
     def link_up(self) -> None:
         """Start to associate."""
@@ -151,8 +148,8 @@ class Client:
         try:
             return await future
         except asyncio.CancelledError:
-            if self._attempt is not None and self._current is not None and self._current.future is future:
-                self._attempt.end()
+            if self._current is not None and self._current.future is future:
+                self._attempt.close()
             raise
 
     async def read(self, names: Sequence[Name]) -> list[tuple[int, bytes]]:
@@ -211,7 +208,7 @@ class Client:
             self.session.send(pdu, self._clock.monotonic_ns())
             self._start_timer("a request")
             if request.is_withdrawn is not None and isinstance(self.connection, kit.Endpoint):
-                self._attempt = self.connection.attempt(self._link.timeout_ns / 1e9)
+                self._attempt.enter_context(self.connection.attempt(self._link.timeout_ns / 1e9))
             self.connection.flush()
 
     @property
@@ -253,8 +250,7 @@ class Client:
     def _stop_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        if self._attempt is not None:
-            self._attempt.end()
+        self._attempt.close()
 
     def _on_timeout(self, reason: str) -> None:
         self.timeouts += 1

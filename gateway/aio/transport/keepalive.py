@@ -32,6 +32,11 @@ def start_probing(sock: socket.socket) -> None:
     limit_unacknowledged(sock, DEAD_PEER_MS)
 
 
+def set_idle_time(sock: socket.socket, *, is_short: bool) -> None:
+    """Choose between a probe after 30 s of silence and Linux's default of two hours."""
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _IDLE_S if is_short else _LINUX_IDLE_S)
+
+
 def stop_probing(sock: socket.socket, timeout_ms: int) -> None:
     """Return to Linux's default of one probe in two hours, and to `timeout_ms` for sent data."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _LINUX_IDLE_S)

@@ -211,7 +211,7 @@ class Pump(Receiver):
         self._threshold: ReadThreshold | None = None
         self._is_closed = False
         self._is_paused = False
-        self._is_probing = False
+        self._is_probing = is_device
         self._is_wake_due = False
         self._is_drain_due = False
         self._drain_poll_s = _DRAIN_POLL_S
@@ -303,7 +303,10 @@ class Pump(Receiver):
             self._detect_dead_peer(was_probing=was_enabled)
 
     def _detect_dead_peer(self, *, was_probing: bool = False) -> None:
-        if self._socket is None or not self._is_tcp or self._is_device:
+        if self._socket is None or not self._is_tcp:
+            return
+        if self._is_device:  # its `DeviceSocket` owns the timeouts
+            keepalive.set_idle_time(self._socket, is_short=self._is_probing)
             return
         timeout_ms = _UNACKNOWLEDGED_MS if self._on_send_progress is None else _SLOW_READER_TIMEOUT_MS
         if self._is_probing:
@@ -402,9 +405,9 @@ class Pump(Receiver):
         if transport_socket is not None:
             self._socket = socket.socket(fileno=os.dup(transport_socket.fileno()))
             self._is_tcp = keepalive.is_tcp(self._socket)
-            self._detect_dead_peer()
         if self._is_device:
             self._device_socket = DeviceSocket.of_transport(transport, self._on_reset)
+        self._detect_dead_peer()
         self._is_datagram = bool(transport.get_extra_info("is_datagram"))
         self._drain_wait_s = transport.get_extra_info("drain_wait_s") or self._buffer_wait_s
         self._traffic.connects += 1

@@ -1,7 +1,23 @@
-# Features of the pulses that the gateway times, in any driver, and the tests that prove them.
+# Features of writes and of the pulses that the gateway times, in any driver, and the tests that prove them.
 # docs/development/quality-sheets.md describes the fields.
-protocol: "timed pulses"
+protocol: "writes and timed pulses"
 stack: {status: done, how: "custom; see docs/send/commands.md"}
+
+lost packets:
+  a write that was given up is not resent, also after a kill or a freeze: {status: done, proof: [tests/aio/test_device_socket.py]}
+  a partner waits until the former active gateway's writes have expired: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py, tests/features/redundancy/test_pair_outputs.py]}
+  recalling a write that has left the machine:
+    status: exempt
+    risk: write
+    when: "A router, radio modem or serial device server can hold a command during an outage, and deliver it after the gateway has reported `unknown` or sent a newer one."
+    remedy: "Turn off the device server's buffering across disconnections. Where a late write is dangerous, let the device check a sequence number or the command's age."
+    why: "no protocol can take back a request that another machine has accepted"
+  an end that a pair's last running gateway leaves at a stop:
+    status: exempt
+    risk: write
+    when: "If a gateway of a pair stops during a pulse while its device is unreachable and its partner is not running, the output stays on until one of them starts."
+    remedy: "Use a timer in the device."
+    why: "a copy that stayed in the kernel could end the partner's next pulse"
 
 pulses:
   a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/polling/test_pulses.py, tests/drivers/test_controller_pulses.py]}

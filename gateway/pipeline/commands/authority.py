@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from gateway.config.site import Site
 from gateway.core.command import RejectionCause
 from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.pipeline.commands.checks import Rejection, rejection, seconds
@@ -43,3 +44,15 @@ def late_check(gate: OutputGate, inhibition: Callable[[str], str]) -> Callable[[
 def is_in_term(gate: OutputGate, term: int) -> bool:
     """Return whether this gateway may write, and has not lost the role since the gate had this term."""
     return gate.term == term and gate.allows(Output.WRITE)
+
+
+def write_timeouts_ns(site: Site) -> dict[str, int]:
+    """Return for how long the kernel may resend a write on each device's link."""
+    by_link: dict[str, int] = {}
+    for device in site.devices.values():
+        if (link := site.links.get(device.link)) is not None:
+            for tag in device.tags.values():
+                if tag.model.write is not None:
+                    timeout_ns = link.model.write_timeout_ns(device.model, tag.model)
+                    by_link[link.name] = max(by_link.get(link.name, 0), timeout_ns)
+    return {device.name: by_link.get(device.link, 0) for device in site.devices.values()}

@@ -27,7 +27,7 @@ from gateway.core.role import Role
 from gateway.core.service import MonitoredPart
 from gateway.core.tasks import Launch
 from gateway.core.values.point_kind import PointKind
-from gateway.pipeline.commands.authority import DRAINING
+from gateway.pipeline.commands.authority import DRAINING, write_timeouts_ns
 from gateway.pipeline.commands.callers import Callers
 from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
@@ -113,6 +113,7 @@ class CommandDispatcher(MonitoredPart):
         self._rules.apply(site, layouts)
         self.callers = Callers(site.callers, layouts, self.kind_of)
         self._gatekeeper.use_points(writables)
+        self._gatekeeper.gate.partner_writes.use_timeouts(lambda: write_timeouts_ns(site))
 
     def kind_of(self, point: Point) -> PointKind:
         """Return the meaning of a point's commands."""

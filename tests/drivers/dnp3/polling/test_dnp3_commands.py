@@ -254,3 +254,17 @@ def test_connection_loss_ends_command_with_unknown_outcome() -> None:
         assert (result.outcome, "connection lost" in result.reason) == (Outcome.UNKNOWN, True)
 
     run_driver(SITE, script, far=lambda: RemoteEnd(Outstation()))
+
+
+@pytest.mark.parametrize("tag", ["lamp", "horn"])
+def test_the_link_layer_does_not_repeat_a_control_that_was_given_up(tag: str) -> None:
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(1)
+        rig.far.is_unresponsive = True
+        assert (await rig.command(tag, True, within_s=1.5)).outcome is Outcome.UNKNOWN
+        rig.far.is_unresponsive = False
+        await asyncio.sleep(10)
+        assert rig.station.names() == []
+        assert (await rig.command("lamp", False)).outcome is Outcome.SENT
+
+    run_driver(SITE.replace("driver: dnp3,", "driver: dnp3, confirmed_data: true,"), script)

@@ -475,3 +475,15 @@ def test_corrupted_authentication_messages_execute_nothing() -> None:
         link.master.to_send(link.now_ns)
         assert describe_fragment(bytes(octets))
     assert not link.done
+
+
+@pytest.mark.parametrize("is_given_up", [False, True])
+def test_a_late_challenge_to_a_control_that_was_given_up_gets_no_reply(is_given_up: bool) -> None:
+    link, token = pair(), object()
+    link.master.submit(requests.direct_operate(LATCH), token=token)
+    (request,) = link.master.to_send(link.now_ns)
+    link.handle_events(link.outstation.receive(request, link.now_ns))
+    if is_given_up:
+        link.master.give_up(token)
+    link.exchange()
+    assert link.done == ([] if is_given_up else [Function.DIRECT_OPERATE])
