@@ -79,6 +79,7 @@ class Collector:
         self._errors: dict[ErrorEntry, tuple[str, list[str]]] = {}  # error → (note, affected devices)
         self._warnings: dict[ErrorEntry, str] = {}
         self.left_out: list[str] = []
+        self.skipped: dict[tuple[str, str], str] = {}  # see `Site.skipped`
         self.missing: list[str] = []  # the maps and drivers that are used but not installed, as "map NAME"
         self.unreadable_files: dict[str, UnreadableFile] = {}  # by the line that `errors` returns
         self.is_readable = True  # False if a file is missing or cannot be parsed, so its content is unknown
@@ -160,8 +161,13 @@ class Collector:
             start.startswith(prefix) or (star and prefix.startswith(start)) for prefix in self.device_prefixes
         )
 
-    def leave_out(self, warning: ErrorEntry) -> None:
-        """Warn that a correctly configured part cannot run on this gateway. The rest runs without it."""
+    def leave_out(self, warning: ErrorEntry, *, entry: tuple[str, str] | None = None) -> None:
+        """Warn that a correctly configured part cannot run on this gateway. The rest runs without it.
+
+        `entry` is the section and the name of the part, if it is a link, a device or an uplink.
+        """
+        if entry is not None:
+            self.skipped[entry] = f"found {warning[1]}, expected {warning[2]}"
         self.warn(warning)
         self.left_out.append(str(PositionedError(*warning, "")))
 

@@ -301,6 +301,7 @@ def _assemble(
         sections=frozenset(map(str, root.items)).difference(unusable),
         left_out_sections=frozenset(unusable),
         left_out=tuple(collector.left_out[already_left_out:]),
+        skipped=collector.skipped,
         sources=sources,
         texts=DeviceTexts() if links.left_out else known_devices.texts(),
         locate=locator,

@@ -280,6 +280,8 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
     left_out_sections: frozenset[str] = frozenset()  # present, but their feature cannot be used
     # one message for each part that is skipped because its feature is unusable
     left_out: tuple[str, ...] = ()
+    # why a link, device or uplink of the files is absent, such as for a missing extra; by section and name
+    skipped: Mapping[tuple[str, str], str] = {}
     sources: Sources
     texts: DeviceTexts  # source text of the devices, to detect changes on reload
     locate: Callable[[Iterable[Problem]], list[str]]

@@ -102,6 +102,11 @@ class TableView:
         self._printed_events: list[str] = []  # events most recently printed as plain lines
         self._printed: dict[str, int] = {}  # change counter of each point when it was last printed
 
+    @property
+    def status(self) -> Status | None:
+        """The last status that was received."""
+        return self._status
+
     def update(self, *, points: Points, status: Status, now_ns: int) -> None:
         """Store the points and status that were just received from the gateway."""
         self._points = [point for point in points.points if not point.name.startswith(INTERNAL_PREFIX)]

@@ -136,6 +136,9 @@ async def run_order(order: Order) -> Reply:
     """Load the proposed configuration, which blocks, and test the connection at the order's path."""
     try:
         with proposed_site(order.proposal) as site:
+            for entry, reason in site.skipped.items():
+                if entry == order.path:
+                    return Reply(result=summarise([Step("Installation", False, reason)]))
             connection = find_connection(site, order.path)
             return Reply() if connection is None else await _Run(order, site, connection).reply()
     except ConfigErrors as error:

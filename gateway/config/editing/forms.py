@@ -51,6 +51,7 @@ class Forms(msgspec.Struct, frozen=True, kw_only=True):
     errors: tuple[str, ...]  # the plug-ins that have no form, each with the reason
     time_zones: tuple[str, ...] = ()
     starter_name: str = STARTER_NAME  # forms ask for a name while the gateway has this one
+    needs: dict[str, str] = {}  # by driver: what must be installed before its links run
 
 
 def describe_forms(kinds: Kinds) -> Forms:
@@ -91,8 +92,18 @@ class _Builder:
             groups=shapes.groups,
             collections=tuple(collection for collection in collections() if collection.path[0] in sections),
             errors=tuple(dict.fromkeys(self._errors)),
+            needs=dict(need for driver in drivers for need in self._needs(driver)),
             time_zones=tuple(sorted(available_timezones() - {"localtime", "Factory"})),
         )
+
+    def _needs(self, driver: str) -> Iterator[tuple[str, str]]:
+        """Yield the driver and what it needs, if a link with the default settings would be skipped."""
+        try:
+            missing = self._kinds.drivers[driver].link.model_construct().lacks()
+        except Exception:  # noqa: BLE001 - it depends on a required key, or `errors` names the broken driver
+            return
+        if missing is not None:
+            yield driver, missing[1]
 
     def _uplink_rank(self, variant: Variant) -> tuple[bool, bool]:
         """Return the sort key of a kind. The form starts with the first; those without settings come last."""

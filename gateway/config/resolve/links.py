@@ -65,7 +65,7 @@ class Links:
             self._errors.add((position, f"{format_value(name)} as the name of a link", expected_name(name)))
             return
         self._drivers[str(name)] = ""
-        if self._is_unusable(node):
+        if self._is_unusable(str(name), node):
             self._unusable.add(str(name))
             return
         kinds = self._kinds
@@ -91,9 +91,10 @@ class Links:
                 (key_position, "attributes on a server link", "attributes only on links that have devices")
             )
         if (missing := model.lacks()) is not None:
-            model_errors, expected = missing
+            problem, expected = missing
             expected += "; this link and its devices are skipped"
-            self._errors.leave_out((locate(node, ("driver",), position), model_errors, expected))
+            warning = (locate(node, ("driver",), position), problem, expected)
+            self._errors.leave_out(warning, entry=("links", str(name)))
             self._unusable.add(str(name))
             return
         model = resolve_file_paths(model, node, position, self._errors)
@@ -111,16 +112,15 @@ class Links:
             name=name, driver=driver, model=model, path=(section, name), gateway=self._gateway, pair=pair
         )
 
-    def _is_unusable(self, node: Node) -> bool:
+    def _is_unusable(self, link: str, node: Node) -> bool:
         """Return whether the link's driver exists but is unusable, and warn if so. Other links still run."""
         kind = node.items.get("driver") if isinstance(node, Mapping) else None
         name = None if kind is None else to_python(kind)
         if kind is None or not isinstance(name, str) or name not in self._kinds.unusable:
             return False
         problem = f"driver '{name}', which cannot be used: {self._kinds.unusable[name]}"
-        self._errors.leave_out(
-            (kind.place, problem, "a driver that loads: this link and its devices are skipped")
-        )
+        expected = "a driver that loads: this link and its devices are skipped"
+        self._errors.leave_out((kind.place, problem, expected), entry=("links", link))
         return True
 
     def _model_of(self, driver: str, node: Node) -> type[Model]:
@@ -176,6 +176,7 @@ class Links:
             )
             return DeviceLink("", self._kinds.implicit_driver, is_sound=False)
         if link in self._unusable:
+            self._errors.skipped["devices", device] = self._errors.skipped["links", link]
             self.left_out.add(device)
         driver = self._drivers[link]
         spec = self.specs.get(link)
@@ -192,7 +193,8 @@ class Links:
         link = DeviceLink(device, driver, is_sound=False)
         if driver in self._kinds.unusable:
             problem = f"host, which needs driver '{driver}': {self._kinds.unusable[driver]}"
-            self._errors.leave_out((host.place, problem, "a driver that loads: this device is skipped"))
+            expected = "a driver that loads: this device is skipped"
+            self._errors.leave_out((host.place, problem, expected), entry=("devices", device))
             self.left_out.add(device)
             return link
         if device in self._drivers:
@@ -270,7 +272,7 @@ def uplinks(section: Node | None, kinds: Kinds, errors: Collector) -> tuple[dict
             errors.add((position, f"{format_value(name)} as the name of an uplink", expected_name(name)))
             continue
         names.append(str(name))
-        if _is_unusable(node, kinds, errors):
+        if _is_unusable(str(name), node, kinds, errors):
             continue
         kind = kind_of(node, position, "kind", known=kinds.uplinks, errors=errors)
         if kind is None:
@@ -285,14 +287,15 @@ def uplinks(section: Node | None, kinds: Kinds, errors: Collector) -> tuple[dict
     return specs, names
 
 
-def _is_unusable(node: Node, kinds: Kinds, errors: Collector) -> bool:
+def _is_unusable(uplink: str, node: Node, kinds: Kinds, errors: Collector) -> bool:
     """Return whether the uplink's kind exists but is unusable, and warn if so. Other uplinks still run."""
     kind = node.items.get("kind") if isinstance(node, Mapping) else None
     name = None if kind is None else to_python(kind)
     if kind is None or not isinstance(name, str) or name not in kinds.unusable_uplinks:
         return False
     problem = f"kind '{name}', which cannot be used: {kinds.unusable_uplinks[name]}"
-    errors.leave_out((kind.place, problem, "a kind that loads: this uplink and its rules are skipped"))
+    expected = "a kind that loads: this uplink and its rules are skipped"
+    errors.leave_out((kind.place, problem, expected), entry=("uplinks", uplink))
     return True
 
 

@@ -10,7 +10,7 @@ const ID = "device-catalogue";
 const simplify = (text) => text.toLowerCase().replace(/[^\p{L}\p{N}]/gu, ""); // "sdm 630" finds "SDM-630"
 const keywordsOf = ({ about, aliases }) => [about, ...aliases].join(" ");
 
-/** Returns { sections, errors }. A section is [heading, items], and an item is { id, title, about, keywords, preset, plan }. */
+/** Returns { sections, errors }. A section is [heading, items], and an item is { id, title, about, keywords, preset, plan, needs }. */
 async function loadCatalogue() {
   const [forms, { discoveries, maps, errors }, templates, links] = await Promise.all([
     loadForms(), api("GET", "device-types"), readChildren(["templates"]), readChildren(["links"])]);
@@ -32,6 +32,7 @@ async function loadCatalogue() {
       { id: `use:${name}`, title, keywords: keywordsOf(map), about: `${protocols.get(driver)} · ${name}`, preset: { driver, use: name } })).sort((a, b) => a.title.localeCompare(b.title))],
     ["Any other device, by protocol", [...protocols, ["calculated", "Calculated tags"]].map(([driver, title]) => ({ id: driver, title, preset: { driver } }))],
   ];
+  for (const item of itemsOf(sections)) item.needs = forms.needs[item.preset.driver];
   return { sections, errors };
 }
 
@@ -55,7 +56,8 @@ function catalogueNodes({ sections, errors }, choose) {
   const caution = element("p", { className: "hint caution" }, "The built-in maps were not tried with hardware. Check the first values.");
   const search = element("input", { type: "search", placeholder: "Maker, model or protocol", "aria-label": "Find a type of device", maxLength: 200 });
   const itemNode = (item) => element("li", {}, element("button", { type: "button", "data-choice": item.id, onclick: () => choose(item) },
-    item.title, item.about ? element("small", {}, item.about) : null));
+    item.title, item.about ? element("small", {}, item.about) : null,
+    item.needs ? element("small", { title: item.needs }, `needs ${item.needs.split(":")[0]}`) : null));
   const sectionNodes = ([heading, items]) => (items.length ? [element("h3", {}, items.length > 2 ? `${heading} (${items.length})` : heading), element("ul", {}, items.map(itemNode))] : []);
   let matches = [];
   function show() {

@@ -19,7 +19,8 @@ def demo(which: str | None, duration: str | None, broker: str | None) -> None:
     """Run a simulated plant, a broker and the gateway between them, and show a live table.
 
     `gateway demo` has a boiler, a tank and a meter. `gateway demo plant` has a device of every protocol, and
-    checks every value and document: the exit code is 1 if one is wrong or missing.
+    checks every value and document: the exit code is 1 if one is wrong or missing. Press u to cut its uplink.
+    Both run a temporary copy of their configuration, which you can edit in the console.
     """
     from gateway.features.demo.broker import BrokerKind
 
@@ -38,15 +39,22 @@ def demo(which: str | None, duration: str | None, broker: str | None) -> None:
 @click.option(
     "--for", "seconds", metavar="DURATION", help="Stop this long after the first write, such as 30s."
 )
+@click.option(
+    "--algorithm",
+    type=click.Choice(["raft", "paxos", "zab", "pbft"]),
+    help="Consensus algorithm. Default: raft. With pbft, there are four gateways.",
+)
 @click.option("--doubting", is_flag=True, help="Four gateways that do not trust each other (pbft).")
-def cluster_demo_command(seconds: str | None, *, doubting: bool) -> None:
+def cluster_demo_command(seconds: str | None, algorithm: str | None, *, doubting: bool) -> None:
     """Run a local cluster and kill its leader.
 
     Three gateways share a store on this machine, and a live view shows how they recover.
     """
-    from gateway.features.demo.cluster import DOUBTING, TRUSTING, cluster_demo
+    from gateway.features.demo.cluster import SCENARIOS, cluster_demo
 
-    cast = DOUBTING if doubting else TRUSTING
+    if doubting and algorithm not in {None, "pbft"}:
+        raise click.UsageError(f"found --doubting with --algorithm {algorithm}, expected it only with pbft")
+    cast = SCENARIOS["pbft" if doubting else algorithm or "raft"]
     raise SystemExit(
         cluster_demo(None if seconds is None else parse_duration_ns(seconds, "--for") / 1e9, cast=cast)
     )

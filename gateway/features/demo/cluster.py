@@ -66,6 +66,7 @@ class Scenario(msgspec.Struct, frozen=True):
     config: str  # directory name under `configs`
     title: str
     promise: str
+    algorithm: str = ""  # added to the configuration, if that does not select it
 
 
 TRUSTING: Final = Scenario(
@@ -78,6 +79,12 @@ DOUBTING: Final = Scenario(
     "Four gateways share a replicated store and do not trust each other",
     "A write is acknowledged only when three of them agree and have it on disk: one may be faulty.",
 )
+SCENARIOS: Final = {
+    "raft": TRUSTING,
+    "paxos": msgspec.structs.replace(TRUSTING, algorithm="paxos"),
+    "zab": msgspec.structs.replace(TRUSTING, algorithm="zab"),
+    "pbft": DOUBTING,
+}
 
 
 def cluster_demo(
@@ -124,7 +131,7 @@ class _Demo:
         self._glyphs: Final = glyphs_for(console)
         self._members: dict[int, Member] = {}
         self._addresses: dict[int, MemberAddress] = {}
-        self._name = ""
+        self._name = self._algorithm = ""
         self._started_s = time.monotonic()
         self._events: deque[Text] = deque(maxlen=EVENTS_MAX)
         self._written: dict[bytes, int] = {}  # the last acknowledged number of each key
@@ -151,6 +158,10 @@ class _Demo:
             ]
             (config / "members.public").write_text("\n".join(lines))
         for member_dir in folders:
+            if self._cast.algorithm:
+                file = member_dir / "gateway.yaml"
+                chosen = f"\ncluster:\n  algorithm: {self._cast.algorithm}\n"
+                file.write_text(file.read_text("utf-8").replace("\ncluster:\n", chosen), "utf-8")
             section = load(member_dir, kinds()).section(ClusterSection)
             assert section is not None  # the demo's configuration always has this section
             member = Member(member_dir.name, member_dir, self._folder / member_dir.name)
@@ -159,7 +170,7 @@ class _Demo:
             self._addresses = {
                 number: MemberAddress(at.host, at.port) for number, at in section.members.items()
             }
-            self._name = section.name
+            self._name, self._algorithm = section.name, section.algorithm
             initialise_member(member_dir, member.state, is_joining=False)
         for member in self._members.values():
             self._launch(member)
@@ -303,7 +314,7 @@ class _Demo:
         for number, member in self._members.items():
             table.add_row(*self._row(number, member, leader))
         return Group(
-            Text(f" {self._cast.title}", style="bold"),
+            Text(f" {self._cast.title} ({self._algorithm})", style="bold"),
             Text(f" {self._cast.promise}", style="dim"),
             Text(),
             table,
@@ -349,6 +360,7 @@ class _Demo:
         """Return the summary that is printed at the end."""
         return (
             f"demo ended after {duration(time.monotonic() - self._started_s)}\n"
+            f"  algorithm  {self._algorithm}\n"
             f"  writes     {self._count:,} acknowledged, read back {self._checks} times\n"
             f"  leaders    {self._kills} killed; the longest pause between two writes was "
             f"{self._longest_s:.1f} s"

@@ -1,4 +1,4 @@
-"""Chooses the demo's ports: those in `configs/demo`, or free ones in a copy of that configuration."""
+"""Chooses the demo's ports: those in `configs/demo`, or free ones."""
 
 from __future__ import annotations
 
@@ -53,13 +53,13 @@ def demo_config(name: str = "demo") -> Path:
 
 
 def prepare_config(config: Path, *, copy_to: Path) -> DemoSetup:
-    """Use `config` if its ports are free, otherwise a copy in `copy_to` with free ports and a notice."""
+    """Copy `config` to `copy_to`. If one of its ports is in use, the copy gets free ports and a notice."""
+    _copy_writable(config, copy_to)
     defaults = DemoPorts()
     busy = [port for port in msgspec.structs.astuple(defaults) if not _is_free(port)]
     if not busy:
-        return DemoSetup(config, defaults)
+        return DemoSetup(copy_to, defaults)
     chosen = DemoPorts(**{name: free_port() for name in defaults.__struct_fields__})
-    shutil.copytree(config, copy_to)
     _rewrite(copy_to, defaults, chosen)
     numbers = ", ".join(map(str, busy))
     remark = f"port {numbers} is in use: running from a copy with other ports, in {copy_to}"
@@ -77,11 +77,22 @@ def copy_with_free_ports(config: Path, *, copy_to: Path) -> None:
 
 
 def _copy(config: Path, copy_to: Path, choose: Callable[[int], int]) -> None:
-    shutil.copytree(config, copy_to)
+    _copy_writable(config, copy_to)
     chosen = functools.cache(choose)
     for path in sorted(copy_to.rglob("*.yaml")):
         text = _ADDRESS.sub(lambda found: f"{HOST}:{chosen(int(found[1]))}", path.read_text(encoding="utf-8"))
         path.write_text(text, encoding="utf-8")
+
+
+def _copy_writable(config: Path, copy_to: Path) -> None:
+    """Copy a directory without its permissions, because an installation can be read-only."""
+    paths = list(config.iterdir())
+    copy_to.mkdir(parents=True)
+    for path in paths:
+        if path.is_dir():
+            _copy_writable(path, copy_to / path.name)
+        else:
+            shutil.copyfile(path, copy_to / path.name)
 
 
 def _rewrite(directory: Path, defaults: DemoPorts, chosen: DemoPorts) -> None:

@@ -23,6 +23,7 @@ from gateway.core.errors import GatewayError, LinkError
 from gateway.core.formatting import duration
 from gateway.core.role import Role
 from gateway.features.demo import broker as brokers
+from gateway.features.demo.changes import UserChanges
 from gateway.features.demo.child import Child
 from gateway.features.demo.message_stats import ROOT, MessageStats
 from gateway.features.demo.mqtt_client import MqttClient
@@ -39,6 +40,7 @@ POLL_S: Final = 0.25
 WRITE_AFTER_S: Final = 3.0  # measured from the first received value
 WRITE_EVERY_S: Final = 60.0
 CONSOLE: Final = tuple(python_command("-m", "gateway.cli.main", "console"))
+CHANGED: Final = "you changed the configuration or overrode a tag; later differences are no failure"
 FOLLOW_S: Final = 10.0  # time for the water temperature to follow; not checked if the run ends sooner
 
 
@@ -56,7 +58,8 @@ def demo(
     installed broker. `gateway` returns the command that runs a configuration directory.
 
     Return 0, or 1 if no value reached the broker, a set-point was not read back, or a process failed. A
-    failure is printed with the end of that process's log.
+    failure is printed with the end of that process's log. Once the user has changed the gateway, only a
+    process can fail.
     """
     console = console or Console()
     directory = Path(tempfile.mkdtemp(prefix="gateway-demo-"))
@@ -111,6 +114,7 @@ class _Demo:
         self._started_ns = time.monotonic_ns()
         self._ends_ns: int | None = None
         self._gateway_exit: int | None = None
+        self._changes: UserChanges | None = None
 
     # Start
 
@@ -133,6 +137,7 @@ class _Demo:
         state = self._directory / "state"
         state.mkdir()
         os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would set it
+        self._changes = UserChanges(setup.config, state)
         visitor = create_guest_token(state)
         install_dashboard(Path(__file__).with_name("dashboard.json"), state)
         self._gateway = self._child("gateway", self._command(setup.config))
@@ -215,7 +220,11 @@ class _Demo:
         after_s += WRITE_EVERY_S * len(self._write_backs)
         is_free = not self._write_backs or self._write_backs[-1].is_over
         has_time = self._ends_ns is None or not self._write_backs or self._ends_ns - now_ns > FOLLOW_S * 2e9
-        return is_free and has_time and now_ns - self._first_value_ns >= after_s * 1e9
+        is_due = is_free and has_time and now_ns - self._first_value_ns >= after_s * 1e9
+        return is_due and not self._is_changed()  # the set-point could now be that of a real device
+
+    def _is_changed(self) -> bool:
+        return self._changes is not None and self._changes.exist()
 
     def _write(self, now_ns: int) -> None:
         assert self._observer is not None
@@ -268,13 +277,13 @@ class _Demo:
     def failure_reason(self) -> str:
         """Return why this run failed, or "" if it succeeded."""
         failed = [write_back for write_back in self._write_backs if write_back.failure]
-        if failed:
+        if failed and not self._is_changed():
             return f"the write-back failed: {failed[0].describe()}\n{self._gateway_log_tail()}"
         if self._gateway_exit not in {0, None}:
             return (
                 f"the gateway exited with code {self._gateway_exit}, expected 0\n{self._gateway_log_tail()}"
             )
-        if self.is_interrupted:
+        if self.is_interrupted or self._is_changed():
             return ""
         if not self._stats.tags:
             return f"no value arrived at the broker\n{self._gateway_log_tail()}"
@@ -303,6 +312,8 @@ class _Demo:
                 for write_back in self._write_backs
             ),
         ]
+        if self._is_changed():
+            rows.append(("changed", CHANGED))
         if stats.unreadable:
             rows.append(("unreadable", f"{stats.unreadable} messages without a value"))
         if self._console.is_terminal and stats.tags:
@@ -320,9 +331,6 @@ class _Demo:
 
 
 def create_guest_token(state: Path) -> str:
-    """Create a token that opens the console without a login.
-
-    Viewers may write the demo plant's set-points.
-    """
+    """Create a token that opens the console as an engineer, without a login."""
     tokens = Tokens(SystemClock(), state)
-    return tokens.add("demo", Role.VIEWER, by="gateway demo", ends_ns=None, opens_pages=True, is_guest=True)
+    return tokens.add("demo", Role.ENGINEER, by="gateway demo", ends_ns=None, opens_pages=True, is_guest=True)

@@ -31,7 +31,7 @@ class Token(msgspec.Struct, kw_only=True, omit_defaults=True):
     digest: str  # SHA-256 of the token; the token itself is not stored
     role: str
     opens_pages: bool = False  # for a wall display: its URL opens the console without a login
-    is_guest: bool = False  # with `opens_pages`: a demo guest with a viewer's rights, not a display
+    is_guest: bool = False  # with `opens_pages`: a demo guest with the rights of its role, not a display
     reads_documents: bool = False
     made_ns: int
     made_by: str

@@ -66,6 +66,8 @@ def prepare(name: str, proposal: Proposal, running: RunningGateway, files: ExitS
     site = running.site
     if proposal.instead or name not in site.devices:
         site = load_proposal(proposal, site, files)
+    if reason := site.skipped.get(("devices", name)):
+        raise ApiError(409, f"{name} cannot be read: {reason}", field="device")
     device = site.devices.get(name)
     if device is None:
         raise ApiError(404, f"unknown device {name}", field="device")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime
 from itertools import product
 from typing import Any, Final
@@ -45,9 +45,14 @@ class Counts(msgspec.Struct):
 
 
 class Checker:
-    """Compares the messages from the broker with what the simulators report to it as their `Witness`."""
+    """Compares the messages from the broker with what the simulators report to it as their `Witness`.
 
-    def __init__(self, site: Site, clock: Clock, *, step_ns: int) -> None:
+    While `is_changed` returns true, the gateway may differ from `site`, so nothing is wrong or missing.
+    """
+
+    def __init__(
+        self, site: Site, clock: Clock, *, step_ns: int, is_changed: Callable[[], bool] = lambda: False
+    ) -> None:
         self.values: Final = Counts()
         self.bridged: Final = Counts()
         self.alarms: Final = Counts()
@@ -55,6 +60,7 @@ class Checker:
         self.errors: Final[list[str]] = []
         self.calculations: Final = Calculations(site)
         self._clock: Final = clock
+        self._is_changed: Final = is_changed
         self._readings: Final = {
             tag.point.name: Readings(age_ms=MAX_DELAY_MS + step_ns // 10**6)
             for device in site.devices.values()
@@ -128,7 +134,7 @@ class Checker:
                 self._check_value(topic.split("/", 2)[2], fields)
             else:
                 self.values.repeated += 1
-        except (ValueError, LookupError, TypeError, msgspec.DecodeError):
+        except (ValueError, AttributeError, LookupError, TypeError, msgspec.DecodeError):
             self._count(
                 self.values, False, f"{topic}: found {payload[:80]!r}, expected a message of the plant"
             )
@@ -267,13 +273,16 @@ class Checker:
     def _count(self, counts: Counts, is_right: bool, message: str) -> None:  # noqa: FBT001
         if is_right:
             counts.right += 1
+        elif self._is_changed():
+            counts.unchecked += 1
         else:
             counts.wrong += 1
             self._record_error(message)
 
     def _count_missing(self, counts: Counts, number: int, message: str) -> None:
-        counts.missing += number
-        self._record_error(message)
+        if not self._is_changed():
+            counts.missing += number
+            self._record_error(message)
 
     def _record_error(self, message: str) -> None:
         if len(self.errors) < ERRORS_MAX:

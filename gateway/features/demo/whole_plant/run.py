@@ -26,13 +26,16 @@ from gateway.core.clock import TrustedClock
 from gateway.core.errors import GatewayError, LinkError, first_exception
 from gateway.core.formatting import count, duration
 from gateway.features.demo import broker as brokers
+from gateway.features.demo.changes import UserChanges
 from gateway.features.demo.child import Child, ChildFailedError
+from gateway.features.demo.keys import on_keys
 from gateway.features.demo.mqtt_client import MqttClient
-from gateway.features.demo.ports import HOST, copy_with_free_ports, demo_config
-from gateway.features.demo.run import CONSOLE, create_guest_token, gateway_command
+from gateway.features.demo.ports import HOST, copy_with_free_ports, demo_config, free_port
+from gateway.features.demo.run import CHANGED, CONSOLE, create_guest_token, gateway_command
 from gateway.features.demo.sample_dashboard import install_dashboard
 from gateway.features.demo.whole_plant.checker import TOPICS, Checker, Counts
 from gateway.features.demo.whole_plant.simulators import require_extras, simulators_of
+from gateway.features.demo.whole_plant.uplink_line import UplinkLine
 from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.console import Console
@@ -45,6 +48,7 @@ MESSAGE_EVERY_NS: Final = 5 * 10**9
 IMAGE_EVERY_NS: Final = 15 * 10**9
 TIMEOUT_S: Final = 120.0  # for a process to start, or the last values to arrive; allows for a small machine
 POLL_S: Final = 0.5
+CUT_KEY: Final = "u"
 
 
 def run_whole_plant(
@@ -57,6 +61,7 @@ def run_whole_plant(
     """Run until Ctrl-C or SIGTERM, or for `for_s` seconds. Show a live table, then a summary.
 
     Return 1, and keep the logs, if anything is wrong or missing or a process failed; otherwise return 0.
+    Once the user has changed the gateway, differences from the simulators are no failure.
     Raises `GatewayError` if a required extra or a broker is not installed.
     """
     require_extras()
@@ -86,14 +91,18 @@ class _Plant:
 
     def __init__(self, site: Site, directory: Path, console: Console) -> None:
         self._clock: Final = TrustedClock(SystemClock())  # trusted, as in the plant's gateway configuration
-        self.checker: Final = Checker(site, self._clock, step_ns=STEP_NS)
+        self._changes: Final = UserChanges(site.directory, directory / "state")
+        self.checker: Final = Checker(site, self._clock, step_ns=STEP_NS, is_changed=self._changes.exist)
         self._site: Final = site
         self._directory: Final = directory
         self._console: Final = console
         self._children: Final[dict[str, Child]] = {}
         self._client: Final = GatewayClient(f"http://{site.http}", timeout_s=10.0)
         [uplink] = site.uplinks.values()
-        self._broker_port: Final = int(dict(uplink.model)["url"].address.port)
+        self._broker_port: Final = free_port()
+        self._line: Final = UplinkLine(
+            port=int(dict(uplink.model)["url"].address.port), broker_port=self._broker_port
+        )
         self._subscriber: Final = MqttClient(host=HOST, port=self._broker_port, client_id="checker")
         self._view: Final = TableView(glyphs=glyphs_for(console))
         self._started_s = time.monotonic()
@@ -122,14 +131,15 @@ class _Plant:
         self._start_broker(broker)
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(simulate(simulated)) for simulate in simulators.values()]
-            tasks.append(group.create_task(self._subscribe()))
+            tasks += [group.create_task(self._subscribe()), group.create_task(self._line.run())]
             self._print(f"simulated  {', '.join(simulators)}")
             try:
                 await self._start_gateway()
-                with open_screen(self._console) as screen:
-                    await self._watch(screen, for_s)
+                with on_keys(self._on_key) as has_keyboard, open_screen(self._console) as screen:
+                    await self._watch(screen, for_s, has_keyboard=has_keyboard)
                 await self._wait_for_outstanding()
             finally:
+                self._restore_line()
                 await asyncio.to_thread(self._children["gateway"].stop)  # while its devices are still running
             for task in tasks:
                 task.cancel()
@@ -181,7 +191,25 @@ class _Plant:
                 self.checker.on_message(message.topic, message.payload)
             await asyncio.sleep(0.05)  # batch messages into fewer reads
 
-    async def _watch(self, screen: Screen, for_s: float | None) -> None:
+    def _on_key(self, key: str) -> None:
+        if key.lower() == CUT_KEY:
+            self._line.toggle()
+
+    def _restore_line(self) -> None:
+        if self._line.is_cut:
+            self._line.toggle()
+
+    def _show_line(self) -> None:
+        """Show the backlog in the last line, because a small terminal has no room for the uplink's own."""
+        status = self._view.status
+        backlog = count(sum(uplink.backlog for uplink in status.uplinks) if status else 0)
+        if self._line.is_cut:
+            text = f"the uplink is cut, backlog {backlog}: press {CUT_KEY} to restore it"
+        else:
+            text = f"backlog {backlog}: press {CUT_KEY} to cut the uplink, Ctrl-C to stop"
+        self._view.add_event(text, style="bold yellow" if self._line.is_cut else "bold", key="line")
+
+    async def _watch(self, screen: Screen, for_s: float | None, *, has_keyboard: bool) -> None:
         self._started_s = time.monotonic()
         while for_s is None or self._ran_s < for_s:
             for child in self._children.values():
@@ -190,12 +218,17 @@ class _Plant:
             checker = self.checker
             text = f"values: {_format_counts(checker.values)}; documents: {_format_counts(checker.items)}"
             self._view.add_event(text, style="bold red" if checker.errors else "green", key="checked")
+            if has_keyboard:
+                self._show_line()
             screen.show(self._view)
             await asyncio.sleep(POLL_S)
             self._ran_s = time.monotonic() - self._started_s
 
     async def _wait_for_outstanding(self) -> None:
         """Wait until everything that the gateway and the simulators have produced so far has arrived."""
+        if self._changes.exist():
+            return
+        self._restore_line()
         status = await asyncio.to_thread(self._client.status)
         self.checker.close_at({status.epoch: status.seq})
         with contextlib.suppress(TimeoutError):
@@ -228,6 +261,8 @@ class _Plant:
         self._print(f"  bridged    {checker.bridged.right} right, {checker.bridged.wrong} wrong")
         self._print(f"  alarms     {checker.alarms.right} right, {checker.alarms.wrong} wrong")
         self._print(f"  documents  {_format_counts(checker.items)} (results and images, at each destination)")
+        if self._changes.exist():
+            self._print(f"  changed    {CHANGED}")
         for failure in failures:
             self._print(f"  failed     {failure}", style="red")
         if failures:
