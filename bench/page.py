@@ -100,9 +100,10 @@ def _render_site_summary(results: Results) -> str:
     for size in ("300", "10k"):
         read = partial(_read, results, f"default site {size}")
         low, high = (read(f"Telegraf cpu_us_per_message x {end}") for end in ("min", "max"))
-        cpu = f"{read('cpu_percent'):.1f} % of a core, {low:.2f} to {high:.2f} {TIMES} Telegraf's per message"
+        share = f"{100 * low:.0f} to {100 * high:.0f} %"
+        cpu = f"{read('cpu_percent'):.1f} % of a core; per message, {share} of what Telegraf needs"
         body.append([LOADS[size].title, cpu, f"{read('rss_mb'):.0f} MB", f"{read('p99 ms'):.0f} ms"])
-    return _table(["each second", "CPU", "memory", "a scan's burst through the broker (p99)"], body)
+    return _table(["each second", "CPU", "memory", "99 % of values reach a subscriber within"], body)
 
 
 def _render_other_blocks(results: Results) -> dict[str, str]:

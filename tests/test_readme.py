@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from drivers.kinds import SHIPPED_DRIVERS
 from gateway.cli.main import cli
 from gateway.config.load import check
 from gateway.core.batch import Batch
@@ -15,9 +16,9 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.estimates.costs import link_costs
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.rules import RuleCompiler, stream_name
+from tests.support.readme import README, demo_commands
 
 ROOT = Path(__file__).parent.parent
-README = (ROOT / "README.md").read_text()
 
 
 with_example = pytest.mark.parametrize("name", ["README.md", "docs/start/tutorials/first-device.md"])
@@ -66,3 +67,16 @@ def test_referenced_commands_exist() -> None:
     assert named <= set(cli.commands)
     for script in re.findall(r"\bscript/\w+", README):
         assert (ROOT / script).exists(), script
+
+
+def test_each_demo_of_the_table_has_a_test_that_runs_it() -> None:
+    """They are in test_demo_cluster.py and test_pair_operation.py. test_first_minutes.py runs the others."""
+    assert demo_commands() == ["gateway cluster demo --algorithm raft", "gateway redundancy demo"]
+
+
+def test_table_links_to_the_page_of_every_protocol() -> None:
+    assert [name for name in SHIPPED_DRIVERS if f"(drivers/{name}/README.md)" not in README] == ["memory"]
+
+
+def test_readme_is_short() -> None:
+    assert len(README.splitlines()) < 130

@@ -114,7 +114,7 @@ def test_default_site_alone_keeps_the_other_tables(results, tmp_path, readme):
     assert "% of a core | 3 | 2 | {} | 10 | {} |".format(*ratios) in site
     assert "µs | 300 | 200 | {} | 1,000 | {} |".format(*ratios) in site
     assert others == page.PAGE.read_text().split("## Throughput")[1]
-    assert f"0.20 to 0.60 {page.TIMES} Telegraf's per message | 2 MB | 7 ms |" in readme.read_text()
+    assert "20 to 60 % of what Telegraf needs | 2 MB | 7 ms |" in readme.read_text()
 
 
 def test_tables_are_written_from_saved_results_and_the_prose_stays(results, tmp_path, readme):

@@ -1,4 +1,4 @@
-"""`script/run` prints a URL that opens the demo plant without a login."""
+"""`gateway demo` prints a URL that opens the demo plant without a login."""
 
 from __future__ import annotations
 
@@ -51,6 +51,12 @@ def test_demo_url_opens_plant_and_allows_writing_set_point(chromium: Any, tmp_pa
         assert page.is_enabled("#write button.main")
         # uses the API because the dialog objects if the demo writes in the meantime
         assert page.evaluate(SET, 66) == "verified"
+        assert page.locator("#no-history").count() == 0
+        page.goto(address.replace("display#", "display?page=alarms#"))
+        page.locator(".alarm", has_text="due for a service").get_by_role("button", name="Acknowledge").click()
+        page.wait_for_selector("text=active, acknowledged")
+        page.click("a:text-is('Devices')")
+        page.wait_for_selector("text=Add device")
         context.close()
     finally:
         demo.terminate()

@@ -1,4 +1,4 @@
-"""Detects that the user has changed a running demo, whose output then no longer has to match the simulators."""
+"""Detects that the user has changed a running demo, which then need not agree with its simulators."""
 
 from __future__ import annotations
 

@@ -177,9 +177,7 @@ def test_next_value_differs_from_the_current_one() -> None:
     assert [next_value(current) for current in (65.0, 75.0, 30, 90, None)] == [75.0, 65.0, 75.0, 65.0, 65.0]
 
 
-def test_copy_keeps_the_ports_if_they_are_free(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_copy_keeps_the_ports_if_they_are_free(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ports, "_is_free", lambda _port: True)
     setup = prepare_config(demo_config(), copy_to=tmp_path / "copy")
     assert (setup.config, setup.ports, setup.remark) == (tmp_path / "copy", DemoPorts(), "")

@@ -35,12 +35,15 @@ def run_for(seconds: float) -> tuple[int, str]:
     return code, console.file.getvalue()  # type: ignore[attr-defined]  # a StringIO
 
 
-def test_writes_survive_the_kill_of_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
+def test_writes_survive_the_kill_of_the_leader(algorithm: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(running, "KILL_AFTER_S", 2.0)
     monkeypatch.setattr(running, "DOWN_S", 2.0)
     monkeypatch.setattr(running, "START_S", scaled_timeout(30))
-    code, text = run_for(SECONDS)
-    assert code == 0, text
+    result = CliRunner().invoke(cli, ["cluster", "demo", "--algorithm", algorithm, "--for", f"{SECONDS}s"])
+    text = result.output
+    assert result.exit_code == 0, text
+    assert f"algorithm  {algorithm}\n" in text
     assert "killed with kill -9" in text
     assert "is the new leader; writes resumed" in text
     assert text.count("read back: all") >= 2, "after the kill, and at the end"
@@ -78,6 +81,12 @@ def test_demo_succeeds_if_the_machine_stalls_past_the_end_time(
     assert stood_still
     assert code == 0, text
     assert "is the new leader; writes resumed" in text
+
+
+def test_doubting_needs_pbft():
+    result = CliRunner().invoke(cli, ["cluster", "demo", "--doubting", "--algorithm", "zab"])
+    assert result.exit_code == 2, result.exception
+    assert "only with pbft" in result.stderr
 
 
 def test_duration_without_a_unit_is_a_usage_error():

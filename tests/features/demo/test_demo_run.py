@@ -86,6 +86,19 @@ def test_failure_is_reported_with_the_last_log_lines(mode: str, words: str, tmp_
     assert (tmp_path / "gateway-demo-test" / "gateway.log").exists()
 
 
+def test_after_an_edit_the_demo_writes_nothing_and_does_not_fail() -> None:
+    def edit_and_run(config: Path) -> list[str]:
+        (config / "added.yaml").touch()
+        return [sys.executable, str(STANDIN), str(config), ""]
+
+    console = Console(file=io.StringIO(), width=120)
+    code = demo(2.5 * slowness(), gateway=edit_and_run, console=console)
+    text = console.file.getvalue()  # type: ignore[attr-defined]  # a StringIO
+    assert code == 0, text
+    assert "you changed the configuration" in text
+    assert "set-point" not in text
+
+
 def test_gateway_that_does_not_start_is_reported() -> None:
     console = Console(file=io.StringIO(), width=120)
     code = demo(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+import os
 import re
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.errors import GatewayError
+from gateway.features.demo.changes import UserChanges
 from gateway.features.demo.ports import copy_with_free_ports, demo_config
 from gateway.features.demo.whole_plant import simulators
 from gateway.features.demo.whole_plant.checker import Checker
@@ -216,8 +218,25 @@ def test_documents_must_reach_each_destination_of_their_routes_unchanged() -> No
     assert checker.items.missing == 1
 
 
+@pytest.mark.parametrize("name", ["config/areas/water.yaml", "config/new.yaml", "state/interventions"])
+def test_nothing_is_wrong_or_missing_after_a_change_by_the_user(name, tmp_path) -> None:
+    copy_with_free_ports(demo_config("plant"), copy_to=tmp_path / "config")
+    os.utime(tmp_path / "config/areas/water.yaml", (0, 0))
+    (tmp_path / "state").mkdir()
+    bench, changes = Bench(), UserChanges(tmp_path / "config", tmp_path / "state")
+    bench.checker = checker = Checker(plant(), bench, step_ns=10**9, is_changed=changes.exist)
+    bench.publish("boiler-1/flow_temp", 1.0)
+    (tmp_path / name).touch()
+    bench.publish("boiler-1/flow_temp", 2.0)
+    bench.publish("added/tag", 3.0)
+    bench.publish("boiler-1/flow_temp", 4.0, q=192)
+    checker.finish()
+    assert (checker.values.wrong, checker.values.unchecked, checker.values.missing) == (1, 3, 0)
+    assert len(checker.errors) == 1
+
+
 def test_run_script_finds_the_installed_extras() -> None:
-    """If this check fails, `script/run plant` calls pip at every start."""
+    """If this check fails, `script/run` calls pip at every start."""
     script = (Path(__file__).parents[3] / "script/run").read_text()
     [check] = re.findall(r"^has_extras='(.+)'$", script, re.MULTILINE)
     result = subprocess.run([sys.executable, "-P", "-c", check], capture_output=True, text=True, check=False)
