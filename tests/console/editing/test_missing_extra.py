@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.console.console_process import start_site
-from tests.console.form_rig import choose_device, fill, run_test, save
+from tests.console.form_rig import FORM, choose_device, fill, run_test
 from tests.system.process import no_tracebacks
 from tests.system.waiting import ROOT
 
@@ -29,12 +29,10 @@ def test_the_list_the_test_and_find_tags_name_the_extra(open_page):
     page.wait_for_selector("[data-choice=opcua]")
     marks = page.locator("#device-catalogue .protocols small").all_inner_texts()
     assert sorted(marks) == ["needs the extra opcua", "needs the extra s7"]
-    page.screenshot(path="/tmp/demo-s0.png")
     choose_device(page, "opcua")
     fill(page, {"name": "press", "link.url": "opc.tcp://127.0.0.1:1"})
     outcome, text = run_test(page)
     assert outcome == "failed"
     assert "install 'edge-gateway[opcua]'" in text
-    save(page)
+    page.click(f"{FORM} button.main")
     page.wait_for_selector("text=press cannot be read: found no package asyncua, expected the extra opcua")
-    page.screenshot(path="/tmp/demo-s1.png")
