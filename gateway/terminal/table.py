@@ -8,6 +8,7 @@ passed in as an argument.
 from __future__ import annotations
 
 import datetime
+import textwrap
 from collections.abc import Iterable, Sequence
 from typing import Final
 
@@ -204,7 +205,7 @@ class TableView:
             return Text(self._error or f"waiting for the first values {self._glyphs.more}", style="dim")
         is_spacious = height >= SPACIOUS_LINES_MIN
         head = self._header(self._status, width)
-        banner = [Text(self.banner[at : at + width]) for at in range(0, len(self.banner), width)]
+        banner = [Text(line) for line in textwrap.wrap(self.banner, width, break_on_hyphens=False)]
         if not self._error:
             banner += _attention_lines(self._status)
         height -= len(banner)

@@ -377,3 +377,9 @@ def test_a_failure_in_the_row_of_a_link_is_not_repeated_as_a_warning(tmp_path, r
     screen = draw(populated_view(status=status), width=400, height=50)
     assert row in screen
     assert warning not in screen
+
+
+def test_an_address_that_fits_on_a_line_is_not_split():
+    view, address = populated_view(), f"http://127.0.0.1:18443/display#{'x-' * 23}x"
+    view.banner = f"open in a browser: {address}"
+    assert address in [line.strip() for line in lines_of(draw(view, width=80, height=24))]
