@@ -97,6 +97,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
         "WAITING_MAX, then further records are only counted"
     ),
     "gateway.features.documents.storage.queue.DocumentQueue._times": "TIMES_MAX, one a minute",
+    "gateway.features.documents.endpoints.RunningSource._unanswered": "_UNANSWERED_MAX, then the oldest goes",
     "gateway.features.documents.repair.image_register.ImageRegister._buffer": (
         "emptied every second, even if the write fails"
     ),

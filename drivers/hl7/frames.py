@@ -55,7 +55,7 @@ def inspect(
                 "found data before MSH, or after a batch segment or the end of an MLLP frame (0x1C), "
                 "expected only whole messages"
             )
-            yield Inspected(b"", _header_or_default(message), fault=ErrorDetail(text, condition="100"))
+            yield Inspected(message, _header_or_default(message), fault=ErrorDetail(text, condition="100"))
             continue
         try:
             with isolated(MessageRejectedError, ValueError):
@@ -64,9 +64,9 @@ def inspect(
                 complete = with_default_character_set(converted, header, character_set)
                 inspected = Inspected(complete, header, read_application_ack(complete))
         except MessageRejectedError as rejection:
-            inspected = Inspected(b"", rejection.header, fault=rejection.fault, outcome=rejection.outcome)
+            inspected = Inspected(message, rejection.header, fault=rejection.fault, outcome=rejection.outcome)
         except ValueError as error:
-            inspected = Inspected(b"", _header_or_default(message), fault=ErrorDetail(str(error)))
+            inspected = Inspected(message, _header_or_default(message), fault=ErrorDetail(str(error)))
         yield inspected
 
 
@@ -88,6 +88,10 @@ class PendingAcks:
         self._frame: Final = frame
         self.last: list[bytes] = []  # the latest acknowledgements, not yet compressed into a block
         self._blocks: Final[list[bytes]] = []
+
+    def select(self, acks: list[bytes]) -> list[bytes]:
+        """Return those of a message's acknowledgements that the transport sends."""
+        return acks
 
     def add(self, acks: list[bytes], fault: ErrorDetail | None = None) -> None:  # noqa: ARG002 - for subclasses
         """Append the acknowledgements for one message. `fault` is the reason if it was rejected."""

@@ -96,6 +96,8 @@ class InboundConnection:
         if self.session.is_broken and self._receiver.is_log_due(self._connection.peer.host, reason):
             facts = {"peer": self._connection.peer.host, "reason": reason}
             _log.warning("an incoming HL7 connection was closed", extra=facts)
+        if self.session.is_broken:
+            self._frames.record_rejection(f"the connection was closed: {reason}")
         self._is_open = False
         self._waiting.clear()
         self._waiting_bytes = 0
@@ -189,6 +191,7 @@ class InboundConnection:
             self._tasks.create_task(self._process_slow_path(message))
             return
         acks = self._receiver.build_accept_acks(header, message)
+        self._frames.record_acks(message, acks)
         if len(acks) > 1:
             self._tasks.create_task(self._send_acks(acks))
             return

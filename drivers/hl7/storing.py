@@ -18,7 +18,7 @@ from gateway.aio.server.read_ahead import ReadAheadBudget
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tasks.pacing import Pacer
 from gateway.aio.tasks.waiting import set_result_unless_done
-from gateway.core.contracts.document_transport import AcknowledgementIntake, DocumentIntake
+from gateway.core.contracts.document_transport import AcknowledgementIntake, DocumentIntake, ReportingIntake
 from gateway.core.errors import StorageError
 
 _log = logging.getLogger("gateway.documents")
@@ -63,6 +63,7 @@ class FrameStore:
         """While storage is full, a message is retried as long as `may_retry` returns True."""
         self._receiver: Final = receiver
         self._intake: Final = intake
+        self._reports: Final = intake if isinstance(intake, ReportingIntake) else None
         self._host: Final = host
         self._may_retry: Final = may_retry
 
@@ -91,13 +92,29 @@ class FrameStore:
                 except ValueError as error:  # counted by the intake
                     fault = ErrorDetail(str(error))
                 if fault is None:
-                    acks.add(receiver.build_accept_acks(header, message))
+                    sent = acks.select(receiver.build_accept_acks(header, message))
+                    self.record_acks(message, sent)
                 else:
                     receiver.refused += rejection is not None
                     receiver.log_rejection(self._host, fault)
-                    acks.add(receiver.build_acks(header, outcome, fault), fault)
+                    sent = acks.select(receiver.build_acks(header, outcome, fault))
+                    reason = f"{fault.place}: {fault.text}" if fault.place else fault.text
+                    self.record_rejection(reason, message, sent)
+                acks.add(sent, fault)
                 await pacer.pause()
         return True
+
+    def record_acks(self, message: bytes, acks: Sequence[bytes]) -> None:
+        """Store the acknowledgements of an accepted message, for its page."""
+        if self._reports is not None:
+            self._reports.record_acknowledgement(message, b"".join(acks))
+
+    def record_rejection(self, reason: str, message: bytes = b"", acks: Sequence[bytes] = ()) -> None:
+        """Store why a message was rejected. `message` is empty if it was not read."""
+        if self._reports is not None:
+            self._reports.record_rejection(
+                message, sender=self._host, reason=reason, acknowledgement=b"".join(acks)
+            )
 
     async def _store_together(self, batch: Sequence[Inspected], pacer: Pacer) -> set[int]:
         """Store the leading short messages with shared commits, and return their positions."""

@@ -45,6 +45,7 @@ _TYPES: Final[Mapping[str, tuple[tuple[str, str, str], str]]] = {
     "search": (_QUERY, "E"),
     "show": (_RECORD, "R"),
     "responses": (_RECORD, "R"),
+    "rejections": (_RECORD, "R"),
     "correct": (_RECORD, "C"),
     "look": (_RECORD, "R"),
     "create": (_IMPORT, "C"),

@@ -46,8 +46,12 @@ class ResponseAcks(PendingAcks):
         self.size_bytes = 0
         self.unreported: ErrorDetail | None = None  # a rejection for which no acknowledgement is due
 
+    def select(self, acks: list[bytes]) -> list[bytes]:
+        """Return the last of a message's acknowledgements: AA implies CA."""
+        return acks[-1:]
+
     def add(self, acks: list[bytes], fault: ErrorDetail | None = None) -> None:
-        """Keep the last of a message's acknowledgements: AA implies CA."""
+        """Append the last of a message's acknowledgements."""
         if not acks:
             self.unreported = self.unreported or fault
             return
@@ -160,7 +164,9 @@ class InboundRequests:
         await stream.end_response()
 
     async def _reject(self, status: int, reason: str, *, is_message: bool = False) -> None:
-        self._receiver.refused += is_message and status != 503
+        if is_message and status != 503:
+            self._receiver.refused += 1
+            self._frames.record_rejection(reason, acks=[f"HTTP {status}".encode()])
         if self._receiver.is_log_due(self._host, reason):
             facts = {"peer": self._host, "status": status, "reason": reason}
             _log.warning("an HL7 request was rejected", extra=facts)

@@ -115,6 +115,21 @@ class AcknowledgementIntake(Protocol):
         ...
 
 
+@runtime_checkable
+class ReportingIntake(Protocol):
+    """A `DocumentIntake` that stores what a source has responded. Its methods do no I/O."""
+
+    def record_acknowledgement(self, data: bytes, acknowledgement: bytes) -> None:
+        """Store the response to the document that was just accepted as `data`; empty if none is due."""
+        ...
+
+    def record_rejection(
+        self, data: bytes, *, sender: str, reason: str, acknowledgement: bytes = b""
+    ) -> None:
+        """Store a rejected message. `data` is empty if it was not read."""
+        ...
+
+
 class AcknowledgementMatch(NamedTuple):
     """A sent document that an acknowledgement may refer to."""
 

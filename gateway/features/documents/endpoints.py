@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from types import MappingProxyType
@@ -24,11 +25,13 @@ from gateway.core.documents.document import Document
 from gateway.core.documents.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
+from gateway.disk.record import Position
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.delivery.split_files import FileSplitter, Origin
 from gateway.features.documents.fields import FieldReader, sanitise_label
 from gateway.features.documents.records import LANE, id_text, parse_id
 from gateway.features.documents.route_translations import DocumentTranslations
+from gateway.features.documents.storage.rejected import StoredRejection
 from gateway.features.documents.storage.repetitions import OBJECT_ID
 from gateway.pipeline.plan.plugins import load_source_factory
 
@@ -59,6 +62,14 @@ def apply_acknowledgement(destinations: Mapping[str, object], data: bytes, *, se
     return best
 
 
+_UNANSWERED_MAX: Final = 4096  # stored documents whose source may still report its acknowledgement
+
+
+def _key_of(data: bytes) -> int:
+    """Return a hash that tells the documents in progress apart. Their headers have their IDs."""
+    return hash((len(data), data[:512]))
+
+
 class RunningSource:
     """A running source: its driver, and the intake through which the driver submits documents."""
 
@@ -84,6 +95,7 @@ class RunningSource:
         )
         self._accepted = 0
         self._refused = 0
+        self._unanswered: Final[OrderedDict[int, Position]] = OrderedDict()  # by `_key_of` their content
         self._service: Final = service
         self._thread: Final = DetachedWorker("documents-in")
         self._reader: Final = reader  # returns the field reader for the current routes
@@ -137,10 +149,18 @@ class RunningSource:
                 )
                 repeat_to = await self._require_commitments(document, {**fields, **envelope}, unfit)
                 await self._service.accept(
-                    document, fields=fields, label=title, unfit=unfit, repeat_to=repeat_to, **origin._asdict()
+                    document,
+                    fields=fields,
+                    label=title,
+                    unfit=unfit,
+                    repeat_to=repeat_to,
+                    on_new=partial(self._on_new, _key_of(chunks)) if isinstance(chunks, bytes) else None,
+                    **origin._asdict(),
                 )
-        except ValueError:
+        except ValueError as error:
             self._refused += 1
+            if not isinstance(self.transport, RejectingSource):  # such a source knows its own response
+                self.record_rejection(document.data or b"", sender=sender or file_name, reason=str(error))
             self._service.require_open()[0].discard(document)
             raise
         self._accepted += 1
@@ -217,10 +237,33 @@ class RunningSource:
                 repeated_within_ns=ALWAYS_NS,
                 unfit=unfit,
                 then=on_stored,
+                on_new=partial(self._on_new, _key_of(data)),
             )
         except Exception:  # noqa: BLE001 - `accept` hits the same exception and reports it
             return False
         return True
+
+    def _on_new(self, key: int, position: Position) -> None:
+        self._unanswered[key] = position
+        if len(self._unanswered) > _UNANSWERED_MAX:
+            self._unanswered.popitem(last=False)
+
+    def record_acknowledgement(self, data: bytes, acknowledgement: bytes) -> None:
+        """Implement `ReportingIntake.record_acknowledgement`. That of a duplicate is not stored."""
+        if (position := self._unanswered.pop(_key_of(data), None)) is not None:
+            self._service.responses.add_acknowledgement(
+                position, acknowledgement, time_ns=self._service.now_ns()
+            )
+
+    def record_rejection(
+        self, data: bytes, *, sender: str, reason: str, acknowledgement: bytes = b""
+    ) -> None:
+        """Implement `ReportingIntake.record_rejection`."""
+        self._service.rejected.add(
+            StoredRejection(
+                self.spec.name, self._service.now_ns(), sender, reason, len(data), data, acknowledgement
+            )
+        )
 
     def read_archive(self, *, after: str) -> Iterator[ArchivedDocument]:
         """Implement `DocumentArchive.read_archive`: yield this type's documents and their corrections."""

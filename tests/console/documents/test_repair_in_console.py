@@ -6,10 +6,11 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from gateway.api.users.store import UserStore
+from gateway.features.demo.ports import free_port
 from tests.console.api_client import ApiClient
 from tests.console.documents_site import start_with_documents
 from tests.console.page_rig import FIND, SCRIPT
-from tests.features.documents.repair.messages import hl7
+from tests.features.documents.repair.messages import hl7, send_mllp
 from tests.support.peers import require
 from tests.system.documents.document_rig import drop
 from tests.system.waiting import until
@@ -31,6 +32,9 @@ def console(plant, tmp_path_factory):
     def change(config):
         url = f"http://127.0.0.1:{lab.server_port}/"
         config["documents"]["destinations"]["away"] = {"driver": "hl7", "url": url}
+        config["documents"]["sources"]["his"] = {"driver": "hl7", "listen": f"127.0.0.1:{port}"}
+
+    port = free_port()
 
     with HTTPServer(("127.0.0.1", 0), Laboratory) as lab:
         threading.Thread(target=lab.serve_forever, daemon=True).start()
@@ -48,6 +52,7 @@ def console(plant, tmp_path_factory):
         vera = ApiClient(site, "vera")
         until(lambda: len(vera("GET", "documents?outcome=refused").json["documents"]) == 2, "rejections")
         until(lambda: len(vera("GET", "documents").json["documents"]) == 3, "documents")
+        site.hl7_port = port
         yield site
         site.kill()
         site.gateway.kill()
@@ -122,3 +127,24 @@ def test_operator_finds_corrects_and_resends_a_rejected_message(console, open_pa
     page.goto(page.url[: page.url.index("documents/")] + "documents")
     original = page.locator("#found tr", has_text=f"C{width}").last
     assert "has a corrected copy" in original.inner_text()
+
+
+def test_an_integrator_sees_the_acknowledgement_and_the_rejected_messages(console, open_page):
+    require("axe-core")
+    send_mllp(console.hl7_port, hl7("ADT^A40", "SELF", "PID|||7||<b>ROE</b>", "MRG|7"))
+    send_mllp(console.hl7_port, hl7("ADT^A08", "GOOD", "PID|||7||ROE"))
+    assert ApiClient(console, "erik")("GET", "documents/rejected").code == 403
+    page = open_page("vera", "documents", bypass_csp=True)
+    page.context.add_init_script(path=SCRIPT)
+    for number in range(2):  # on the list, and then on the document's page
+        page.click("#rejected")
+        page.click("summary:has-text('MRG-1: found the same patient')")
+        message, acknowledgement = page.locator(".rejected pre").all_inner_texts()
+        assert "<b>ROE</b>" in message
+        assert "MSA|AE|SELF" in acknowledgement
+        if not number:
+            page.click("#found a:has-text('GOOD')")
+            page.wait_for_url("**/documents/*/*")
+    assert page.evaluate(FIND, None) == []
+    page.click("#responses")
+    page.locator("#shown pre", has_text="MSA|AA|GOOD").wait_for()

@@ -1,4 +1,4 @@
-"""`gateway documents search`, `responses` and `correct`."""
+"""`gateway documents search`, `responses`, `rejected` and `correct`."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def _print_found(result: FoundDocuments) -> None:
 @_reader_options
 @json_option
 def responses(id_: str, **user: Any) -> None:
-    """Show each receiver's whole response to a document.
+    """Show each receiver's whole response to a document, and the gateway's acknowledgement.
 
     Only the users in `documents: readers` in the configuration may do this. Each access is audited.
     """
@@ -123,6 +123,9 @@ def responses(id_: str, **user: Any) -> None:
     from gateway.features.documents.repair.payloads import ReceiverResponses
 
     result = _call(f"{_checked(id_)}/responses", None, user, ReceiverResponses)
+    if (sent := result.acknowledgement) is not None and not is_json():
+        lines = [f"  {visible(line)}" for line in sent.text.splitlines()] or ["  none was due"]
+        echo("\n".join([f"the gateway's acknowledgement at {sent.time}:", *lines]))
     for response in result.responses:
         title = f"{response.destination} at {response.time}" if response.time else response.destination
         lines = [f"  {visible(line)}" for line in response.text.splitlines()]
@@ -131,6 +134,28 @@ def responses(id_: str, **user: Any) -> None:
         echo(f"not shown: {format_count(result.left_out, 'older response')}", err=True)
     if not result.responses:
         echo(f"no response is stored for {id_}", err=True)
+
+
+@click.command(short_help="Show the latest messages that HL7 sources have rejected.")
+@_reader_options
+@json_option
+def rejected(**user: Any) -> None:
+    """Show the latest messages that HL7 sources have rejected, with the reason and the acknowledgement.
+
+    Only the users in `documents: readers` in the configuration may do this. Each access is audited.
+    """
+    from gateway.features.documents.cli.preview import visible
+    from gateway.features.documents.repair.payloads import RejectedMessages
+
+    messages = _call("rejected", None, user, RejectedMessages).messages
+    for message in reversed(messages):
+        lines = [f"{message.time} from {message.sender} at {message.source}: {message.reason}"]
+        lines += [f"  > {line}" for line in message.text.splitlines()]
+        lines += [f"  > … ({message.size_bytes} bytes)"] if message.is_truncated else []
+        lines += [f"  < {line}" for line in message.acknowledgement.splitlines()]
+        emit(fields_of(message), "\n".join(map(visible, lines)))
+    if not messages:
+        echo("no rejected message is stored", err=True)
 
 
 @click.command(short_help="Correct a copy of a document, and send it.")
@@ -232,4 +257,4 @@ def _call(path: str, body: object, user: Mapping[str, Any], response_type: type[
     return msgspec.json.decode(response, type=response_type)
 
 
-COMMANDS: Final = (search, responses, correct)
+COMMANDS: Final = (search, responses, rejected, correct)

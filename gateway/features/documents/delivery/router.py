@@ -33,6 +33,7 @@ from gateway.features.documents.storage.capacity import has_capacity
 from gateway.features.documents.storage.catalogue import CACHE_KB, FULL_DISK_CACHE_KB, DocumentCatalogue
 from gateway.features.documents.storage.levels import levels
 from gateway.features.documents.storage.parts import NO_PARTS
+from gateway.features.documents.storage.rejected import RejectedStore
 from gateway.features.documents.storage.responses import ResponseStore
 from gateway.features.documents.storage.store import Destination, DocumentSettings, DocumentStore
 from gateway.features.documents.storage.version_index import VersionIndex
@@ -84,6 +85,7 @@ class DocumentService:
         """`journal` is the directory of the gateway's journal."""
         self.trail: Final = trail or DocumentTrail()
         self.responses: Final = ResponseStore(journal / DOCUMENTS)
+        self.rejected: Final = RejectedStore(journal / DOCUMENTS)
         self.versions: Final = VersionIndex(journal / DOCUMENTS)
         self._journal: Final = journal
         self._clock: Final = clock
@@ -188,6 +190,10 @@ class DocumentService:
         self._lister.close()
         self._discard_catalogue()
         self.responses.close()
+        try:
+            self.rejected.close()
+        except StorageError as error:
+            _log.warning("cannot store rejected messages", extra={"reason": str(error)})
         self.versions.close()
         worker.close()  # it may still be reading
         if self._fatal is not None:
@@ -250,14 +256,15 @@ class DocumentService:
         unfit: Collection[str] = (),
         not_to: Collection[str] = (),
         envelope: Mapping[str, str] = NO_ENVELOPE,
+        on_new: Callable[[Position], None] | None = None,
     ) -> tuple[str, ...]:
         """Store a document for all destinations whose routes match, and return their names once it is on
         disk.
 
         `sender` and `envelope` are as in `DocumentIntake.accept`, and are stored with `fields`.
         `unfit` lists maps that do not apply to the document.
-        `not_to` lists destinations to exclude. Raises the same errors as `DocumentStore.put`, in which case
-        nothing was accepted.
+        `not_to` lists destinations to exclude. `on_new` gets the document's ID once it is on disk, unless it
+        is a duplicate. Raises the same errors as `DocumentStore.put`, in which case nothing was accepted.
         """
         store, _ = self.require_open()
         if document.data is not None and len(document.data) > store.settings.inline_bytes_max:
@@ -281,6 +288,7 @@ class DocumentService:
             unfit=unfit,
             not_to=not_to,
             envelope=envelope,
+            on_new=on_new,
             then=lambda error: None if done.done() else done.set_result(error),
         )
         if error := await done:
@@ -310,6 +318,7 @@ class DocumentService:
         unfit: Collection[str] = (),
         not_to: Collection[str] = (),
         envelope: Mapping[str, str] = NO_ENVELOPE,
+        on_new: Callable[[Position], None] | None = None,
     ) -> tuple[str, ...]:
         """Store a document like `accept`, without waiting.
 
@@ -342,6 +351,8 @@ class DocumentService:
         def on_committed(error: StorageError | None) -> None:
             if error is None and position != before:  # otherwise it is a duplicate that was stored earlier
                 self.trail.record_receipt(position, document, source=source, sender=sender, label=label)
+                if on_new is not None:
+                    on_new(position)
                 for name in names if store.missed.is_used else ():
                     if store.missed.has(name, position):
                         self.trail.record_miss(position, name)

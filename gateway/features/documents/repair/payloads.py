@@ -54,11 +54,38 @@ class ReceiverResponse(msgspec.Struct, frozen=True, kw_only=True):
     text: str
 
 
+class SentAcknowledgement(msgspec.Struct, frozen=True, kw_only=True):
+    """The gateway's response to the sender of a document."""
+
+    time: str
+    text: str  # empty if none was due
+
+
 class ReceiverResponses(msgspec.Struct, frozen=True, kw_only=True):
     """The responses to a document, oldest first."""
 
     responses: tuple[ReceiverResponse, ...]
     left_out: int = 0  # number of older responses
+    acknowledgement: SentAcknowledgement | None = None  # null if none is stored
+
+
+class RejectedMessage(msgspec.Struct, frozen=True, kw_only=True):
+    """A message that a source has rejected."""
+
+    source: str
+    time: str
+    sender: str
+    reason: str
+    size_bytes: int
+    text: str  # empty if the message was not read
+    is_truncated: bool
+    acknowledgement: str  # empty if none was sent
+
+
+class RejectedMessages(msgspec.Struct, frozen=True, kw_only=True):
+    """The latest messages that the sources have rejected, newest first."""
+
+    messages: tuple[RejectedMessage, ...]
 
 
 class Correction(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -36,11 +36,16 @@ from gateway.features.documents.repair.payloads import (
     FoundDocuments,
     ReceiverResponse,
     ReceiverResponses,
+    RejectedMessage,
+    RejectedMessages,
+    SentAcknowledgement,
 )
 from gateway.features.documents.repair.studies import Studies, study_view
 from gateway.features.documents.repair.study_requests import StudyRequests
 from gateway.features.documents.requests import DocumentRequests
 from gateway.features.documents.resending.subjects import SubjectReader
+from gateway.features.documents.storage.rejected import StoredRejection
+from gateway.features.documents.storage.responses import SENDER
 from gateway.features.documents.storage.search import DocumentQuery
 from gateway.features.documents.storage.side_database import Gaps, gaps_of
 from gateway.features.documents.views import document_view
@@ -93,6 +98,8 @@ class RepairRequests:
         self._copies: Final = CopySender(self._operations)
         self._repair_lock: Final = asyncio.Lock()
         self._is_closed = False
+        self._is_writing_rejected = False
+        self._has_rejected_error = False
 
     async def run(self) -> None:
         """Write the buffered responses and images, and follow the retention of documents, until cancelled."""
@@ -101,6 +108,7 @@ class RepairRequests:
             await asyncio.sleep(1)
             gaps = gaps_of(self._store.journal.segments(LANE))
             await self._service.responses.maintain(gaps, self._store.settings.max_bytes)
+            self._maintain_rejected()
             if self._register.has_buffered:
                 self._indexer.submit(self._register.flush, done=lambda _: None, failed=_warn_register)
             if gaps != pruned:
@@ -189,18 +197,52 @@ class RepairRequests:
             responses = [
                 ReceiverResponse(destination=name, time=rfc3339(time_ns), text=_indented(text))
                 for name, time_ns, text in stored
+                if name != SENDER
             ]
+            sent = (
+                SentAcknowledgement(time=rfc3339(time_ns), text=_as_lines(text))
+                for name, time_ns, text in stored
+                if name == SENDER
+            )
             reported = {response.destination for response in stored}
             responses += [  # from plug-ins and earlier releases
                 ReceiverResponse(destination=refusal.destination, time=None, text=refusal.text)
                 for refusal in self._documents.refusals(id_text(id_))
                 if refusal.destination not in reported
             ]
-            return ReceiverResponses(responses=tuple(responses), left_out=left_out)
+            return ReceiverResponses(
+                responses=tuple(responses), left_out=left_out, acknowledgement=next(sent, None)
+            )
 
         result = await self._service.finder.run(read)
         await self._access.write(record, "done")
         return result
+
+    async def rejected(self, user: User) -> RejectedMessages:
+        """Return the latest messages that the sources have rejected."""
+        record = self._access.record(user, "rejections")
+        await self._access.authorise(user, record)
+        stored = await self._service.finder.run(
+            partial(self._service.rejected.read, self._retained_since_ns())
+        )
+        await self._access.write(record, "done", documents=len(stored))
+        return RejectedMessages(messages=tuple(map(_rejected_message, stored)))
+
+    def _retained_since_ns(self) -> int:
+        return self._service.now_ns() - self._store.settings.keep_ns
+
+    def _maintain_rejected(self) -> None:
+        """Write and expire rejected messages in the background. A failure is logged once, and retried."""
+
+        def finish(error: BaseException | None) -> None:
+            if error is not None and not self._has_rejected_error:
+                _log.warning("cannot store rejected messages", extra={"reason": str(error)})
+            self._has_rejected_error, self._is_writing_rejected = error is not None, False
+
+        rejected, since_ns = self._service.rejected, self._retained_since_ns()
+        if not self._is_writing_rejected and rejected.is_due(since_ns):
+            self._is_writing_rejected = True
+            self._service.finder.submit(partial(rejected.maintain, since_ns), done=finish, failed=finish)
 
     # Corrections
 
@@ -288,6 +330,23 @@ def _describe(patient: PatientIdentity) -> str:
         authority = number.authority or number.authority_id
         parts.append(f"{number.value} ({authority})" if authority else number.value)
     return ", ".join(parts)
+
+
+def _rejected_message(stored: StoredRejection) -> RejectedMessage:
+    return RejectedMessage(
+        source=stored.source,
+        time=rfc3339(stored.time_ns),
+        sender=stored.sender,
+        reason=stored.reason,
+        size_bytes=stored.size_bytes,
+        text=_as_lines(stored.content.decode(errors="backslashreplace")),
+        is_truncated=len(stored.content) < stored.size_bytes,
+        acknowledgement=_as_lines(stored.acknowledgement.decode(errors="backslashreplace")),
+    )
+
+
+def _as_lines(message: str) -> str:
+    return message.replace("\r\n", "\n").replace("\r", "\n").rstrip("\n")
 
 
 def _indented(response: str) -> str:

@@ -27,6 +27,7 @@ from gateway.features.documents.repair.payloads import (
     CorrectionResult,
     FoundDocuments,
     ReceiverResponses,
+    RejectedMessages,
     StudyReplay,
 )
 from gateway.features.documents.repair.requests import RepairRequests
@@ -82,6 +83,14 @@ def repair_routes(ports: Ports, served: Listener) -> tuple[Route, ...]:
             gives=ReceiverResponses,
         ),
         route(
+            method="GET",
+            path="/documents/rejected",
+            role=viewer,
+            handle=handlers.rejected,
+            summary="Get the latest messages that the sources have rejected. The access is audited.",
+            gives=RejectedMessages,
+        ),
+        route(
             method="POST",
             path="/documents/{epoch}/{number}/corrections",
             role=operator,
@@ -118,6 +127,9 @@ class _Handlers:
     async def responses(self, request: Request) -> Response:
         pending = self._requests().responses(document_id(request), self._user(request))
         return uncached_response(await with_http_errors(pending))
+
+    async def rejected(self, request: Request) -> Response:
+        return uncached_response(await with_http_errors(self._requests().rejected(self._user(request))))
 
     async def correct(self, request: Request) -> Response:
         correction = _with_body(request).json(Correction)

@@ -5,10 +5,11 @@ import "./resend-preview.js";
 import { api, timeText } from "./console.js";
 import { changeTable } from "./document-changes.js";
 import { element, richText } from "./elements.js";
+import { rejectedMessages } from "./rejected-messages.js";
 
 const output = document.getElementById("shown");
 const errorNotice = document.getElementById("fault");
-const { document: id } = document.getElementById("inside").dataset;
+const { document: id, source } = document.getElementById("inside").dataset;
 
 const line = (field) => element("tr", {}, element("td", {}, field.place), element("td", {}, field.name || ""), element("td", {}, field.text));
 
@@ -21,10 +22,15 @@ const response = ({ destination, time, text }) => [
   element("h3", {}, `Response from ${destination}`, time ? element("small", {}, timeText(Date.parse(time))) : null),
   element("pre", { tabIndex: 0, className: "response" }, text)];
 
-function responses({ responses: all, left_out: leftOut }) {
-  if (!all.length) return [element("p", { className: "empty" }, "No response is stored for this document.")];
-  const nodes = all.flatMap(response);
-  return leftOut ? [element("p", { className: "hint" }, `Older responses that are not shown: ${leftOut}.`), ...nodes] : nodes;
+const acknowledgement = ({ time, text }) => [
+  element("h3", {}, "The gateway's acknowledgement", element("small", {}, timeText(Date.parse(time)))),
+  text ? element("pre", { tabIndex: 0, className: "response" }, text)
+    : element("p", { className: "hint" }, "None was sent, because the message asked for none or is itself an acknowledgement.")];
+
+function responses({ responses: all, left_out: leftOut, acknowledgement: sent }) {
+  if (!all.length && !sent) return [element("p", { className: "empty" }, "No response is stored for this document.")];
+  const older = leftOut ? [element("p", { className: "hint" }, `Older responses that are not shown: ${leftOut}.`)] : [];
+  return [...(sent ? acknowledgement(sent) : []), ...older, ...all.flatMap(response)];
 }
 
 function parts(content) {
@@ -57,13 +63,13 @@ function preview({ destinations }) {
     ...destinations.flatMap(edits)];
 }
 
-const buttons = [...document.querySelectorAll("#look, #responses, #preview")];
+const buttons = [...document.querySelectorAll("#look, #responses, #rejected, #preview")];
 
 function showOnClick(buttonId, resource, render) {
   document.getElementById(buttonId)?.addEventListener("click", async ({ currentTarget }) => {
     for (const button of buttons) button.disabled = true;
     try {
-      output.replaceChildren(...render(await api("GET", `documents/${id}/${resource}`)));
+      output.replaceChildren(...render(await api("GET", `documents/${resource}`)));
       errorNotice.hidden = true;
     } catch (error) {
       errorNotice.textContent = error.message;
@@ -74,7 +80,8 @@ function showOnClick(buttonId, resource, render) {
   });
 }
 
-showOnClick("look", "content", parts);
-showOnClick("responses", "responses", responses);
-showOnClick("preview", "preview", preview);
+showOnClick("look", `${id}/content`, parts);
+showOnClick("responses", `${id}/responses`, responses);
+showOnClick("rejected", "rejected", ({ messages }) => rejectedMessages({ messages: messages.filter((message) => message.source === source) }));
+showOnClick("preview", `${id}/preview`, preview);
 addEventListener("pagehide", () => output?.replaceChildren());

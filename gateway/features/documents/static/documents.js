@@ -4,6 +4,7 @@ import "./forms.js";
 import "./resend-preview.js";
 import { api, base, timeText } from "./console.js";
 import { element } from "./elements.js";
+import { rejectedMessages } from "./rejected-messages.js";
 
 const UNITS = ["B", "kB", "MB", "GB"];
 const form = document.getElementById("filter");
@@ -110,5 +111,10 @@ document.body.addEventListener("refresh", () => {
   const isAudited = ["patient", "place", "text"].some((name) => form.elements[name]?.value.trim());
   if (!isAudited && rows.childElementCount <= 50 && !rows.contains(document.activeElement)) load();
 });
-addEventListener("pagehide", () => { for (const node of rows.querySelectorAll(".patient")) node.remove(); });
+document.getElementById("rejected")?.addEventListener("click", async () => {
+  const nodes = await api("GET", "documents/rejected")
+    .then(rejectedMessages, (error) => [element("p", { className: "notice bad" }, error.message)]);
+  document.getElementById("shown").replaceChildren(...nodes);
+});
+addEventListener("pagehide", () => { for (const node of document.querySelectorAll("#found .patient, .rejected")) node.remove(); });
 load();

@@ -30,6 +30,7 @@ BUFFERED_BYTES_MAX: Final = 16 << 20
 # Limit (Documents): Responses shown for one document at one destination.
 # Beyond: The newest are shown, with the number of the others.
 SHOWN_MAX: Final = 20
+SENDER: Final = ""  # in place of a destination, for the gateway's acknowledgements
 _SHARE: Final = 4  # responses may use this fraction of the documents' size limit, in addition to it
 _ROW_BYTES: Final = 200  # memory of a buffered row without its text
 _TABLES: Final = """
@@ -87,6 +88,11 @@ class ResponseStore:
         if len(data) > RESPONSE_BYTES_MAX:
             data = data[:RESPONSE_BYTES_MAX] + f"… ({len(data)} bytes)".encode()
         self._add(_ADD_RESPONSE, (*document, destination, time_ns, data), len(data))
+
+    def add_acknowledgement(self, document: Position, data: bytes, *, time_ns: int) -> None:
+        """Record the gateway's own response to the sender of a document."""
+        data = data[:RESPONSE_BYTES_MAX]
+        self._add(_ADD_RESPONSE, (*document, SENDER, time_ns, data), len(data))
 
     def add_no_effect(self, document: Position, destination: str, reason: str, *, record: Position) -> None:
         """Record that the delivery of one record of a document changed nothing."""
