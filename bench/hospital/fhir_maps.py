@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import subprocess
 import sys
-from contextlib import ExitStack
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from statistics import median
 from typing import Final
@@ -14,21 +16,91 @@ from typing import Final
 from bench.harness.rig import ROOT, RigError
 from bench.harness.rows import Figures, Plan
 from bench.operation.released import unpack_release
+from drivers.fhir.server.client_connection import ClientConnection
+from drivers.fhir.server.http_session import Request, Response
+from drivers.fhir.tools.simulation import SimulatedServer
+from gateway.aio.clock import SystemClock
+from gateway.aio.server.listener import Listener
 
 TURNS: Final = 15
+RESOURCES_KEPT: Final = 60
 PATIENTS_PER_S: Final = 3  # in one turn, for each second of the window
+
+
+class _CountingServer(SimulatedServer):
+    """A server that counts its requests. It keeps little, because its searches read everything."""
+
+    def __init__(self) -> None:
+        super().__init__(status=None, delay_s=0, print_line=lambda _line: None, kept_max=RESOURCES_KEPT)
+        self.requests = 0
+
+    async def handle(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
+        self.requests += 1
+        return await super().handle(request, host, bound)
 
 
 def measure_maps(folder: Path, plan: Plan, baseline: str) -> Figures:
     """Measure the CPU per admission, order and result, in turns with the baseline."""
+    count = str(max(1, round(plan.window_s * PATIENTS_PER_S)))
+    before_us, now_us, ratio = _compare("fhir_map_worker.py", [[count], [count]], folder, baseline)
+    return Figures(
+        row="fhir maps",
+        extra={"maps x": ratio, "release us": before_us, "message us": now_us},
+        lines=[f"CPU per message: {now_us:.0f} us, {ratio:.3f} x that of {baseline}"],
+    )
+
+
+def measure_monitor(folder: Path, plan: Plan, baseline: str) -> Figures:
+    """Measure the CPU and the requests to map and deliver a monitor's message with 15 values."""
+    count, servers = max(1, round(plan.window_s)), (_CountingServer(), _CountingServer())
+
+    async def compare() -> tuple[float, float, float]:
+        async with _serving(servers[0]) as first, _serving(servers[1]) as second:
+            arguments = [[str(count), first], [str(count), second]]
+            return await asyncio.to_thread(_compare, "fhir_monitor_worker.py", arguments, folder, baseline)
+
+    before_us, now_us, ratio = asyncio.run(compare())
+    before, now = (server.requests / count / (1 + TURNS) for server in servers)
+    return Figures(
+        row="fhir monitor",
+        extra={"monitor x": ratio, "release us": before_us, "message us": now_us, "requests": now},
+        lines=[
+            f"CPU per message: {now_us:.0f} us, {ratio:.3f} x that of {baseline}",
+            f"requests per message: {now:.1f}; {before:.1f} with {baseline}",
+        ],
+    )
+
+
+@asynccontextmanager
+async def _serving(server: SimulatedServer) -> AsyncIterator[str]:
+    """Yield the URL of a server on the loopback interface."""
+    async with asyncio.TaskGroup() as tasks:
+        listener = Listener(
+            "fhir",
+            "127.0.0.1",
+            0,
+            accept=lambda connection: ClientConnection(connection, server, tasks, lambda: ("127.0.0.1", 0)),
+            clock=SystemClock(),
+        )
+        serving = tasks.create_task(listener.serve())
+        while listener.bound is None:  # noqa: ASYNC110 - the listener has no event for it
+            await asyncio.sleep(0)
+        try:
+            yield f"http://{listener.address}/r4"
+        finally:
+            serving.cancel()
+
+
+def _compare(
+    script: str, arguments: list[list[str]], folder: Path, baseline: str
+) -> tuple[float, float, float]:
+    """Run a worker with the baseline and with this version. Return their times in µs, and the ratio."""
     shutil.rmtree(folder, ignore_errors=True)
-    count = max(1, round(plan.window_s * PATIENTS_PER_S))
-    command = [sys.executable, "-P", str(Path(__file__).with_name("fhir_map_worker.py")), str(count)]
     with ExitStack() as stack:
         workers = [
             stack.enter_context(
                 subprocess.Popen(
-                    command,
+                    [sys.executable, "-P", str(Path(__file__).with_name(script)), *words],
                     cwd=code,
                     env={**os.environ, "PYTHONPATH": str(code)},
                     stdin=subprocess.PIPE,
@@ -36,16 +108,13 @@ def measure_maps(folder: Path, plan: Plan, baseline: str) -> Figures:
                     text=True,
                 )
             )
-            for code in (unpack_release(folder / "release", baseline), ROOT)
+            for code, words in zip(
+                (unpack_release(folder / "release", baseline), ROOT), arguments, strict=True
+            )
         ]
         turns = [[_turn(worker) for worker in workers] for _ in range(1 + TURNS)][1:]
     before_us, now_us = map(median, zip(*turns, strict=True))
-    ratio = median(now / before for before, now in turns)
-    return Figures(
-        row="fhir maps",
-        extra={"maps x": ratio, "release us": before_us, "message us": now_us},
-        lines=[f"CPU per message: {now_us:.0f} us, {ratio:.3f} x that of {baseline}"],
-    )
+    return before_us, now_us, median(now / before for before, now in turns)
 
 
 def _turn(worker: subprocess.Popen[str]) -> float:
