@@ -29,6 +29,7 @@ from gateway.core.contracts.firmware import (
     OrderedFirmwareDriver,
 )
 from gateway.core.contracts.gated_driver import TakingOverDriver, UsesGate
+from gateway.core.contracts.precheck import PrecheckingTarget
 from gateway.core.contracts.pulses import BusyTarget, PulsingDriver
 from gateway.core.contracts.resume import ResumingDriver
 from gateway.core.contracts.shared_writes import CombiningTarget, NeighbourWritingDriver
@@ -81,6 +82,7 @@ from gateway.core.driver import (
     OnDemandDriver,
     PolledLink,
     ReadsHistory,
+    RelocatingDriver,
     ReportingLink,
     ScanningLink,
     ScanRepeater,
@@ -89,7 +91,7 @@ from gateway.core.driver import (
     TagReader,
 )
 from gateway.core.health.line_load import SharedLineLink
-from gateway.core.outputs import OutputFollowingLink, OutputResolvingLink
+from gateway.core.outputs import MemberResolvingLink, OutputFollowingLink, OutputResolvingLink
 from gateway.core.pair.shared_state import SharingDriver
 from gateway.core.plugin import DriverPlugin
 from gateway.core.ports import LogsEvents, RoundingTarget, SelectTarget, ValidatingTarget, is_select_target
@@ -115,6 +117,7 @@ OPTIONAL_PROTOCOLS: Final[Mapping[type, tuple[type, ...]]] = {
         LinkWithUnreadTags,
         LinkWithWarnings,
         MessageLink,
+        MemberResolvingLink,
         OutputFollowingLink,
         OutputResolvingLink,
         PolledLink,
@@ -141,8 +144,10 @@ OPTIONAL_PROTOCOLS: Final[Mapping[type, tuple[type, ...]]] = {
         NeighbourWritingDriver,
         OnDemandDriver,
         OrderedFirmwareDriver,
+        PrecheckingTarget,
         PulsingDriver,
         ReadsHistory,
+        RelocatingDriver,
         ResumingDriver,
         RoundingTarget,
         ScanRepeater,

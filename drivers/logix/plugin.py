@@ -29,6 +29,7 @@ class LogixPlugin(DriverPlugin):
             "BusyTarget",
             "NamedReader",
             "OnDemandDriver",
+            "PrecheckingTarget",
             "PulsingDriver",
             "RoundingTarget",
             "ScanRepeater",

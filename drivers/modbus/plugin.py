@@ -38,6 +38,7 @@ class ModbusPlugin(DriverPlugin):
             "InheritingDriver",
             "NamedReader",
             "OnDemandDriver",
+            "PrecheckingTarget",
             "PulsingDriver",
             "RoundingTarget",
             "ScanRepeater",

@@ -158,12 +158,8 @@ writing:
   read-modify-write just after a restart of the gateway: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
   a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/polling/test_pulses.py]}
   a bit is checked against a fresh reading of a word with limits: {status: done, proof: [tests/conformance/test_overlapping_tags.py]}
-  limits of a word when the pulse of one of its bits ends:
-    status: todo
-    kind: defect
-    risk: write
-    when: "The end of a bit's pulse is not checked against the limits of its word, so it can take the word below its `min` or outside its strict `enum`."
-    remedy: "Choose limits that allow the word with the pulsed bit off."
+  limits of a word when the pulse of one of its bits ends: {status: done, proof: [tests/conformance/test_overlapping_tags.py]}
+  a recipe is checked against expect before its first write: {status: done, proof: [tests/conformance/test_overlapping_tags.py]}
   a read-back does not repeat a long scan: {status: done, how: "the law single-read-back", proof: [tests/conformance/test_laws.py]}
   only the written tag of a short scan is read back: {status: todo, kind: not-planned, why: "a scan of up to 2 s, or one with guard reads, is repeated whole"}
   writes take priority over reads: {status: done, proof: [tests/drivers/modbus/polling/test_write.py]}

@@ -101,11 +101,12 @@ tools:
 
 client:
   limits and inhibits of members and elements: {status: done, proof: [tests/conformance/test_overlapping_tags.py]}
-  members whose address does not continue that of their structure:
+  members whose address does not continue that of their structure: {status: done, proof: [tests/conformance/test_opcua_downloads.py]}
+  members that the link cannot find by browsing:
     status: todo
-    kind: defect
+    kind: limit
     risk: write
-    when: "If a structure or array and one of its members are both writable tags, their inhibits and limits apply to each other only if both have paths, or string NodeIds of which one continues the other."
+    when: "A structure and its member share their inhibits and limits only through their addresses if they are on different links, if one is disabled or removed, or if the server does not list the member below the structure. They then both need paths, or string NodeIds of which one continues the other."
     remedy: "Address both tags by path, or inhibit both."
   scale and invalid for members of a structure: {status: todo, kind: not-planned, why: "the configuration is refused; give the member its own tag"}
   rounding a scaled write of a float tag to an integer node: {status: todo, kind: defect, why: "a value between two integers is rejected; the tag needs the type int"}

@@ -29,6 +29,7 @@ class S7Plugin(DriverPlugin):
             "BusyTarget",
             "NamedReader",
             "OnDemandDriver",
+            "PrecheckingTarget",
             "PulsingDriver",
             "RoundingTarget",
             "ScanRepeater",

@@ -381,5 +381,14 @@ class NamedReader(Protocol):
         ...
 
 
+@runtime_checkable
+class RelocatingDriver(Protocol):
+    """A `NamedReader` whose tags can show other variables after a download, until it finds them again."""
+
+    def found_address(self, device: str, tag: str) -> object:
+        """Return where the tag's values now come from, or None if that is unknown or cannot change."""
+        ...
+
+
 CompileLink: TypeAlias = "Callable[[LinkSpec, Sequence[DeviceSpec], Mapping[str, ScanClass]], CompiledLink]"
 """A driver's function `compile_link(link, devices, scans)`, where `scans` maps names to scan classes."""

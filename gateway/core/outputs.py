@@ -9,6 +9,10 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, Protocol, runtime_checkable
 
+from msgspec import UnsetType
+
+from gateway.core.point import Value
+
 ANY: Final = "*"  # a step that is not known before the device is asked
 _RANGE: Final = re.compile(r"(\d+)\.\.(\d+)")
 
@@ -32,6 +36,19 @@ class OutputFollowingLink(Protocol):
 
     def followed_output(self, station: str, output: str) -> str:
         """Return what one of these outputs last resolved to, or "" if it is not resolved."""
+        ...
+
+
+@runtime_checkable
+class MemberResolvingLink(Protocol):
+    """A compiled link that needs its peer to tell which of its writable tags contain each other."""
+
+    def related_tags(self, tag: str) -> Sequence[str]:
+        """Return the tags that contain `device/tag` or are a part of it, as far as they are known now."""
+        ...
+
+    def related_value(self, tag: str, *, written: str, value: Value) -> Value | UnsetType:
+        """Return the raw value that a related tag gets from a write, as `Tag.value_after_write` does."""
         ...
 
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import abc
 import asyncio
 import logging
+from collections.abc import Sequence
 from functools import partial
 from typing import Final, Generic, TypeVar
 
 import msgspec
 
 from gateway.aio.tasks.backoff import Backoff
+from gateway.core import quality as q
 from gateway.core.bounded import QueueLimit
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
@@ -20,7 +22,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.kit.expectations import Expectations, ExpectedWords
 from gateway.kit.polled_controller import ClientT, PolledController, ScanT
-from gateway.kit.reading import OnReading
+from gateway.kit.reading import OnReading, Reading
 from gateway.kit.variable_plan import VariablePlan, VariableTarget
 from gateway.kit.writes.pulses import HeldEndError, Pulses
 from gateway.kit.writes.write_outcome import OnSending
@@ -45,7 +47,7 @@ class VariableOutput(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _LayoutError(Exception):
-    """`expect` forbids a write."""
+    """`expect` forbids a write, or the controller lacks its variable."""
 
 
 class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Generic[ClientT, ScanT, V]):
@@ -153,6 +155,34 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
         """Return the pulse that occupies the tag's output, or ""; see `BusyTarget`."""
         output = self._output_of(device, tag)
         return "" if output is None else self._pulses.busy_reason((output,), (device, tag))
+
+    async def precheck(self, commands: Sequence[Command]) -> CommandResult | None:
+        """Check `expect`, and that the variables exist; see `PrecheckingTarget`."""
+        checked: set[ExpectedWords] = set()
+        for command in commands:
+            if (target := self._variable_plan.targets.get((command.device, command.tag))) is not None:
+                try:
+                    if failure := await self._send(command, partial(self._precheck, target, checked)):
+                        return failure
+                except _LayoutError as error:
+                    return command.result(Outcome.REJECTED, str(error))
+        return None
+
+    async def _precheck(
+        self, target: VariableTarget[V], checked: set[ExpectedWords], client: ClientT, _sending: OnSending
+    ) -> None:
+        plan = self._variable_plan
+        entries = [entry for entry in plan.expected_for(target.layout, target.column) if entry not in checked]
+        if failure := await self._expectations.first_failure(partial(self.read_words, client), entries):
+            raise _LayoutError(failure.reason)
+        checked.update(entries)
+        if self.last_bytes(target.layout, target.column) is None:  # its last read has failed, or is still due
+            readings: list[Reading] = []
+            scan = self.make_scan(client, [plan.variables[target.layout][target.column]])
+            await scan.read(client, readings.append)
+            for reading in readings:
+                if any(quality == q.BAD | q.NO_SUCH_ADDRESS for _, (_, quality, _) in reading.cells()):
+                    raise _LayoutError(reading.reason or "the controller has no such variable")
 
     async def operate(
         self,

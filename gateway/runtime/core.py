@@ -261,6 +261,7 @@ class Core:
             find_reading=lambda device, tag: self.hub.image.find(device, tag),  # noqa: PLW0108  # it is replaced
             read_tags=self.links.read_tags,
             own_inhibition=self.overrides.rejection_reason,
+            target_of=self.links.target_of,
             send=self.written.send,
         )
         gatekeeper.inhibition, gatekeeper.send = self._overlaps.inhibition, self._overlaps.send
@@ -328,7 +329,7 @@ class Core:
         self.hub.set_resettable_counters(resets)
         self.ownerless.report("counter resets", resets.ownerless, resets.discard)
         self.overrides.apply_to_hub()
-        self._overlaps.apply(Overlaps(site, compiled.expressions), compiled.writables)
+        self._overlaps.apply(Overlaps(site, compiled.expressions, compiled.links), compiled.writables)
         self.commands.set_rules(site, layouts, compiled.writables)
         self.hub.pace.has_command_rules = bool(site.commands)
 

@@ -20,6 +20,7 @@ from tests.conformance import opcua_server
 from tests.conformance.virtual import check_in_virtual_time
 from tests.drivers.browse_rig import site_of
 from tests.drivers.opcua.reading_client import ReadingClient
+from tests.support.declared_limits import reaches
 
 pytestmark = pytest.mark.slow
 
@@ -52,7 +53,7 @@ class Controller(opcua_server.OpcUaServer):
     def assign(self, name, value):
         self.memory[name] = value
         if value is not None and name in self.program:
-            kind = BuiltInType.BOOLEAN if isinstance(value, bool) else BuiltInType.DOUBLE
+            kind = {bool: BuiltInType.BOOLEAN, int: BuiltInType.INT32}.get(type(value), BuiltInType.DOUBLE)
             self.store(self.program.index(name), Variant(kind, value))
 
     def children(self, node):
@@ -225,6 +226,86 @@ def test_a_record_reads_through_the_paths_and_republishes_nothing(play):
         assert len(site.messages("speed")) <= before + 1  # the first notification of its new node
 
     play({"speed": SPEED, "done": {"at": "/Press/Horn", "type": "bool"}}, scenario, edit=add_record)
+
+
+@pytest.mark.parametrize("handshake", [{"acknowledge": "device/ack"}, {}])
+def test_the_value_of_another_node_is_not_a_missed_trigger(play, handshake):
+    def add_record(root):
+        record = {"name": "part", "trigger": "device/count", "on": "change", "match": "device/lamp"}
+        root["records"] = [record | handshake]
+
+    async def scenario(server, site):
+        server.assign("Heat", 0)
+        server.assign("Speed", 1)
+        await asyncio.sleep(3)
+        before = len(site.messages("lamp", "part"))
+        server.memory["Other"] = 412
+        server.download("Other", "Speed", "Heat", "Horn", "Lamp")
+        await asyncio.sleep(10)
+        server.assign("Speed", 2)
+        await asyncio.sleep(10)
+        assert len(site.messages("lamp", "part")) == before + 1
+        (status,) = (await site.get("/v1/status"))["services"]["records"]
+        assert (status["missed_total"], status["problem"]) == (0, "")
+
+    tags = {
+        "count": {"at": "/Press/Speed", "type": "int"},
+        "ack": {"at": "/Press/Heat", "type": "int", "write": {}},
+        "lamp": {"at": "/Press/Lamp", "type": "bool"},
+    }
+    play(tags, scenario, edit=add_record)
+
+
+def test_a_recipe_writes_nothing_if_a_later_path_is_gone(play):
+    async def scenario(server, site):
+        server.download("Speed", "Horn")
+        result = await site.command_values([("speed", 7), ("heat", 8)])
+        assert (result.outcome, server.writes) == (Outcome.REJECTED, [])
+        assert "no node is named Heat" in result.reason
+
+    play({"speed": SPEED, "heat": SPEED | {"at": "/Press/Heat"}}, scenario)
+
+
+@pytest.mark.parametrize("whole", ["/Press/Speed", "nsu=urn:device;i=0"])
+def test_the_limits_and_inhibits_of_a_member_apply_whatever_its_node_id(play, monkeypatch, whole):
+    def children(server, node, children=Controller.children):
+        return {"0": NodeId(1, 1)} if node == NodeId(1, 0) else children(server, node)
+
+    async def scenario(server, site):
+        server.store(0, Variant(BuiltInType.DOUBLE, [1.0, 1.0]))
+        await asyncio.sleep(2)
+        outcome, reason = await site.command("zones", [51, 1])
+        assert (outcome, "also sets device/zone" in reason) == (Outcome.REJECTED, True)
+        for inhibited, other, value in (("zone", "zones", [3, 4]), ("zones", "zone", 3)):
+            await site.override("inhibit", inhibited)
+            assert "is inhibited" in (await site.command(other, value))[1]
+            assert await site.command("lamp", True) == (Outcome.SENT, "")
+            await site.override("release", inhibited)
+        assert await site.command("zone", 3) == (Outcome.SENT, "")
+        assert server.writes == [("Lamp", True), ("Lamp", True), ("Heat", 3)]
+
+    monkeypatch.setattr(Controller, "children", children)
+    tags = {
+        "zones": {"at": whole, "type": "structure", "write": {}},
+        "zone": {"at": "nsu=urn:device;i=1", "write": {"max": 50}},
+        "lamp": {"at": "nsu=urn:device;i=3", "type": "bool", "write": {}},
+    }
+    play(tags, scenario)
+
+
+@reaches("drivers.opcua.client.found_members.NODES_MAX")
+def test_the_search_for_members_ends_in_an_endless_structure(play, monkeypatch, caplog):
+    async def scenario(_server, site):
+        assert await site.command("heat", 3) == (Outcome.SENT, "")
+
+    monkeypatch.setattr("drivers.opcua.client.found_members.NODES_MAX", 10)
+    monkeypatch.setattr(Controller, "children", lambda _, node: {"next": NodeId(1, node.identifier + 100)})
+    tags = {
+        "zones": {"at": "nsu=urn:device;i=0", "type": "structure", "write": {}},
+        "heat": {"at": "nsu=urn:device;i=1", "write": {}},
+    }
+    play(tags, scenario)
+    assert "too many members" in caplog.text
 
 
 @pytest.mark.parametrize("was_resolved", [True, False])

@@ -294,6 +294,61 @@ def test_a_recipe_is_checked_with_its_earlier_values_before_any_is_written():
     check(ModbusDevice, DRIVE, scenario)
 
 
+PULSED = {"kick": tag("hr:40", "bool", bit=0, write={"pulse": "10s"}), "rev": DRIVE["rev"]}
+
+
+def test_no_pulse_ends_outside_the_limits_of_its_word():
+    async def scenario(device, site, _inputs):
+        for word in (b"\0\0", b"\0\1"):
+            device.store(40, word)
+            await expect_rejected(site, "kick", True, "also sets device/mode: at the end of its pulse")
+        device.store(40, b"\0\2")
+        result = await site.command_values([("kick", True), ("rev", False)])
+        assert (result.outcome, device.memory[81]) == (Outcome.REJECTED, 2)
+        assert await site.command("kick", True) == SENT
+        await expect_rejected(site, "rev", False, "at the end of the pulse of device/kick")
+        device.store(40, b"\0\1")  # the device's own change does not stop the end
+        await asyncio.sleep(11)
+        assert device.memory[81] == 0
+
+    check(ModbusDevice, PULSED | {"mode": tag("hr:40", "uint16", write={"min": 1})}, scenario)
+
+
+def test_a_recipe_writes_nothing_if_a_later_variable_is_missing():
+    async def scenario(device, site, _inputs):
+        device.controller.set("Control", 0)
+        result = await site.command_values([("mode", 1), ("gone", 1)])
+        assert (result.outcome, device.controller.get("Control")) == (Outcome.REJECTED, 0)
+        assert result.reason.startswith("device/gone: ")
+
+    tags = {"mode": tag("Control", "DINT", write={}), "gone": tag("Gone", "DINT", write={})}
+    check(LogixController, tags, scenario)
+
+
+def test_a_recipe_writes_nothing_if_expect_fails_for_a_later_value():
+    async def law(adapter):
+        def edit(configuration):
+            device = configuration["devices"]["device"]
+            device["tags"] = device["tags"] | {
+                "free": tag("hr:44", "uint16", write={}),
+                "horn": DRIVE["horn"],
+            }
+            device["expect"] = {"layout": {"at": "hr:43", "values": [0], "covers": "hr:42"}}
+
+        async with running_site(adapter, edit) as site:
+            await expect_initial_values(site)
+            adapter.store(43, b"\0\7")
+            result = await site.command_values([("free", 1), ("horn", 2)])
+            assert (result.outcome, adapter.memory[89]) == (Outcome.REJECTED, 0)
+            assert result.reason.startswith("device/horn: the map does not fit the device (layout): found 7")
+            await asyncio.sleep(6)
+            adapter.store(43, b"\0\0")  # no scan has shown this yet
+            assert (await site.command_values([("free", 1), ("horn", 2)])).outcome is Outcome.SENT
+
+    with patch.dict(LAWS, scenario=law):
+        check_in_virtual_time("scenario", ModbusDevice)
+
+
 ELSEWHERE = {
     "word": tag("hr:44", "uint16", write={"at": "hr:40", "max": 15}),
     "bit0": tag("hr:40", "bool", bit=0, write={}),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from drivers.modbus.polling.output import Failure, Output, OutputWriter, Step
@@ -67,8 +67,7 @@ class Commands:
             reason = f"link {self._link} is down: {self._offline_reason(command.device)}"
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.OFFLINE)
         if not self._queue.urgent.has_capacity():
-            reason = f"the queue of link {self._link} is full ({URGENT_MAX} requests)"
-            return command.result(Outcome.REJECTED, reason, cause=RejectionCause.CROWDED)
+            return self._crowded(command)
         if reason := self.pulses.busy_reason(target.outputs):
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.BUSY)
         validated, self._validated = self._validated, None
@@ -81,6 +80,33 @@ class Commands:
         except ValueError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RejectionCause.VALUE)
         return await steps.execute(command, self.writer, self._begin_pulse, on_sent)
+
+    async def precheck(self, commands: Sequence[Command]) -> CommandResult | None:
+        """Check `expect` and the scale factors in the device; see `PrecheckingTarget`."""
+        replies: dict[bytes, Reply] = {}
+
+        async def send_once(step: Step) -> Reply:
+            if step.pdu not in replies:
+                replies[step.pdu] = await self._send_request(step)
+            return replies[step.pdu]
+
+        for command in commands:
+            target = self._targets.get(command.device, command.tag)
+            if target is None or not target.reads_first:
+                continue
+            if not self._queue.urgent.has_capacity():
+                return self._crowded(command)
+            try:
+                steps = target.steps(command.value, command.action)
+            except ValueError as error:  # a reload has changed the tag
+                return command.result(Outcome.REJECTED, str(error), cause=RejectionCause.VALUE)
+            if (failure := await steps.prepare(command, send_once)) is not None:
+                return failure
+        return None
+
+    def _crowded(self, command: Command) -> CommandResult:
+        reason = f"the queue of link {self._link} is full ({URGENT_MAX} requests)"
+        return command.result(Outcome.REJECTED, reason, cause=RejectionCause.CROWDED)
 
     async def _begin_pulse(self, command: Command, output: Output, duration_ns: int) -> Failure | None:
         result = await self.pulses.begin(command, output, duration_ns)

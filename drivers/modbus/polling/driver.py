@@ -145,6 +145,7 @@ class ModbusDriver:
         self.is_pulsing: Final = commands.pulses.is_pulsing
         self.end_pulses: Final = commands.pulses.end_all
         self.execute: Final = commands.execute
+        self.precheck: Final = commands.precheck
         self.busy_reason: Final = commands.busy_reason
         self.validate_command: Final = commands.validate_command
         self.written_value: Final = commands.written_value

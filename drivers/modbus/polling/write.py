@@ -60,6 +60,11 @@ class WriteTarget(msgspec.Struct, frozen=True, kw_only=True):
     attempts: int = 1  # maximum number of writes; retried only if a readback shows no effect
     expectations: tuple[Expectation, ...] = ()  # checked before each command
 
+    @property
+    def reads_first(self) -> bool:
+        """Whether a write depends on other registers, which are read just before it."""
+        return bool(self.expectations) or self.by_power is not None
+
     def steps(self, value: Value, action: Action = SET) -> Steps:
         """Prepare the steps to write `value`. Raises ValueError with a "found X, expected Y" message."""
         if self.outputs[0].mask and self.outputs[0].bit_write is BitWrite.REFUSE:
@@ -104,12 +109,8 @@ class Steps:
         had no effect.
         """
         send_request = writer.send_request
-        if self._target.expectations and (rejection := await self._check_device(command, send_request)):
+        if self._target.reads_first and (rejection := await self.prepare(command, send_request)):
             return rejection
-        if self._target.by_power is not None:
-            failure = await self._read_scale_factor(command, send_request, self._target.by_power)
-            if failure is not None:
-                return failure
         attempts = self._target.attempts
         unknown_result: CommandResult | None = None  # an earlier attempt that may still take effect
         while True:
@@ -135,6 +136,13 @@ class Steps:
             return command.result(Outcome.SENT, "")
         on_sent()
         return await self._verify(command, send_request, writer.clock)
+
+    async def prepare(self, command: Command, send_request: SendRequest) -> CommandResult | None:
+        """Read `expect` and the scale factor. Return a failure result, or None if the write may follow."""
+        rejection, by_power = await self._check_device(command, send_request), self._target.by_power
+        if rejection is not None or by_power is None:
+            return rejection
+        return await self._read_scale_factor(command, send_request, by_power)
 
     async def _check_device(self, command: Command, send_request: SendRequest) -> CommandResult | None:
         """Read the registers of `expect`. Return a failure result, or None if they match."""

@@ -18,7 +18,7 @@ from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
-from gateway.core.point import Layout
+from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.event_batcher import EventBatcher
@@ -76,6 +76,14 @@ class LinkParts(msgspec.Struct, frozen=True):
         if item.method is not None:
             return (method_output(method=item.method.node, owner=item.method.owner, call=str(item.call)),)
         return (variable_output(item.node),)
+
+    def related_tags(self, tag: str) -> tuple[str, ...]:
+        """Return the members and structures of a tag. Implements `MemberResolvingLink`."""
+        return self.findings.members.related(tag)
+
+    def related_value(self, tag: str, *, written: str, value: Value) -> Value | msgspec.UnsetType:
+        """Return a tag's part of a written value. Implements `MemberResolvingLink`."""
+        return self.findings.members.value_after(tag, written=written, value=value)
 
     def follow_outputs(self, outputs: Collection[tuple[str, str]]) -> None:
         """Keep resolving the paths among these outputs. Implements `OutputFollowingLink`."""

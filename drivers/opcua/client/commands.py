@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -99,16 +99,8 @@ class NodeCommands(DeviceCommands[Item, None]):
             return self._offline(command, target.station.faults.get(target.point.tag, ""))
         try:
             is_certain = await session.paths.verify_output(target)
-            if (route := target.route) is None:
-                return self._offline(command, target.station.faults.get(target.point.tag, ""))
-            if not is_certain:
-                return self._offline(command, _MOVING)
-            if route.is_ambiguous:
-                reason = (
-                    f"several nodes have the path {target.location.discovered_at}, expected one: "
-                    "rename one, or configure the tag's `at` without `discovered_at`"
-                )
-                return command.result(Outcome.REJECTED, reason, cause=RejectionCause.NOT_WRITABLE)
+            if isinstance(route := self._route(command, target, is_certain=is_certain), CommandResult):
+                return route
             if target.call is None:
                 prepared: Any = await session.writer.prepare(route.node, command.value)
             else:
@@ -129,6 +121,31 @@ class NodeCommands(DeviceCommands[Item, None]):
             return result.result
         self._doubts[id(command)] = result.result.reason
         return None
+
+    async def precheck(self, commands: Sequence[tuple[Command, Item]]) -> CommandResult | None:
+        """Verify the paths of these tags. Return the result of the first command that has no certain node."""
+        if not commands or (session := self.session) is None:
+            return self._offline(commands[0][0], "") if commands else None
+        try:
+            is_certain = await session.paths.verify({target: None for _, target in commands})
+        except SESSION_ERRORS as error:
+            return self._offline(commands[0][0], describe_error(error))
+        routes = (self._route(command, target, is_certain=is_certain) for command, target in commands)
+        return next((route for route in routes if isinstance(route, CommandResult)), None)
+
+    def _route(self, command: Command, target: Item, *, is_certain: bool) -> Route | CommandResult:
+        """Return the route of a tag whose path was just verified, or the command's rejection."""
+        if (route := target.route) is None:
+            return self._offline(command, target.station.faults.get(target.point.tag, ""))
+        if not is_certain:
+            return self._offline(command, _MOVING)
+        if route.is_ambiguous:
+            reason = (
+                f"several nodes have the path {target.location.discovered_at}, expected one: "
+                "rename one, or configure the tag's `at` without `discovered_at`"
+            )
+            return command.result(Outcome.REJECTED, reason, cause=RejectionCause.NOT_WRITABLE)
+        return route
 
     async def _pulse(self, write: _Write, duration_ns: int) -> CommandResult | None:
         doubts: list[CommandResult] = []

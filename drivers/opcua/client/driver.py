@@ -38,7 +38,7 @@ from drivers.opcua.client.writing import Writer
 from drivers.opcua.describe import describe_message
 from drivers.opcua.security.certificate_alarm import CHECK_INTERVAL_NS, CertificateAlarm
 from drivers.opcua.security.certificates import FOLDER
-from drivers.opcua.wire.values import DataValue
+from drivers.opcua.wire.values import DataValue, NodeId
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
@@ -239,6 +239,16 @@ class OpcUaClient:
         """Write a value or call a method. Implements `CommandTarget.execute`."""
         return await self._commands.with_write_status(command, self._execute(command, on_sent))
 
+    async def precheck(self, commands: Sequence[Command]) -> CommandResult | None:
+        """Check that the tags' nodes are certain. See `PrecheckingTarget`."""
+        pairs = [(command, self._by_name.get((command.device, command.tag))) for command in commands]
+        return await self._commands.precheck([(command, item) for command, item in pairs if item])
+
+    def found_address(self, device: str, tag: str) -> NodeId | None:
+        """Return the node that a tag's path leads to. See `RelocatingDriver`."""
+        item = self._by_name.get((device, tag))
+        return item.node if item is not None and item.location.has_path else None
+
     def busy_reason(self, device: str, tag: str) -> str:
         """Return the pulse that occupies the tag's variable, or an empty string. See `BusyTarget`."""
         item = self._by_name.get((device, tag))
@@ -334,6 +344,7 @@ class OpcUaClient:
             is_blocked=self._sink.is_blocked,
             before_live=self._unread.before_live,
             followed=self._findings.followed,
+            members=self._findings.members,
             on_moved=on_moved,
         )
         self._session = session

@@ -8,6 +8,7 @@ import msgspec
 
 from drivers.opcua.client.datatypes.custom_types import StructureType
 from drivers.opcua.client.followed_outputs import FollowedOutputs
+from drivers.opcua.client.found_members import FoundMembers
 from drivers.opcua.wire.values import NodeId
 
 if TYPE_CHECKING:
@@ -21,3 +22,4 @@ class Findings(msgspec.Struct):
     polled: dict[str, str] = {}  # device/tag → why it is polled instead of subscribed
     writable: dict[str, Item] = {}  # device/tag → its state, with the node that it resolves to
     followed: FollowedOutputs = msgspec.field(default_factory=FollowedOutputs)
+    members: FoundMembers = msgspec.field(default_factory=FoundMembers)

@@ -17,7 +17,7 @@ from gateway.core.outputs import ANY, overlap, part_of, split_output
 from gateway.core.point import Value
 
 _NAME: Final = re.compile(r'"([^"]*)"|([^."\[\]]+)')
-_SCALAR: Final = "$"  # ends the output of a variable whose child nodes are not parts of its value
+SCALAR: Final = "$"  # ends the output of a variable whose child nodes are not parts of its value
 
 
 def member_outputs(
@@ -25,7 +25,7 @@ def member_outputs(
 ) -> list[str]:
     """Return an output for each path and string NodeId, with one step for each name."""
     outputs = []
-    end = () if has_members else (_SCALAR,)
+    end = () if has_members else (SCALAR,)
     for address in addresses:
         if address.path:
             start = "" if root is None or root.path else root.canonical()

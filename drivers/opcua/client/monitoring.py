@@ -17,6 +17,7 @@ from drivers.opcua.client.datatypes.type_finder import TypeFinder
 from drivers.opcua.client.datatypes.values import OVERFLOW_BITS
 from drivers.opcua.client.event_items import convert_events, request_condition_refresh
 from drivers.opcua.client.followed_outputs import FollowedOutputs
+from drivers.opcua.client.found_members import FoundMembers
 from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Item
 from drivers.opcua.client.monitored_items import MonitoredItems
@@ -26,7 +27,7 @@ from drivers.opcua.client.requested_reads import RequestedReads
 from drivers.opcua.client.session import ServerSession
 from drivers.opcua.client.subscriptions import Subscription
 from drivers.opcua.wire.status_codes import name_of
-from drivers.opcua.wire.values import DataValue
+from drivers.opcua.wire.values import DataValue, NodeId
 from gateway.core.batch import BatchCause
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
@@ -54,6 +55,7 @@ class Monitoring:
         is_blocked: Callable[[], bool],
         before_live: Callable[[Samples], Awaitable[None]],
         followed: FollowedOutputs,
+        members: FoundMembers,
         on_moved: Callable[[], None],
     ) -> None:
         """`before_live` is awaited before live values are passed on.
@@ -76,6 +78,9 @@ class Monitoring:
             items, intake, read=self._read_current, check_paths=self.paths.verify
         )
         self._on_moved: Final = on_moved
+        self._members: Final = members
+        self._writable: Final = [item for item in items.tags if item.point.writable and item.call is None]
+        self._searched: dict[Item, NodeId] | None = None  # the nodes for which `members` is current
         self._add_lock: Final = asyncio.Lock()
         self._has_structures: Final = any(item.kind is ValueType.STRUCTURE for item in items.tags)
         self._devices: Final = {item.station.health.name for item in items.tags}
@@ -98,6 +103,7 @@ class Monitoring:
             with_events = {at.subscription.id for item, at in self._items.monitored.items() if item.events}
             for subscription_id in with_events:
                 await request_condition_refresh(self._session, subscription_id)
+            await self._find_members()
         else:
             await self._items.open(self._session)
             await self._add(self._items.tags)
@@ -283,6 +289,18 @@ class Monitoring:
             self._publisher.wake()
             await self.wait_for_storage()
             self._intake.mark_unavailable(changed)
+            await self._find_members()
+
+    async def _find_members(self) -> None:
+        """Find the writable tags that contain each other, if their nodes have changed."""
+        nodes = {item: item.node for item in self._writable if item.node is not None}
+        if nodes != self._searched:
+            self._searched = nodes
+            try:
+                await self._members.update(self._session, nodes, link=self._intake.link)
+            except ua.UaStatusCodeError as error:  # if the session has ended, the next request fails too
+                facts = {"link": self._intake.link, "reason": name_of(error.code)}
+                _log.warning("cannot browse writable structures for the tags of their members", extra=facts)
 
     async def _relocate(self, items: Sequence[Item]) -> None:
         """Monitor the nodes that the paths of these tags lead to now."""

@@ -13,7 +13,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.contracts.abilities import implements
-from gateway.core.driver import NamedReader, OnDemandDriver
+from gateway.core.driver import NamedReader, OnDemandDriver, RelocatingDriver
 from gateway.core.point import Layout
 from gateway.core.snapshot import Snapshot, reading_of
 from gateway.features.records.fresh_read import FreshRead, Sample, rows_of
@@ -63,6 +63,15 @@ class Reader:
             return False
         driver = self._devices.driver_of(column.layout.device)
         return driver is None or implements(driver, OnDemandDriver)
+
+    def found_addresses(self, source: Source) -> list[object] | None:
+        """Return the addresses of a tag's device tags that can move, or None if none is known."""
+        addresses = [
+            driver.found_address(layout.device, layout.declared_points[number].tag)
+            for layout, number in source.reads
+            if implements(driver := self._devices.driver_of(layout.device), RelocatingDriver)
+        ]
+        return [address for address in addresses if address is not None] or None
 
     def current(self, column: Column) -> Sample:
         """Return the last known value of a tag."""

@@ -29,6 +29,7 @@ from gateway.features.records.fresh_read import Sample, rows_of
 from gateway.features.records.plan import RecordPlan, Source
 from gateway.features.records.progress import Progress
 from gateway.features.records.reader import Moment, Reader, ReadResult, watch
+from gateway.features.records.trigger_address import TriggerAddress
 from gateway.features.records.trigger_file import TriggerFile
 from gateway.pipeline.flow.hub import Hub
 
@@ -82,6 +83,8 @@ class Recorder:
         self._has_handshake: Final = plan.acknowledge is not None
         self._is_observed = False  # the trigger has a usable value now
         self._due: Moment | None = None  # a trigger whose tags have not been read
+        self._level_before_due = level  # the level to continue from if that was another variable's change
+        self._address: Final = TriggerAddress(lambda: ports.reader.found_addresses(plan.trigger), ports.clock)
         self._version = 0  # increases whenever the trigger changes, is lost or returns
         self._stored = -1  # the version whose record is on disk
         self._writable = -1  # the version that can be acknowledged without reading the acknowledgement first
@@ -114,12 +117,16 @@ class Recorder:
         """Stop observing the tags, after `run` was cancelled."""
         for unwatch in self._watches:
             unwatch()
+        for missed in self._address.take_misses(is_final=True):
+            self.progress.miss(missed)
         if self._due is not None and not self._has_handshake:
             self.progress.miss(reason)
         self.progress.obstacle, self.progress.counts.step = "", "idle"
 
     def check_journal(self) -> None:
         """Treat a pause of all reading as an interruption. The tags keep their quality during it."""
+        for reason in self._address.take_misses():
+            self.progress.miss(reason)
         if self._ports.hub.is_blocked():
             self._interrupt(_BLOCKED)
         elif self.progress.interruption.endswith(_BLOCKED) and self.level is not None:
@@ -148,6 +155,12 @@ class Recorder:
             is_neutral = sample.is_disabled or sample.quality & q.NOT_YET_READ
             self._interrupt("" if is_neutral else f"{spec.trigger} is {q.describe(sample.quality)}")
             return
+        if self._address.has_moved():
+            if self._due is not None:
+                self._due, self.level = None, self._level_before_due
+            self._interrupt("")
+        if self._due is None:
+            self._level_before_due = self.level
         before, was_observed = self.level, self._is_observed
         level = bool(sample.value) if spec.is_on_rise else sample.value
         if was_observed and level == before:
@@ -165,9 +178,9 @@ class Recorder:
         is_fall = is_on_rise and not self.level
         if self._due is not None and (self._has_handshake or not is_fall):
             self._due = None
-            self.progress.miss(
-                f"the trigger {'fell' if is_fall else 'fired again'} before the tags were read"
-            )
+            reason = f"the trigger {'fell' if is_fall else 'fired again'} before the tags were read"
+            if not self._address.hold_miss(reason):
+                self.progress.miss(reason)
         if is_fall:
             self._writable = self._version if was_observed and not self._guarded() else -1
         # A device that restarts resets its counter and the acknowledgement: `_acknowledge` compares them.

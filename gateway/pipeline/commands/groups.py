@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, TypeAlias
 
@@ -19,6 +20,7 @@ from gateway.core.command import (
     RejectionCause,
 )
 from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.precheck import PrecheckingTarget
 from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.errors import StorageError
 from gateway.core.ports import CommandTarget
@@ -44,6 +46,8 @@ from gateway.pipeline.commands.ledger import Ledger
 from gateway.pipeline.commands.point_queue import QueueEntry
 from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 from gateway.pipeline.translate.commands.command_group import ParsedGroup
+
+log = logging.getLogger("gateway.flow.gatekeeper")
 
 CheckGroup: TypeAlias = Callable[[Sequence[Command]], Awaitable[tuple[int, Rejection] | None]]
 
@@ -192,10 +196,10 @@ class Groups:
                 self._ledger.report(commands[0], results[0])
                 return
             on_progress(known.result)
-            if self.check_overlaps is not None and (failure := await self.check_overlaps(commands)):
-                index, rejected = failure
-                results = {index: rejected.result(commands[index])}
-                self._ledger.report(commands[index], results[index])
+            if (failure := await self._check_devices(parts, route_of)) is not None:
+                index = [command.id for command in commands].index(failure.id)
+                results = {index: failure}
+                self._ledger.report(commands[index], failure)
                 return
             start = 0
             while start < len(entries):
@@ -207,6 +211,29 @@ class Groups:
             for entry in entries:
                 admission.queues.leave(entry)
             known.result = self._combine(commands, results)
+
+    async def _check_devices(
+        self, parts: Sequence[_Part], route_of: Callable[[str], CommandTarget]
+    ) -> CommandResult | None:
+        """Make the checks that read from devices. Return the result of a value that must not be sent."""
+        commands = [part.command for part in parts]
+        if self.check_overlaps is not None and (overlap := await self.check_overlaps(commands)):
+            return overlap[1].result(commands[overlap[0]])
+        by_device: dict[str, list[_Part]] = {}
+        for part in parts[1:]:  # the first value's own checks precede all writes
+            by_device.setdefault(part.command.device, []).append(part)
+        for device, own in by_device.items():
+            if implements(route := route_of(device), PrecheckingTarget):
+                deadline_ns = self._clock.monotonic_ns() + DEADLINE_NS
+                due = [
+                    msgspec.structs.replace(part.command, deadline_monotonic_ns=deadline_ns)
+                    if part.policy.ttl_ns is None
+                    else part.command
+                    for part in own
+                ]
+                if (failure := await _precheck(route, due)) is not None:
+                    return failure
+        return None
 
     async def _write(
         self,
@@ -258,6 +285,15 @@ class Groups:
                 self._ledger.report(command, result)
             parts.append(PartResult(command.target, result))
         return combine(commands[0].group, parts)
+
+
+async def _precheck(route: PrecheckingTarget, commands: Sequence[Command]) -> CommandResult | None:
+    try:
+        return await route.precheck(commands)
+    except Exception as error:  # the issuer must get a result even if the driver raises
+        log.exception("driver failed to check a command", extra={"target": commands[0].target})
+        reason = f"the driver failed to check the command: {type(error).__name__}: {error}"
+        return rejection(reason, RejectionCause.DEVICE).result(commands[0])
 
 
 def _run_length(commands: Sequence[Command], route_of: Callable[[str], CommandTarget]) -> int:

@@ -1,6 +1,7 @@
 """Applies the limits and inhibits of the other tags that a command sets.
 
-Repeating such a tag's known, current value is not a change.
+Repeating such a tag's known, current value is not a change. The end of a pulse is never rejected, so each
+command is also checked with the ends that would follow it.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from msgspec import UNSET
 from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
+from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.point import Value
 from gateway.core.ports import CommandTarget
 from gateway.core.snapshot import LatestReading
@@ -26,6 +29,7 @@ from gateway.pipeline.commands.write_tracker import INTERVAL_S
 
 _READ_NS_MAX: Final = 5 * NS_PER_S  # the longest wait for a fresh reading, in addition to `within`
 _POLL_S: Final = 0.005
+_ENDS_MAX: Final = 256  # the combinations of 8 pulses in one word; further ones are checked against these
 _RELOADED: Final = rejection(
     "the configuration was reloaded while the limits were checked; send the command again",
     RejectionCause.OFFLINE,
@@ -50,6 +54,7 @@ class OverlapGuard:
         find_reading: Callable[[str, str], LatestReading | None],
         read_tags: Callable[[str, Collection[str]], None],
         own_inhibition: Callable[[str], str],
+        target_of: Callable[[str], CommandTarget | None],
         send: CallDriver,
     ) -> None:
         """`own_inhibition(name)` returns why a tag's own output is inhibited, or ""."""
@@ -57,6 +62,7 @@ class OverlapGuard:
         self._find_reading: Final = find_reading
         self._read_tags: Final = read_tags
         self._own_inhibition: Final = own_inhibition
+        self._target_of: Final = target_of
         self._send: Final = send
         self._overlaps: Overlaps | None = None
         self._writables: Mapping[str, Writable] = {}
@@ -111,9 +117,12 @@ class OverlapGuard:
         if self._overlaps is not overlaps:
             return 0, _RELOADED
         planned: dict[str, Value] = {}
+        pulsed: set[str] = set()
         for index, command in enumerate(commands):
-            if (rejected := self._check(overlaps, command, planned)) is not None:
+            if (rejected := self._check(overlaps, command, planned, pulsed=pulsed)) is not None:
                 return index, rejected
+            if overlaps.begins_pulse(command):
+                pulsed.add(command.target)
             planned |= self._changes(overlaps, command, planned)
         return None
 
@@ -123,8 +132,9 @@ class OverlapGuard:
         command: Command,
         planned: Mapping[str, Value],
         skipped: Collection[str] = (),
+        pulsed: Collection[str] = (),
     ) -> Rejection | None:
-        """Check the limits, with the values in `planned` instead of the current ones."""
+        """Check the limits, as if the values in `planned` were written and the pulses of `pulsed` begun."""
         for name in overlaps.of(command.target).limited:
             if name in skipped or self._is_safe_part(overlaps, name, command):
                 continue
@@ -134,15 +144,53 @@ class OverlapGuard:
             value = overlaps.value_after(name, expected, written=command.target, value=command.value)
             if value is None:
                 return rejection(_describe_unknown(overlaps, command.target, name), RejectionCause.VALUE)
-            if value is not UNSET and (
-                excess := describe_limit_violation(self._writables[name], value, known)
-            ):
+            if value is UNSET:
+                continue
+            if excess := describe_limit_violation(self._writables[name], value, known):
                 return rejection(f"{command.target} also sets {name}: {excess}", RejectionCause.VALUE)
+            is_change = value != known or overlaps.begins_pulse(command)
+            if is_change and (rejected := self._check_ends(overlaps, command, name, value, pulsed)):
+                return rejected
         return None
 
+    def _check_ends(
+        self, overlaps: Overlaps, command: Command, name: str, value: Value, pulsed: Collection[str]
+    ) -> Rejection | None:
+        """Check the tag `name`, which the command sets to `value`, after its pulses end in any order."""
+        values = [value]
+        for part in overlaps.of(name).all:
+            if (end := overlaps.pulse_end(part)) is None:
+                continue
+            if not (
+                overlaps.begins_pulse(command)
+                if part == command.target
+                else part in pulsed or self._is_pulsing(part)
+            ):
+                continue
+            for before in values.copy():
+                after = overlaps.value_after(name, before, written=part, value=end)
+                if after is UNSET or after is None or after in values:
+                    continue
+                if excess := describe_limit_violation(self._writables[name], after, None):
+                    pulse = "its pulse" if part == command.target else f"the pulse of {part}"
+                    reason = f"{command.target} also sets {name}: at the end of {pulse}, {excess}"
+                    return rejection(reason, RejectionCause.VALUE)
+                if len(values) < _ENDS_MAX:
+                    values.append(after)
+        return None
+
+    def _is_pulsing(self, name: str) -> bool:
+        device, _, tag = name.partition("/")
+        route = self._target_of(device)
+        return implements(route, BusyTarget) and bool(route.busy_reason(device, tag))
+
     def _is_safe_part(self, overlaps: Overlaps, name: str, command: Command) -> bool:
-        return _is_part(overlaps, name, command) and overlaps.is_safe(
-            name, self._writables[name], written=command.target, value=command.value
+        values = [command.value]
+        if overlaps.begins_pulse(command):
+            values.append(overlaps.pulse_end(command.target))
+        return _is_part(overlaps, name, command) and all(
+            overlaps.is_safe(name, self._writables[name], written=command.target, value=value)
+            for value in values
         )
 
     def _to_read(self, overlaps: Overlaps, command: Command) -> list[str]:

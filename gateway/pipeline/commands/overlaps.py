@@ -8,12 +8,16 @@ from typing import Final, NamedTuple, Protocol
 
 from msgspec import UNSET, UnsetType
 
+from gateway.config.pulsed_write import PulsedWrite
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.site import DeviceSpec, Site, TagSpec
 from gateway.config.tag import TagValue
 from gateway.config.tags.device_tags import per_template
-from gateway.core.outputs import OutputIndex
+from gateway.core.command import Command
+from gateway.core.contracts.abilities import implements
+from gateway.core.outputs import MemberResolvingLink, OutputIndex
 from gateway.core.point import Value
+from gateway.core.values.pulse_settings import PulseSettings, on_time_ns
 from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.safe_parts import stays_within_limits
 
@@ -46,7 +50,11 @@ class _Indexes(NamedTuple):
 class Overlaps:
     """The overlaps between the tags of one configuration. Nothing is computed before it is needed."""
 
-    def __init__(self, site: Site, units: UnitConversions) -> None:
+    def __init__(self, site: Site, units: UnitConversions, links: Mapping[str, object] | None = None) -> None:
+        """`links` are the compiled links of a running gateway, whose peers may reveal further overlaps."""
+        self._resolving: Final = {
+            name: link for name, link in (links or {}).items() if implements(link, MemberResolvingLink)
+        }
         self._site: Final = site
         self._units: Final = units
         self._indexes: Final[dict[str, _Indexes]] = {}  # by peer
@@ -55,6 +63,19 @@ class Overlaps:
 
     def of(self, name: str) -> Overlap:
         """Return the tags that the commands of `device/tag` can set."""
+        overlap = self._configured(name)
+        link = self._resolving_link(name) if self._resolving else None
+        if link is None or not (more := [tag for tag in link.related_tags(name) if tag not in overlap.all]):
+            return overlap
+        limited = [other for other in more if has_limits(self._specs(other)[1])]
+        return Overlap((*overlap.all, *more), (*overlap.limited, *limited), (*overlap.carried, *more))
+
+    def _resolving_link(self, name: str) -> MemberResolvingLink | None:
+        device = self._site.devices.get(name.partition("/")[0])
+        return None if device is None else self._resolving.get(device.link)
+
+    def _configured(self, name: str) -> Overlap:
+        """Return the overlaps that the addresses show."""
         if name not in self._cache:
             device_name, _, tag_name = name.partition("/")
             device = self._site.devices.get(device_name)
@@ -87,8 +108,12 @@ class Overlaps:
         if name == written:
             return value
         own = self._raw(name, current)
+        link = self._resolving_link(written)
         try:
-            raw = own.tag.value_after_write(own, self._raw(written, value))
+            if link is not None and name not in self._configured(written).all:
+                raw = link.related_value(name, written=written, value=self._raw(written, value).value)
+            else:
+                raw = own.tag.value_after_write(own, self._raw(written, value))
         except (ArithmeticError, ValueError):  # the data is no valid value, or depends on an unknown one
             return None
         return raw if raw is UNSET else self._units.in_tag_unit(name, raw)
@@ -101,6 +126,24 @@ class Overlaps:
         if (key := (name, written, value)) not in self._safe_bits:
             self._safe_bits[key] = stays_within_limits(writable, value_after)
         return self._safe_bits[key]
+
+    def begins_pulse(self, command: Command) -> bool:
+        """Return whether the gateway turns the output off again after a command."""
+        if (pulse := self._pulse_settings(command.target)) is None:
+            return False
+        is_on = bool(self._raw(command.target, command.value).value)
+        try:
+            return on_time_ns(pulse, command.action, is_on=is_on) > 0
+        except ValueError:  # the driver rejects the command with this reason
+            return False
+
+    def pulse_end(self, name: str) -> Value:
+        """Return the value that the end of a tag's pulse writes, or None if the gateway times none."""
+        return None if self._pulse_settings(name) is None else self._units.in_tag_unit(name, False)
+
+    def _pulse_settings(self, name: str) -> PulseSettings | None:
+        write = self._specs(name)[1].model.write
+        return write.pulse_settings() if isinstance(write, PulsedWrite) else None
 
     def reads_output(self, name: str) -> bool:
         """Return whether a tag's reading is the value of its output."""

@@ -9,6 +9,7 @@ import msgspec
 
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.precheck import PrecheckingTarget
 from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.contracts.shared_writes import CombiningTarget
 from gateway.core.point import Value
@@ -63,6 +64,12 @@ class ScaledTarget:
         if not self._is_converted(command.target):
             return result
         return msgspec.structs.replace(result, value=self._from_raw(command.target, result.value))
+
+    async def precheck(self, commands: Sequence[Command]) -> CommandResult | None:
+        """Return the result of the first command that the driver would not send; see `PrecheckingTarget`."""
+        if not implements(self._target, PrecheckingTarget):
+            return None
+        return await self._target.precheck(self._all_to_device_units(commands))
 
     def busy_reason(self, device: str, tag: str) -> str:
         """Return why the driver would reject a command as busy; see `BusyTarget`."""

@@ -13,7 +13,7 @@ from drivers.s7.tools.simulate import SimulatedController
 from drivers.s7.variable import Area
 from gateway.config.load import load
 from gateway.core.alarms import Alarms
-from gateway.core.command import Outcome, RejectionCause
+from gateway.core.command import Assignment, Outcome, RejectionCause
 from gateway.core.contracts.pulses import HELD_PULSES
 from gateway.core.errors import ConfigError
 from gateway.core.quality import GOOD, describe
@@ -66,6 +66,20 @@ def download(plc):
 def shown(gateway, tag):
     sample = gateway.hub.image.find("d", tag)
     return sample.value, describe(sample.quality)
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_a_recipe_writes_nothing_after_a_download(tmp_path):
+    async with plant(tmp_path) as (gateway, plc):
+        recipe = [Assignment(device="d", tag=tag, value=9) for tag in ("other", "done")]
+        download(plc)
+        result = await gateway.dispatcher.command_all(recipe, issuer="test")
+        assert (result.outcome, plc.writes) == (Outcome.REJECTED, 0)
+        assert result.reason.startswith("d/done: the map does not fit the device (layout)")
+        del plc.blocks[10][:4]
+        result = await gateway.dispatcher.command_all(recipe, issuer="test")
+        assert (result.outcome, plc.writes) == (Outcome.SENT, 2)
 
 
 @pytest.mark.slow
