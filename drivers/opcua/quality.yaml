@@ -103,8 +103,7 @@ client:
   limits and inhibits of members and elements: {status: done, proof: [tests/conformance/test_overlapping_tags.py]}
   members whose address does not continue that of their structure: {status: done, proof: [tests/conformance/test_opcua_downloads.py]}
   members that the link cannot find by browsing:
-    status: todo
-    kind: limit
+    status: exempt
     risk: write
     when: "A structure and its member share their inhibits and limits only through their addresses if they are on different links, if one is disabled or removed, or if the server does not list the member below the structure. They then both need paths, or string NodeIds of which one continues the other."
     remedy: "Address both tags by path, or inhibit both."

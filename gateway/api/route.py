@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
 import msgspec
 
 from gateway.api.request import ApiError, Listener, Request, Response
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.core.role import Role
 
 ANYBODY: Final = None
@@ -62,6 +63,8 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     gives: Any = None  # type of the success response body, or a union with None
     refuses_with: type | None = None  # type of an error body that may replace problem details
     messages: tuple[type, type] | None = None  # WebSocket message types: from the client, and to it
+
+    unknown_keys: UnknownKeys = UnknownKeys.AS_IN_BODY  # of `body`, on `/api/v1`
 
     # Exceptions to the role, on `/api/v1`
     for_locked: bool = False  # a locked session may call it; the handler gives it no plant data

@@ -79,6 +79,7 @@ async def _descendants(
     session: ServerSession, wholes: Iterable[NodeId], link: str
 ) -> dict[NodeId, list[tuple[str, ...]]]:
     """Return the places of these nodes and of all below them: a structure's NodeId and the names from it."""
+    level: list[tuple[NodeId, NodeId, tuple[str, ...]]]  # a structure, a node in it, and that node's place
     level = [(whole, whole, (f"node {whole!r}",)) for whole in dict.fromkeys(wholes)]
     seen = {(whole, node) for whole, node, _ in level}
     places: dict[NodeId, list[tuple[str, ...]]] = {}

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Callable
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, ClassVar, Final
 
 import msgspec
 
@@ -21,6 +21,7 @@ from gateway.api.request import (
     json_response,
 )
 from gateway.api.route import Route
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.core.clock import Clock
 from gateway.core.command import AgeProof, Arrival, CommandResult, Policy, RejectionCause
 from gateway.core.role import Role
@@ -41,13 +42,25 @@ _LIVE: Final = Arrival(expiry_ns=0)
 # the sender waits for the response, so the command is live
 # The client library sends `within_s` even if its caller sets no limit.
 _LIVE_POLICY: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY, is_ttl_explicit=False)
+_TTL_POLICY: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)
 _READ_BACK_WAIT_S: Final = 2.0  # longest wait for the previous write to show, before `was` is compared
 
 
 class Setting(msgspec.Struct, frozen=True, kw_only=True):
-    """The value to write to a tag. With an id, a repeated request is not executed twice."""
+    """A command for a tag. With an id, a repeated request is not executed twice.
 
-    value: Any  # for a step position, "raise" or "lower"
+    `v`, `op`, `duration`, `t` and `ttl` are the keys of every command. `value`, `pulse` and `duration_s` are
+    other names for the first three.
+    """
+
+    synonyms: ClassVar = (("v", "value"), ("duration", "duration_s"))
+
+    v: Any = msgspec.UNSET
+    op: str | None = None  # set, pulse, raise or lower
+    duration: float | None = None  # of the pulse, in seconds
+    t: int | float | None = None  # when the command was issued, in ms since 1970
+    ttl: float | None = None  # how long it is valid, in seconds from `t`, or else from the request
+    value: Any = msgspec.UNSET  # for a step position, "raise" or "lower"
     pulse: bool = False  # the output takes the value only for a time
     # duration of the pulse; default: as configured
     duration_s: float | None = None
@@ -56,6 +69,23 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     within_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] | None = None
     # the value that the user saw; the command is rejected if the tag's value has changed since
     was: Any = msgspec.UNSET
+
+    def fields(self) -> dict[str, Any]:
+        """Return the keys of a command on any other route. Raises `ApiError` if two of them conflict."""
+        keys = {"op": self.op, "duration": self.duration, "id": self.id, "t": self.t, "ttl": self.ttl}
+        fields = {key: value for key, value in keys.items() if value is not None}
+        if self.v is not msgspec.UNSET:
+            fields["v"] = self.v
+        for key, name, value in (
+            ("v", "value", self.value),
+            ("op", "pulse", "pulse" if self.pulse else msgspec.UNSET),
+            ("duration", "duration_s", msgspec.UNSET if self.duration_s is None else self.duration_s),
+        ):
+            if value is not msgspec.UNSET and fields.setdefault(key, value) != value:
+                raise ApiError(400, f"{name}: found {name} and {key} that differ, expected only one of them")
+        if "v" not in fields and self.op is None:
+            raise ApiError(400, "value: found nothing, expected a value")
+        return fields
 
 
 class CommandView(msgspec.Struct, frozen=True, kw_only=True):
@@ -113,6 +143,7 @@ class ManualCommands:
                 handle=self._set,
                 summary="Write a tag. Returns 202 if the command is still in progress.",
                 body=Setting,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
                 gives=CommandView,
                 refuses_with=CommandRefused,
             ),
@@ -143,18 +174,12 @@ class ManualCommands:
         if point is None:
             raise ApiError(404, f"unknown tag {device}/{tag}")
         setting = request.json(Setting)
-        started_ns = self._clock.monotonic_ns()
+        payload, started_ns = setting.fields(), self._clock.monotonic_ns()
         await self._check_unchanged(device, tag, setting.was)
-        payload = {"v": setting.value} if setting.id is None else {"v": setting.value, "id": setting.id}
-        if setting.pulse:
-            payload["op"] = "pulse"
-        if setting.duration_s is not None:
-            payload["duration"] = setting.duration_s
         command = parse_command(point, msgspec.json.encode(payload), kind=self._commands.kind_of(point))
-        if setting.within_s is not None and isinstance(command, ParsedCommand):
-            waited_ns = 0 if setting.was is msgspec.UNSET else self._clock.monotonic_ns() - started_ns
-            ttl_ns, now_ns = max(round(setting.within_s * 1e9) - waited_ns, 1), self._clock.wall_ns()
-            command = msgspec.structs.replace(command, ttl_ns=ttl_ns, issued_ns=now_ns)
+        if isinstance(command, ParsedCommand):
+            command = self._with_time_limit(command, setting, started_ns)
+        policy = _LIVE_POLICY if setting.ttl is None else _TTL_POLICY
         issuer, newest = request.caller.issuer, list[CommandResult]()
         # applications are authorised by their own permissions
         role = None if request.caller.kind == APPLICATION else request.caller.role
@@ -165,7 +190,7 @@ class ManualCommands:
 
         work = asyncio.ensure_future(
             self._commands.execute(
-                command, issuer=issuer, arrival=_LIVE, policy=_LIVE_POLICY, on_progress=on_progress, role=role
+                command, issuer=issuer, arrival=_LIVE, policy=policy, on_progress=on_progress, role=role
             )
         )
         work.add_done_callback(
@@ -184,7 +209,19 @@ class ManualCommands:
         if code < 400:
             return json_response(_view(result), code)
         is_value_error = result.cause is RejectionCause.VALUE or isinstance(command, RejectedCommand)
-        return _error_response(result, code, value=setting.value if is_value_error else msgspec.UNSET)
+        return _error_response(result, code, value=payload.get("v") if is_value_error else msgspec.UNSET)
+
+    def _with_time_limit(self, command: ParsedCommand, setting: Setting, started_ns: int) -> ParsedCommand:
+        """Apply the shorter of `ttl` and `within_s`. They count from the request, unless `ttl` has a `t`."""
+        within_ns = None if setting.within_s is None else round(setting.within_s * 1e9)
+        limits_ns = [limit_ns for limit_ns in (command.ttl_ns, within_ns) if limit_ns is not None]
+        if not limits_ns:
+            return command
+        if command.ttl_ns is not None and command.issued_ns is not None:
+            return msgspec.structs.replace(command, ttl_ns=min(limits_ns))
+        waited_ns = 0 if setting.was is msgspec.UNSET else self._clock.monotonic_ns() - started_ns
+        ttl_ns = max(min(limits_ns) - waited_ns, 1)
+        return msgspec.structs.replace(command, ttl_ns=ttl_ns, issued_ns=self._clock.wall_ns())
 
     async def _preview(self, request: Request) -> Response:
         device, tag = request.variables["device"], request.variables["tag"]

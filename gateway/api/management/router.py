@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Awaitable, Iterable
 from typing import Final, cast
 from urllib.parse import unquote
@@ -15,11 +16,13 @@ from gateway.aio.tasks.threads import WorkerClosedError
 from gateway.api.request import APPLICATION, VALUES_MAX, ApiError, Caller, Listener, Request, Response
 from gateway.api.route import Fallback, Route, check_response
 from gateway.api.route_table import API, FeatureRoutes, RouteTable
+from gateway.api.unknown_keys import UnknownKeys, check_keys
 from gateway.core.encoding.large_json import count_values
 from gateway.core.errors import InvariantError
 from gateway.core.role import Role
 
 LOCKED: Final = "locked"  # pages check for this value, and resume after the password is entered
+_WARNINGS_KEPT: Final = 100  # so that a program's every request is not logged
 _log = logging.getLogger("gateway.management")
 
 
@@ -49,6 +52,7 @@ class Router:
     ) -> None:
         """The arguments are those of `RouteTable`."""
         self.table: Final = RouteTable(API, routes, of_features, reserved=reserved)
+        self._warned: Final[deque[tuple[str, ...]]] = deque(maxlen=_WARNINGS_KEPT)
 
     async def respond(self, request: Request) -> Response:
         """Return the route's response, or an error response."""
@@ -56,13 +60,14 @@ class Router:
             route, variables = self._find(request)
             if len(request.body) > VALUES_MAX and await _has_too_many_values(request.body):
                 request = msgspec.structs.replace(request, has_too_many_values=True)
+            headers = self._check_keys(route, request)
             result = route.handle(msgspec.structs.replace(request, variables=variables))
-            if isinstance(result, Response):
-                return result
-            if route.takes_upload:
-                raise TypeError(f"{route} takes an upload, which only the control socket can pass on")
-            with stray_cancellation_as_error():
-                return check_response(await cast("Awaitable[Response]", result))
+            if not isinstance(result, Response):
+                if route.takes_upload:
+                    raise TypeError(f"{route} takes an upload, which only the control socket can pass on")
+                with stray_cancellation_as_error():
+                    result = check_response(await cast("Awaitable[Response]", result))
+            return msgspec.structs.replace(result, headers=result.headers + headers) if headers else result
         except ApiError as error:
             return error.to_response()
         except WorkerClosedError:
@@ -75,6 +80,19 @@ class Router:
                 log_fields["feature"] = feature
             _log.exception("request failed", extra=log_fields)
             return ApiError(500, "see the gateway log for details").to_response()
+
+    def _check_keys(self, route: Route, request: Request) -> tuple[tuple[str, str], ...]:
+        """Apply the route's rule for unknown keys, and return the header with a warning, if any."""
+        if route.unknown_keys is UnknownKeys.AS_IN_BODY or request.has_too_many_values:
+            return ()
+        warning = check_keys(request.body, route.unknown_keys, kind=route.body, response=route.gives)
+        if not warning:
+            return ()
+        facts = {"route": str(route), "by": request.caller.issuer, "reason": warning}
+        if (key := tuple(facts.values())) not in self._warned:
+            self._warned.append(key)
+            _log.warning("a request has unknown keys", extra=facts)
+        return (("Warning", f'299 - "{warning}"'),)
 
     def _find(self, request: Request) -> tuple[Route, dict[str, str]]:
         segments = [unquote(segment) for segment in f"{API}/{request.path.strip('/')}".split("/")[1:]]

@@ -22,6 +22,7 @@ from gateway.api.management.parts import management
 from gateway.api.ports import Configuration, Ports
 from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.core.clock import Clock
 from gateway.core.role import Role
 from gateway.disk.atomic_file import replace_file
@@ -145,6 +146,7 @@ class Backups:
                 summary="Verify the uploaded backup. Returns 202 with a job whose `backup` field describes "
                 "the contents.",
                 body=RestoreBody,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
                 gives=JobView,
             ),
             Route(
@@ -156,6 +158,7 @@ class Backups:
                 "verifies the backup. The gateway then restarts and restores it, and the job reports "
                 "the result.",
                 body=RestoreBody,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
                 gives=JobView,
             ),
             Route(
@@ -166,6 +169,7 @@ class Backups:
                 summary="Perform a factory reset, which deletes the configuration, the users and all "
                 "stored data.",
                 body=ResetBody,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
             ),
         )
 

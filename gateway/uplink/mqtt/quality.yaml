@@ -127,7 +127,7 @@ commands:
     risk: write
     common: "Late commands"
     when: "A command that a stalled MQTT connection delays is executed late, for as long as the uplink's keep-alive allows."
-    remedy: "Set a [`ttl`](../send/commands.md#age) in the rule, and have the sender put its time in each command, as `t`."
+    remedy: "Add [`rule: {ttl: 5s}`](../send/commands.md#age) to the command rule, and have the sender put its time in each command, as `t`."
     proof:
       - tests/system/test_commands_end_to_end.py::test_age_is_verified_if_the_rule_requires_it
 

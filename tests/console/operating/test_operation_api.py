@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from itertools import islice
 from typing import Any
+from urllib.request import Request, urlopen
 
 import pytest
 import yaml
@@ -124,6 +126,49 @@ def test_command_is_executed_once_and_records_its_issuer(otto: ApiClient, plant:
     assert otto("GET", "commands/once").json["outcome"] == "verified"
     newest = otto("GET", "changes?tag=oven/sp").json["changes"][0]
     assert (newest["by"], newest["value"], newest["outcome"]) == ("otto", 77, "verified")
+
+
+def test_a_command_has_the_keys_of_every_other_route(otto: ApiClient, plant: CountingUnits) -> None:
+    before = len(plant.writes)
+    for body, code, reason in (
+        ({"value": 71, "op": "pulse", "duration": 0.5}, 409, "found the operation pulse"),
+        ({"v": 71, "t": "now"}, 400, "t: found a string"),
+        ({"v": 71, "value": 72}, 400, "value and v that differ"),
+        ({"v": 71, "op": "set", "pulse": True}, 400, "pulse and op that differ"),
+        ({"v": 71, "duration_ms": 500}, 400, "unknown key 'duration_ms'"),
+        ({}, 400, "value: found nothing"),
+    ):
+        response = otto("POST", "commands/oven/sp", body)
+        assert (response.code, reason in response.json["detail"]) == (code, True), response.json
+    assert otto("POST", "commands/oven/sp", {"v": 71, "ttl": 1e-6}).json["outcome"] == "expired"
+    for body in ({"v": 73, "ttl": 600}, {"v": 74, "t": time.time() * 1000, "ttl": 600, "comment": "shift 2"}):
+        assert otto("POST", "commands/oven/sp", body).code == 200
+    assert plant.writes[before:] == [(1, 100, 73), (1, 100, 74)]
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "key"),
+    [
+        ("POST", "tokens", {"name": "mes", "devices": ["oven"]}, "devices"),
+        ("POST", "users", {"name": "mes", "role": "viewer", "password": PASSWORD, "days": 1}, "days"),
+        ("PATCH", "users/otto", {"role": "operator", "match": "oven/*"}, "match"),
+        ("POST", "config/edits", {"operations": [], "dry-run": True}, "dry-run"),
+        ("POST", "restore", {"configurationOnly": True}, "configurationOnly"),
+    ],
+)
+def test_a_key_that_may_be_a_restriction_is_not_dropped(
+    console: Console, method: str, path: str, body: object, key: str
+) -> None:
+    response = ApiClient(console, "anna")(method, path, body)
+    assert (response.code, response.json["field"]) == (400, key)
+
+
+def test_another_unknown_key_gives_a_warning(console: Console) -> None:
+    token = ApiClient(console, "anna")("POST", "tokens", {"name": "editor", "role": "engineer"}).json["token"]
+    body = json.dumps({"operations": [], "dry_run": True, "effect": False, "ticket": 7}).encode()
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    with urlopen(Request(f"{console.url}/api/v1/config/edits", body, headers)) as response:
+        assert response.headers["Warning"] == '299 - "unknown keys were ignored: ticket"'
 
 
 def test_write_based_on_outdated_value_is_rejected(otto: ApiClient, plant: CountingUnits) -> None:

@@ -14,6 +14,7 @@ from gateway.api.management.auth.attempts import Attempts, AttemptSource
 from gateway.api.management.auth.sessions import Sessions
 from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.api.users.setup_code import SetupCode
 from gateway.api.users.store import Account, UserConflictError, UsersError, normalise_name
 from gateway.core.clock import Clock
@@ -107,6 +108,7 @@ class Logins:
                 handle=self._create_first_administrator,
                 summary="Create the first administrator, with the code that `gateway console code` prints.",
                 body=FirstLogin,
+                unknown_keys=UnknownKeys.REJECT,
                 gives=SessionView,
             ),
             Route(

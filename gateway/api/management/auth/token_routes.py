@@ -13,6 +13,7 @@ from gateway.api.management.auth.tokens import TOKENS_MAX, Token, Tokens
 from gateway.api.management.auth.user_routes import RoleName
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.api.users.store import NAME_MAX, normalise_name
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -77,6 +78,7 @@ class TokenRoutes:
                 handle=self._add,
                 summary="Create a token. Its secret is returned only once.",
                 body=NewToken,
+                unknown_keys=UnknownKeys.REJECT,
                 gives=TokenView,
             ),
             Route(

@@ -12,6 +12,7 @@ from gateway.api.management.auth.accounts import Accounts
 from gateway.api.management.auth.sessions import Sessions
 from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.api.users.store import Account, normalise_name
 from gateway.core.role import Role
 
@@ -76,6 +77,7 @@ class UserRoutes:
                 handle=self._add,
                 summary="Add a user.",
                 body=NewUser,
+                unknown_keys=UnknownKeys.REJECT,
                 gives=UserView,
             ),
             Route(
@@ -85,6 +87,7 @@ class UserRoutes:
                 handle=self._change,
                 summary="Change a user's role, password or permission to view documents.",
                 body=UserChange,
+                unknown_keys=UnknownKeys.REJECT,
                 gives=UserView,
             ),
             Route(

@@ -33,6 +33,7 @@ from gateway.api.management.editor.revision_view import revision_view
 from gateway.api.management.editor.revisions import Revision
 from gateway.api.request import PROBLEM, ApiError, Caller, Fault, Request, Response, json_response
 from gateway.api.route import Handler, Route
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.change.transaction import (
     CONFIRM_S_MAX,
     CONFIRM_S_MIN,
@@ -113,6 +114,7 @@ class ConfigurationResource:
                 self._check,
                 "Validate changed files. Returns 422 with the errors by line.",
                 body=FileChanges,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
                 gives=CheckPassed,
             ),
             route(
@@ -121,6 +123,7 @@ class ConfigurationResource:
                 self._diff,
                 "Show what would change and restart.",
                 body=FileChanges,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
                 gives=Difference,
             ),
             route(
@@ -129,6 +132,7 @@ class ConfigurationResource:
                 self._apply,
                 "Apply a configuration, pending confirmation.",
                 body=NewConfiguration,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
                 gives=ChangeView,
             ),
             route(
@@ -144,6 +148,7 @@ class ConfigurationResource:
                 self._confirm,
                 "Confirm the pending change.",
                 body=Confirmation,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
                 gives=ChangeView,
             ),
             route("POST", "/rollback", self._roll_back, "Roll back the pending change."),
@@ -153,6 +158,7 @@ class ConfigurationResource:
                 self._merge,
                 "Merge your version of a file with one that another user has applied in the meantime.",
                 body=MyVersion,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
                 gives=Versions,
             ),
             route(
@@ -164,7 +170,14 @@ class ConfigurationResource:
             ),
             route("GET", "/revisions/{number}", self._revision, "Get one revision.", gives=RevisionView),
             route("GET", "/draft", self._draft, "Get your draft of unapplied changes.", gives=Draft),
-            route("PUT", "/draft", self._save_draft, "Save your draft.", body=Draft),
+            route(
+                "PUT",
+                "/draft",
+                self._save_draft,
+                "Save your draft.",
+                body=Draft,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
+            ),
             route("DELETE", "/draft", self._discard_draft, "Discard your draft."),
             *self._more_routes,
         )

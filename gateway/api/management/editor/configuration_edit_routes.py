@@ -15,6 +15,7 @@ from gateway.api.management.editor.configuration_editor import DraftEditor, Edit
 from gateway.api.management.editor.configuration_texts import digest_of_all
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.config.editing.answers import uid_operations
 from gateway.config.editing.changes import Change, changes_between
 from gateway.config.editing.device_copies import AddressField, Original, Series
@@ -122,6 +123,7 @@ class EditRoutes:
             handle=with_error_responses(self._edit),
             summary="Set, add, remove, rename or copy values in your draft. Returns 422 with errors by path.",
             body=Edits,
+            unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
             gives=Edited,
         )
         yield Route(
@@ -131,6 +133,7 @@ class EditRoutes:
             handle=with_error_responses(self._copies),
             summary="Preview the names and addresses that copies of a device would get. Nothing is saved.",
             body=CopyRequest,
+            unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
             gives=CopyPreview,
         )
         yield Route(

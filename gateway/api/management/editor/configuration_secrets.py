@@ -15,6 +15,7 @@ import msgspec
 from gateway.aio.tasks.threads import Worker
 from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.api.unknown_keys import UnknownKeys
 from gateway.config.credentials import FOLDER, PREFIX, credential_path, is_credential_name
 from gateway.core.errors import StorageError
 from gateway.core.role import Role
@@ -82,6 +83,7 @@ class SecretsResource:
                 handle=self._set,
                 summary="Set a secret. If connections stay down with it, the previous value is restored.",
                 body=NewSecret,
+                unknown_keys=UnknownKeys.REJECT_NEAR_MISSES,
             ),
             Route(
                 method="DELETE",
