@@ -107,6 +107,7 @@ def compile_link(
     plans = [plan for part in protocols.values() if isinstance(part, HasMessages) for plan in part.messages]
     problems += _send_problems(link, devices, plans)
     warnings, sendable = _check_messages(link, devices, plans)
+    warnings += getattr(protocols.get(J1939), "warnings", ())
     return LinkParts(
         link,
         tuple(devices),

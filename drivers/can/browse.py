@@ -64,6 +64,7 @@ class CanBrowser:
                 f"link {target.link.name} has no database: add a DBC, KCD, SYM or ARXML file to the link, or "
                 "import a file here"
             )
+        self._database: Final = database
         self._messages: Final = database.by_name
         self._by_pgn: Final[dict[int, list[Message]]] = {}
         self._by_identifier: Final[dict[int, list[Message]]] = {}
@@ -145,9 +146,20 @@ class CanBrowser:
                 self._transport.on_deadline(now_ns)
                 for event in self._transport.receive(split(identifier), data, now_ns, time_ns):
                     if isinstance(event, LongMessage) and self._source in {None, event.source}:
-                        self._record(self._by_pgn.get(event.pgn, ()), event.data, now_ns)
+                        self._record(self._messages_from(event.pgn, event.source), event.data, now_ns)
             elif self._source in {None, identifier & 0xFF}:
-                self._record(self._by_pgn.get(pgn, ()), data, now_ns)
+                self._record(self._messages_from(pgn, identifier & 0xFF), data, now_ns)
+
+    def _messages_from(self, pgn: int, source: int) -> list[Message]:
+        return [
+            message for message in self._by_pgn.get(pgn, ()) if self._database.is_sent_by(message, source)
+        ]
+
+    def _absence(self, message: Message) -> str:
+        """Return why a message has no frames."""
+        if self._source is None or self._database.is_sent_by(message, self._source):
+            return "not received"
+        return f"the message of another sender, 0x{message.source:02X}"
 
     def _record(self, messages: Sequence[Message], data: bytes, now_ns: int) -> None:
         for message in messages:
@@ -167,7 +179,7 @@ class CanBrowser:
 
     def _message_node(self, message: Message) -> Node:
         frames = self._frames.get(message.name)
-        state = "not received"
+        state = self._absence(message)
         if frames:
             is_stale = self._is_stale(message, self._clock.monotonic_ns() - frames[-1][1])
             state = "received earlier" if is_stale else "receiving"
@@ -217,7 +229,7 @@ class CanBrowser:
         return Candidate(
             name=signal.name,
             keys=keys,
-            reason="not received",
+            reason=self._absence(message),
             unit=signal.unit,
             configured=self._configured.get(address, by_spn),
         )

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Final
 
-from drivers.can.database.model import Database, Message, pgn_of
+from drivers.can.database.model import Database, Message
 from drivers.can.signals.decoding import Decoder, compile_decoder
 from drivers.can.wire.frame import EXTENDED, FD, MESSAGE_MASK, REMOTE, format_identifier
 from gateway.core.frames import FrameDirection
@@ -39,7 +39,7 @@ class FrameFormatter:
     def _find_message(self, identifier: int) -> Message | None:
         message = self._database.by_identifier.get(identifier)
         if message is None and identifier & EXTENDED:
-            message = self._database.by_pgn.get(pgn_of(identifier))
+            message = self._database.j1939_message(identifier)
         return message
 
     def _values(self, message: Message, data: bytes) -> str:

@@ -233,6 +233,11 @@ class CanDevice(J1939DeviceKeys, CanopenKeys, SignalKeys, Device):
         number = self.node if self.node is not None else self.source
         return "" if number is None else str(number)
 
+    def describe_station(self) -> str:
+        if self.node is not None:
+            return f"node {self.node}"
+        return "" if self.source is None else f"source 0x{self.source:02X}"
+
     def field_address(self) -> str:
         name = self.name
         if self.node is not None:

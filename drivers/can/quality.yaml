@@ -54,6 +54,7 @@ signals:
   an inhibited tag with `for` leaves its neighbours writable after a restart: {status: todo, kind: defect, why: "its value is never stored, so their commands are rejected until it is released and written"}
   the limits of a disabled device in a shared frame: {status: done, proof: ["tests/drivers/can/test_can_whole_frames.py::test_the_limits_of_a_disabled_device_apply_to_start_values"]}
   the limits of overlapping tags: {status: done, proof: ["tests/drivers/can/test_can_whole_frames.py::test_a_tag_cannot_take_an_overlapping_one_outside_its_limits"]}
+  a J1939 message is identified by its PGN and sender: {status: done, proof: [tests/drivers/can/j1939/test_j1939_senders.py]}
   after a takeover in a redundant pair, no start value from the database replaces a written one: {status: done, proof: [tests/drivers/can/test_can_takeover.py]}
   cyclic messages after a takeover in a redundant pair:
     status: exempt

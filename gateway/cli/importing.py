@@ -253,6 +253,8 @@ def import_file(
 def _report(draft: Draft, check_errors: Sequence[str], verb: str) -> None:
     for check_error in check_errors:
         echo(f"{check_error} (needs manual correction)", err=True)
+    for line in draft.proposal:
+        echo(line, err=True)
     echo(f"{verb}: {_summary(draft, len(check_errors))}", err=True)
 
 

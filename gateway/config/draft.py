@@ -72,6 +72,7 @@ class Draft(msgspec.Struct):
     devices: dict[str, DraftDevice] = msgspec.field(default_factory=dict)
     templates: dict[str, DraftDevice] = msgspec.field(default_factory=dict)  # from device description files
     remarks: list[Remark] = msgspec.field(default_factory=list)
+    proposal: list[str] = msgspec.field(default_factory=list)  # lines that say how to use the templates
 
     @property
     def tag_count(self) -> int:

@@ -8,10 +8,12 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.wire.frame import EXTENDED_MASK, format_identifier
+from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, format_identifier
 from gateway.core.point import ValueType
 
 PDU2_FIRST: Final = 240  # J1939-21, 5.1.2: messages with this PDU format or higher have no destination
+_PLACEHOLDER_FIRST: Final = 0xFE  # databases use the null and global addresses for "any sender"
+_WITHOUT_PRIORITY: Final = 0x3FFFFFF
 
 
 class Selection(msgspec.Struct, frozen=True):
@@ -99,6 +101,12 @@ class Message(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         """The parameter group number in the identifier (J1939-21)."""
         return pgn_of(self.identifier)
 
+    @property
+    def source(self) -> int | None:
+        """The J1939 source address in the identifier, or None for a placeholder or an 11-bit identifier."""
+        source = self.identifier & 0xFF
+        return source if self.identifier & EXTENDED and source < _PLACEHOLDER_FIRST else None
+
     @cached_property
     def by_name(self) -> dict[str, Signal]:
         """The message's signals by name."""
@@ -138,6 +146,44 @@ class Database:
             self.by_identifier.setdefault(message.identifier, message)
             if message.is_j1939:
                 self.by_pgn.setdefault(message.pgn, message)
+
+    @cached_property
+    def _all_by_pgn(self) -> dict[int, list[Message]]:
+        messages: dict[int, list[Message]] = {}
+        for message in self.messages:
+            if message.identifier & EXTENDED:
+                messages.setdefault(message.pgn, []).append(message)
+        return messages
+
+    @cached_property
+    def senders(self) -> dict[int, frozenset[int]]:
+        """The source addresses of each PGN that has messages of several senders."""
+        sources = {
+            pgn: frozenset(message.source for message in messages if message.source is not None)
+            for pgn, messages in self._all_by_pgn.items()
+        }
+        return {pgn: addresses for pgn, addresses in sources.items() if len(addresses) > 1}
+
+    def is_sent_by(self, message: Message, source: int) -> bool:
+        """Return whether a J1939 message describes the frames from an address.
+
+        The address in its identifier counts only if the PGN has several senders. Otherwise it is an example.
+        """
+        return message.source in {None, source} or message.pgn not in self.senders
+
+    def messages_from(self, pgn: int, source: int) -> list[Message]:
+        """Return the messages that describe a PGN from an address, those that name the address first."""
+        messages = [message for message in self._all_by_pgn.get(pgn, ()) if self.is_sent_by(message, source)]
+        if pgn in self.senders:
+            messages.sort(key=lambda message: message.source != source)
+        return messages
+
+    def j1939_message(self, identifier: int) -> Message | None:
+        """Return the J1939 message of a frame, by its PGN and sender, and if possible its destination."""
+        candidates = self.messages_from(pgn_of(identifier), identifier & 0xFF)
+        messages = [message for message in candidates if message.is_j1939]
+        exact = [message for message in messages if not (message.identifier ^ identifier) & _WITHOUT_PRIORITY]
+        return next(iter(exact or messages), None)
 
     @cached_property
     def by_spn(self) -> dict[int, tuple[Message, Signal]]:

@@ -299,6 +299,7 @@ class J1939Bus:
         self._renewed_ns = now_ns + RENEW_INTERVAL_NS
         for name, station in self._devices.items():
             station.locate(self._nodes)
+            station.mark_foreign_tags()
             if station.address is None:
                 self._host.state(name, station.reason)
         if self._claim is not None:

@@ -21,6 +21,7 @@ from drivers.can.wire.j1939.identifier import DM1, DM2
 from drivers.can.wire.j1939.name import NamePattern, text
 from drivers.can.wire.j1939.nodes import NodeTable
 from gateway.core import quality as q
+from gateway.core.formatting import first_few
 
 FAULTS: Final[dict[FaultMessage, int]] = {"dm1": DM1, "dm2": DM2}
 _FAULT_CYCLE_NS: Final = 1_000_000_000
@@ -98,6 +99,14 @@ class J1939Device:
         has_moved = address != self.address
         self.address = address
         return has_moved
+
+    def mark_foreign_tags(self) -> None:
+        """Make the tags bad that name another sender's message, and give the remedy as a warning."""
+        if problems := [*self.plan.foreign.values()]:
+            self._readings.mark(self.plan.foreign, q.BAD | q.CONFIG_FAULT)
+            tags = first_few([self.plan.tags[column] for column in self.plan.foreign], 3)
+            self._warning = f"{tags}: found {problems[0].found}, expected {problems[0].expected}"
+            self._identified(self._identity, self._warning)
 
     def publish_node(self, nodes: NodeTable, time_ns: int) -> None:
         """Publish the device's NAME and address to its tags and its identification."""

@@ -14,6 +14,7 @@ from drivers.can.database.model import Database, Message
 from drivers.can.j1939.address import ClearAddress, FaultAddress, IdentityAddress, ParameterAddress
 from drivers.can.j1939.destinations import destination_of, destinations_of_others
 from drivers.can.j1939.parameters import common_parameters
+from drivers.can.j1939.senders import foreign_tags, seen_from, usual_source
 from drivers.can.models import CanDevice, CanTag
 from drivers.can.protocol import ProtocolDevice
 from drivers.can.signals.address import BitField, NamedSignal
@@ -50,6 +51,7 @@ class DevicePlan(msgspec.Struct, frozen=True, kw_only=True):
     identity: tuple[tuple[int, IdentityAddress], ...] = ()
     clears: Mapping[str, ClearAddress] = {}  # commands that clear faults, by tag
     request_ns: Mapping[int, int] = {}  # configured request intervals, by column
+    foreign: Mapping[int, Problem] = {}  # the tags that name another sender's message, and stay bad
 
 
 def plan_devices(
@@ -59,7 +61,25 @@ def plan_devices(
 
     `has_address` is true if the gateway can send on this bus.
     """
+    listed = frozenset[int]().union(*database.senders.values())
+    by_source: dict[int | None, list[ProtocolDevice]] = {}
+    for device in devices:
+        source = usual_source(device)
+        by_source.setdefault(source if source in listed else None, []).append(device)
+    plans: dict[str, DevicePlan] = {}
+    problems: list[Problem] = []
+    for source, group in by_source.items():
+        group_plans, group_problems = _plan_group(group, seen_from(database, source), has_address=has_address)
+        plans |= {plan.name: plan for plan in group_plans}
+        problems += group_problems
+    return [plans[device.spec.name] for device in devices], problems
+
+
+def _plan_group(
+    devices: Sequence[ProtocolDevice], database: Database, *, has_address: bool
+) -> tuple[list[DevicePlan], list[Problem]]:
     merged = _with_common(database, _fields(devices))
+    foreign = {device.spec.name: foreign_tags(device, database) for device in devices}
     problems: list[Problem] = []
     readable: list[ProtocolDevice] = []
     others: list[dict[int, _NonSignalAddress]] = []
@@ -75,7 +95,7 @@ def plan_devices(
                 problems.append(Problem((*tag.path, key), found, expected))
             elif isinstance(model.at.place, _NonSignalAddress):
                 other[column] = model.at.place
-            else:
+            elif column not in foreign[device.spec.name]:
                 signals.append(column)
         readable.append(msgspec.structs.replace(device, columns=tuple(signals)))
         others.append(other)
@@ -86,6 +106,7 @@ def plan_devices(
         _device_plan(device, other, [plan for plan in messages if plan.device == device.spec.name], merged)
         for device, other in zip(devices, others, strict=True)
     ]
+    plans = [msgspec.structs.replace(plan, foreign=foreign[plan.name]) for plan in plans]
     return plans, problems + message_problems
 
 

@@ -58,6 +58,7 @@ class CompiledJ1939:
         self.plans: Final = {plan.name: plan for plan in plans}
         self.messages: Final = tuple(message for plan in plans for message in plan.messages)
         self.problems: list[Problem] = problems
+        self.warnings: Final = tuple(problem for plan in plans for problem in plan.foreign.values())
         for device in devices:
             if model.address is not None and self.plans[device.spec.name].model.source == model.address:
                 found = f"the address {address_text(model.address)}, which is the gateway's own on this bus"

@@ -24,8 +24,7 @@ from drivers.can.signals.framing import uses_fast_packets
 from drivers.can.signals.multiplexing import multiplexers_above
 from drivers.can.tools.import_signals import signal_keys
 from drivers.can.wire.j1939.fast_packet import is_fast_packet
-from drivers.can.wire.j1939.identifier import NULL
-from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
+from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark, flow, scalar
 from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
 from gateway.core.matching.pattern import glob
@@ -61,6 +60,7 @@ def read_messages(
         )
     importer = _Importer(database, file)
     importer.add_maps(chosen)
+    importer.propose_devices()
     return importer.draft
 
 
@@ -102,6 +102,18 @@ class _Importer:
                     self._remark(group.messages[0].place, text)
                 self.draft.templates[name] = self._template(name, group)
 
+    def propose_devices(self) -> None:
+        """Propose a device for each map. The file does not say which senders exist, or on which bus."""
+        self.draft.proposal += [
+            "Add a device for each sender that is on your bus, in the console or in gateway.yaml:",
+            "  links:",
+            "    bus: {driver: can, channel: can0}",
+            "  devices:",
+        ]
+        for name, template in self.draft.templates.items():
+            source = f"  # source 0x{template.keys['source']:02X}" if "source" in template.keys else ""
+            self.draft.proposal.append(f"    {scalar(name)}: {flow({'link': 'bus', 'use': name})}{source}")
+
     def _template(self, name: str, group: _Group) -> DraftDevice:
         template = DraftDevice(name, {} if group.source is None else {"source": group.source})
         counts = Counter(_name(signal.name) for message in group.messages for signal in message.signals)
@@ -132,7 +144,7 @@ class _Importer:
         guesses: dict[str, str] = {}
         if message.is_j1939:
             assert group.source is not None  # `_by_source` assigns one to every J1939 message
-            if _source_address(message) is None:
+            if message.source is None:
                 reason = f"its identifier has the placeholder 0x{message.identifier & 0xFF:02X}"
                 guesses["source address"] = f"0x{group.source:02X}, because {reason}; check `source`"
             destination = destination_of(message, self._database.messages, group.source)
@@ -154,24 +166,18 @@ class _Importer:
         )
 
 
-def _source_address(message: Message) -> int | None:
-    """Return the source address in a J1939 identifier, or None for the null and global addresses."""
-    source = message.identifier & 0xFF
-    return source if source < NULL else None
-
-
 def _by_source(messages: Sequence[Message]) -> list[_Group]:
     """Group a sender's messages by source address.
 
     Messages without a source address go to the sender's first address, or to 0 (the engine) if there is none.
     """
-    sources = [_source_address(message) for message in messages if message.is_j1939]
+    sources = [message.source for message in messages if message.is_j1939]
     if not sources:
         return [_Group(None, list(messages))]
     default = next((source for source in sources if source is not None), 0)
     groups: dict[int, _Group] = {}
     for message in messages:
-        message_source = _source_address(message) if message.is_j1939 else None
+        message_source = message.source if message.is_j1939 else None
         source = default if message_source is None else message_source
         groups.setdefault(source, _Group(source, [])).messages.append(message)
     return list(groups.values())

@@ -149,7 +149,7 @@ class Traffic:
         """Return a message's name and the function that formats its values."""
         if is_j1939:
             pgn = split(key).pgn
-            message = self._database.by_pgn.get(pgn)
+            message = self._database.j1939_message(key)
             if message is None and pgn in MESSAGES:
                 return MESSAGES[pgn]
         else:
@@ -165,7 +165,7 @@ class Traffic:
         """
         key = row.identifier
         if self.by_pgn and key & EXTENDED:
-            message = self._database.by_pgn.get(split(key).pgn)
+            message = self._database.j1939_message(key)
         else:
             message = self._database.by_identifier.get(key & ~REMOTE)
         if message is None or key & REMOTE:
