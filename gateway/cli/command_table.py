@@ -81,6 +81,22 @@ _FIRST_STEPS: Final = (
 _NOT_AVAILABLE: Final = "not available"
 
 
+# Commands that other programs have, and what to use instead
+_GUESSES: Final = {
+    "help": "Use `gateway --help`, or `gateway COMMAND --help`.",
+    "version": "Use `gateway --version`.",
+    "start": "Use `gateway run DIRECTORY`, or for the service `sudo systemctl start edge-gateway`.",
+    "stop": "Press Ctrl-C in `gateway run`, or for the service use `sudo systemctl stop edge-gateway`.",
+    "restart": "`gateway reload` applies an edit. To restart, use `sudo systemctl restart edge-gateway`.",
+    **dict.fromkeys(
+        ("log", "logs"), "`gateway run` prints its log. The service's is in `journalctl -u edge-gateway`."
+    ),
+    "tags": "`gateway read` shows all tags with their values, and `gateway points` exports their addresses.",
+    "devices": "`gateway status` shows the devices, and `gateway watch` follows them.",
+    "config": "`gateway init` creates one, `gateway check` checks it, and `gateway reload` applies it.",
+}
+
+
 class FeatureCommands(NamedTuple):
     """The commands that features declare. A name is `COMMAND`, or `GROUP COMMAND`."""
 
@@ -236,6 +252,14 @@ def _subcommand_errors(table: Mapping[str, click.Command]) -> Iterator[tuple[str
 
 class GatewayGroup(click.Group):
     """A command group whose help lists the commands under headings, with untruncated summaries."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Find the command. If its name is a common guess, the error names the right one."""
+        if args[0] in _GUESSES and not ctx.resilient_parsing and self.get_command(ctx, args[0]) is None:
+            ctx.fail(f"No such command {args[0]!r}. {_GUESSES[args[0]]}")
+        return super().resolve_command(ctx, args)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete an option, or a command's name without importing the commands."""

@@ -58,13 +58,11 @@ def _complete_tag(context: click.Context, _: click.Parameter, prefix: str, *, wr
 
 
 @click.command(short_help="Show the current values of tags.")
-@click.argument(
-    "tags", metavar="TAG...", nargs=-1, required=True, shell_complete=partial(_complete_tag, writable=False)
-)
+@click.argument("tags", metavar="[TAG]...", nargs=-1, shell_complete=partial(_complete_tag, writable=False))
 @gateway_options
 @json_option
 def read(tags: tuple[str, ...], url: str) -> None:
-    """Show the latest value, unit, quality and time of TAG...
+    """Show the latest value, unit, quality and time of each TAG, or of all tags.
 
     Each TAG is DEVICE/TAG, a DEVICE, or a pattern such as 'pump-*/speed'. A leading `!` excludes tags.
 
@@ -74,7 +72,7 @@ def read(tags: tuple[str, ...], url: str) -> None:
     if was_searched():
         url = find_url(prefers_default=False)  # prefer the gateway that `gateway write` uses
     try:
-        values = _fetch_values(url, tags)
+        values = _fetch_values(url, tags or ("*/*",))
     except LinkError as error:
         echo(f"gateway: no gateway is responding: {error}{search_hint(url)}", err=True)
         raise SystemExit(EXIT_UNREACHABLE) from None

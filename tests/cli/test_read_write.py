@@ -1,5 +1,6 @@
 """`gateway read` and `gateway write`, how commands find the gateway, and shell completion."""
 
+import json
 import os
 import shutil
 import socket
@@ -74,6 +75,12 @@ def test_invalid_write_changes_nothing(site, words, code, message):
     done = site.run("write", *words)
     assert (done.returncode, done.stdout, len(site.plant.writes)) == (code, "", before)
     assert message in done.stderr
+
+
+def test_read_without_a_tag_shows_all_tags(site):
+    assert {"d1/sp", "d1/pump"} <= {
+        json.loads(line)["name"] for line in site.run("read", "--json").stdout.splitlines()
+    }
 
 
 def test_status_lists_a_failed_command(site):

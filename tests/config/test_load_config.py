@@ -231,7 +231,7 @@ def test_warnings_do_not_prevent_loading(tmp_path: Path) -> None:
     assert report.site is not None
     warnings = "\n".join(report.warnings)
     assert "device a without tags" in warnings
-    assert "duplicate unit 1 on link plc1 in device b" in warnings
+    assert "duplicate unit ID 1 on link plc1 in device b" in warnings
     assert "template acme-pump, which no device uses" in warnings
 
 

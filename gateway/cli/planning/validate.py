@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
@@ -107,6 +108,8 @@ def _validate_file(name: str, kinds: Sequence[str], validator_of: Callable[[str]
     validate = validator_of(kind) if kind is not None else None
     if validate is None:
         expected = f"one of {', '.join(kinds)} before the file names"
+        if name.endswith((".yaml", ".yml")):
+            expected += f"; for a configuration, run: gateway check {shlex.quote(name)}"
         return _report_unchecked(name, f"cannot detect the kind of file, expected {expected}")
     verdict = validate(data)
     errors = sum(not finding.is_warning for finding in verdict.findings)

@@ -39,6 +39,9 @@ from gateway.config.tags.virtual import VirtualDevice, as_virtual
 from gateway.config.values import expected_name, is_name
 from gateway.core.identity import NO_UIDS, Uids
 
+_SCAN_GUESSES: Final = frozenset(
+    {"interval", "poll", "poll_interval", "scan_interval", "period", "rate", "every"}
+)
 MERGED_KEYS: Final = ("use", "defaults", "tags")
 
 
@@ -171,9 +174,11 @@ class Devices:
             station = spec.model.station()
             first = seen.setdefault((spec.link, station), spec.name)
             if station and first != spec.name:
-                problem = f"duplicate unit {station} on link {spec.link} in device {spec.name}"
+                problem = (
+                    f"duplicate {spec.model.describe_station()} on link {spec.link} in device {spec.name}"
+                )
                 position = self._section.places[spec.name]
-                self._errors.warn((position, problem, f"one device per unit (first: device {first})"))
+                self._errors.warn((position, problem, f"one device for each (first: device {first})"))
 
     def _device(self, name: str, position: FilePosition, node: Mapping) -> None:
         template = self._templates.used_by(node)
@@ -213,7 +218,7 @@ class Devices:
         model_type = self._kinds.drivers[link.driver].device if link.driver else VirtualDevice
         model, errors = validate(model_type, settings, to_python(settings), position)
         for error in errors:
-            self._errors.add(self._add_link_key_hint(error, link.driver), device=name)
+            self._errors.add(self._add_link_key_hint(error, link.driver, settings), device=name)
         if previous is not None and previous.driver == link.driver:
             specs = previous.tags
             self._reused_devices.add(name)
@@ -282,11 +287,16 @@ class Devices:
         of_link = {} if spec is None else spec.model.attributes
         return {**self._site_attributes, **of_link, **_attributes(model, link, template)}
 
-    def _add_link_key_hint(self, error: ErrorEntry, driver: str) -> ErrorEntry:
+    def _add_link_key_hint(self, error: ErrorEntry, driver: str, settings: Mapping) -> ErrorEntry:
         """If the error is about a link key used in a device, add a hint on where the key belongs."""
         position, problem, _ = error
         if not isinstance(error, UnknownKeyEntry) or driver not in self._kinds.drivers:
             return error
+        if error.key == "port" and (host := settings.items.get("host")) is not None:
+            port = to_python(settings.items["port"])
+            if isinstance(port, int):
+                address = format_value(f"{to_python(host)}:{port}")
+                return position, f"{problem} in a device", f"the port as part of the address: host: {address}"
         for name, field in self._kinds.drivers[driver].link.model_fields.items():
             key = field.alias or name
             if error.key == key:
@@ -301,6 +311,8 @@ class Devices:
                 f"{problem} in a device",
                 "this key in a tag, or defaults: {scan: NAME} for all tags",
             )
+        if error.key in _SCAN_GUESSES:
+            return position, problem, "scan: in a tag, or defaults: {scan: 5s} for all tags of the device"
         return error
 
 

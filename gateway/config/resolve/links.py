@@ -152,11 +152,20 @@ class Links:
             return self._resolve_name(to_python(link), link.place, name)
         if host is not None:
             return self._implicit(name, node, host)
+        if (port := node.items.get("port")) is not None and isinstance(path := to_python(port), str):
+            expected = (
+                f"a link for the serial line, and link: line in the device: links: {{line: {{driver: …, "
+                f"port: {path}, serial: 9600-8N1}}}}"
+            )
+            self._errors.add((node.places["port"], "a serial port in a device", expected), device=name)
+            return None
         if (key := next((key for key in node.items if closest_match(str(key), ["host"])), None)) is not None:
             expected = "host: with the device's address, or link: with the name of a link"
             self._errors.add((node.places[key], f"unknown key {format_value(key)}", expected), device=name)
             return None
-        link_choices = format_choices(self._drivers)
+        link_choices = (
+            format_choices(self._drivers) if self._drivers else "with the name of an entry in links"
+        )
         self._errors.add(
             (
                 position,

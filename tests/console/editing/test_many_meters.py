@@ -143,7 +143,7 @@ def test_the_review_shows_that_a_moved_device_has_the_unit_id_of_another(open_pa
     page.click("[data-action=edit-devices-selected]")
     save(page, {"link": "plc"})
     page.click("#draft-review")
-    assert "duplicate unit 11" in page.inner_text("#review-dialog .warnings")
+    assert "duplicate unit ID 11" in page.inner_text("#review-dialog .warnings")
 
 
 def test_a_map_in_use_is_still_found_by_its_title(open_page, erik):
