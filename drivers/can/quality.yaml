@@ -134,6 +134,7 @@ commands:
     when: "If another sender changes an inhibited signal while the gateway is not running, or in the second before a crash or a takeover, the stored value is outdated. A command for the same message sends it, until that sender's next frame arrives."
     remedy: "Let that sender repeat its message, or inhibit all writable tags of the message."
     why: "a CAN node cannot be asked for the values that it has received"
+  a frame that has not reached an adapter on TCP is discarded with its command: {status: done, proof: [tests/drivers/can/bus/test_bus_over_tcp.py]}
   a frame that the adapter holds can be withdrawn:
     status: exempt
     risk: write

@@ -37,6 +37,7 @@ as a server:
   allergies in IAM segments: {status: done, proof: [tests/drivers/dicom/worklist/test_worklist_allergies.py]}
 
 as a caller:
+  a document that was given up during a cut is not resent by the kernel: {status: done, how: "tested with a timeout", proof: [tests/drivers/test_documents_across_cuts.py]}
   C-STORE, in the stored transfer syntax or another uncompressed one: {status: done, proof: &negotiation [tests/drivers/dicom/test_dicom_interop.py, tests/drivers/dicom/test_dicom_negotiation.py, tests/drivers/dicom/test_dicom_conversion.py]}
   an object for which the archive has no presentation context is dead-lettered: {status: done, proof: *negotiation}
   a single object that gets A7xx or 0213, or times out, does not block the queue: {status: done, proof: [tests/drivers/dicom/test_dicom_store_statuses.py]}

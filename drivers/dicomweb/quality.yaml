@@ -30,6 +30,7 @@ as a server:
     remedy: "Request whole values."
 
 as a client:
+  a document that was given up during a cut is not resent by the kernel: {status: done, how: "with the HTTP client that FHIR destinations use, and tested only there", proof: [tests/drivers/test_documents_across_cuts.py]}
   STOW-RS, where only a listed object counts as delivered: {status: done, proof: &client [tests/drivers/dicomweb/test_dicomweb_destination.py]}
   an object that keeps failing does not block the queue: {status: done, proof: *client}
   de-identification and decompression: {status: done, proof: *interop}

@@ -153,6 +153,7 @@ routing:
   by any element of a resource: {status: done, proof: [tests/features/documents/test_fields.py]}
 
 client: # destinations and `gateway probe fhir`
+  a document that was given up during a cut is not resent by the kernel: {status: done, how: "after a timeout, a stop or a kill", proof: [tests/drivers/test_documents_across_cuts.py]}
   resources and bundles are stored once, however many responses are lost, even on servers that ignore conditions: {status: done, proof: &client [tests/drivers/fhir/rest/test_fhir_destination.py]}
   updates by id and identifier, conditional on the version that was read: {status: done, proof: *client}
   "partial updates from HL7 v2: empty fields, nulls, late messages, concurrent writers": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_updates.py]}

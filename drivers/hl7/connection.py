@@ -281,13 +281,14 @@ class ReceiverConnection:
 
     async def _await_ack(self, exchange: Exchange, pump: Pump, attempt: Attempt) -> None:
         """Wait for an acknowledgement for `timeout`, and again while the message is crossing a slow line."""
-        position = _acknowledged_bytes(pump)
+        position, is_slow = _acknowledged_bytes(pump), False
         while True:
             await exchange.wait(pump, self._timeout_s)
-            if exchange.outcome.done() or exchange.is_stored or pump.lost.done() or attempt.is_acknowledged():
+            if exchange.outcome.done() or exchange.is_stored or pump.lost.done():
                 return
+            is_slow = is_slow or not attempt.is_acknowledged()
             before, position = position, _acknowledged_bytes(pump)
-            if position <= before:
+            if not is_slow or position <= before:
                 return
 
     async def _drain(self, pump: Pump, attempt: Attempt) -> bool:

@@ -67,6 +67,7 @@ http: # "HL7 over HTTP", the specification of the HAPI project
   a destination honours Retry-After: {status: todo, kind: defect, why: "it retries with the usual backoff of up to 60 s"}
 
 transport:
+  a document that was given up during a cut is not resent by the kernel: {status: done, how: "after a timeout, a stop or a kill; tested with MLLP", proof: [tests/drivers/test_documents_across_cuts.py]}
   MLLP frames in any segmentation, with noise between them or without the last byte: {status: done, proof: &mllp [tests/drivers/hl7/wire/test_mllp.py]}
   oversized, non-MLLP or truncated input closes the connection and is logged: {status: done, proof: [tests/drivers/hl7/wire/test_mllp.py, tests/system/documents/test_mllp.py]}
   large batches do not stall scans, and read-ahead has a byte budget: {status: done, proof: [tests/drivers/hl7/test_hl7_large_input.py]}
@@ -134,7 +135,7 @@ transport:
   delivery is certain without an acknowledgement:
     status: exempt
     risk: lost
-    when: "With `ack_mode: none`, or if a message requests a response only for errors, a broken connection can lose messages that count as delivered."
+    when: "With `ack_mode: none`, or if a message requests a response only for errors, a receiver that fails before it has read a message loses it, although it counts as delivered."
     remedy: "Set `ack_mode: original` if the receiver can respond to every message."
   order across several connections:
     status: exempt

@@ -1,10 +1,11 @@
-"""A document that was given up during a cut never arrives, so its correction stays last. On the real kernel."""
+"""A document that was given up during a cut never arrives, so its correction stays last."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import json
+import subprocess
 
 import pytest
 from pydicom.uid import CTImageStorage
@@ -153,6 +154,21 @@ def test_a_message_without_acknowledgement_is_delivered_only_once_the_receiver_h
 
     with private_network() as cable:
         asyncio.run(work(cable))
+
+
+def test_a_long_message_that_needs_several_timeouts_on_a_slow_line_arrives_once():
+    async def work():
+        kind, data = Hl7(), receivers.message(1, rest="NTE|1||" + "x" * 400_000)
+        async with kind.serving() as lab, kind.destination(lab.port, timeout="2s") as sender:
+            assert await sender.send(receivers.outgoing(data)) is None
+            assert lab.messages == [data]
+
+    with private_network():
+        subprocess.run(["ip", "link", "set", "lo", "mtu", "1500"], check=True)
+        limit = "tc qdisc add dev lo root tbf rate 1mbit burst 4k limit 2m"
+        if subprocess.run(limit.split(), check=False).returncode:
+            pytest.skip("this kernel cannot limit a line's rate")
+        asyncio.run(work())
 
 
 def test_an_image_that_timed_out_is_not_resent(tmp_path):
