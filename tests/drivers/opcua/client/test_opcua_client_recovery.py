@@ -391,20 +391,6 @@ def test_only_a_status_that_rules_out_a_change_is_rejected(play):
     play(tags("a", a=", write: {}"), script)
 
 
-@pytest.mark.parametrize("is_type_known", [False, True])
-def test_a_write_without_a_response_names_the_timeout(play, is_type_known):
-    async def script(client, server):
-        await shows(client, "a", 1.0)
-        if is_type_known:
-            await client.write("a", 4)
-        server.is_silent = True
-        result = await client.write("a", 5)
-        assert result.outcome is (Outcome.UNKNOWN if is_type_known else Outcome.REJECTED)
-        assert result.reason == "no response within 5 s"
-
-    play(tags("a", a=", write: {}"), script)
-
-
 def test_a_method_call_has_the_same_outcomes(play, monkeypatch):
     async def find(_caller, _item, route):
         return items.Method(route.node, route.node, ())

@@ -1,0 +1,33 @@
+"""A request without a response names the timeout, through the library's own protocol."""
+
+import asyncio
+
+import pytest
+from asyncua import ua
+
+from drivers.opcua.client.outcomes import failure_of
+from drivers.opcua.client.session import ServerSession, describe_error, new_client
+from gateway.core.command import Command
+from tests.support.virtual_time import run
+
+COMMAND = Command(id="1", device="d", tag="t", value=1, issuer="", received_ns=0, deadline_monotonic_ns=0)
+
+
+class CutLine(asyncio.Transport):
+    def write(self, data): ...
+
+    def get_write_buffer_size(self):
+        return 0
+
+
+@pytest.mark.parametrize("request_type", [ua.ReadRequest, ua.WriteRequest, ua.CallRequest])
+def test_the_reason_names_the_timeout(request_type):
+    async def main():
+        client = new_client("opc.tcp://127.0.0.1:4840", 5)
+        client.uaclient._make_protocol().connection_made(CutLine())
+        with pytest.raises(TimeoutError) as raised:
+            await ServerSession(client, "", 5).send(request_type())
+        assert describe_error(raised.value) == "no response within 5 s"
+        assert failure_of(COMMAND, raised.value).reason == "no response within 5 s"
+
+    run(main())
