@@ -25,6 +25,7 @@ def test_the_reason_names_the_timeout(request_type):
     async def main():
         client = new_client("opc.tcp://127.0.0.1:4840", 5)
         client.uaclient._make_protocol().connection_made(CutLine())
+        client.uaclient.protocol.pre_request_hook = None  # it would wait for a session
         with pytest.raises(TimeoutError) as raised:
             await ServerSession(client, "", 5).send(request_type())
         assert describe_error(raised.value) == "no response within 5 s"
