@@ -1,6 +1,7 @@
 """`/v1/uplinks/refused`: lists, resends or discards the messages that receivers reject.
 
 `GET` lists their topics. `PUT …?do=resend|discard&uplink=NAME&topic=…` needs the control socket or a login.
+`GET …/messages` returns their payloads, and is served only on the control socket.
 """
 
 from __future__ import annotations
@@ -21,8 +22,14 @@ from gateway.api.handlers import (
 from gateway.api.query import audit_name, parameters, printable_parameter
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.core.errors import StorageError
 from gateway.core.role import Role
-from gateway.pipeline.views.rejected import RejectedActionRequest, RejectedActionResult, RejectedList
+from gateway.pipeline.views.rejected import (
+    RejectedActionRequest,
+    RejectedActionResult,
+    RejectedList,
+    RejectedMessagePage,
+)
 
 if TYPE_CHECKING:  # the command line imports this module
     from gateway.api.ports import Ports
@@ -41,6 +48,14 @@ class RejectedAction(msgspec.Struct, frozen=True, kw_only=True):
     to: str = ""  # another topic to resend to
     via: str = ""  # another uplink to resend through
     why: str = ""
+
+
+class RejectedMessageQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """Selects a page of the rejected messages of an uplink, by default of all topics."""
+
+    uplink: str
+    topic: str = ""
+    after: Annotated[int, msgspec.Meta(ge=-1, le=2**63 - 1)] = -1  # from the previous page
 
 
 class RejectedMessageSource(Protocol):
@@ -69,7 +84,27 @@ def rejected_message_routes(ports: Ports) -> tuple[Route, ...]:
                 partial(execute, parse_request(request.form(), who=request.caller.name))
             )
 
+    async def messages(request: Request) -> Response:
+        query = request.fields(RejectedMessageQuery)
+        try:
+            with bad_request():
+                page = await requests(request).messages(query.uplink, query.topic, after=query.after)
+        except StorageError as error:
+            raise ApiError(503, str(error)) from error
+        return json_response(page)
+
     return (
+        Route(
+            method="GET",
+            path="/uplinks/refused/messages",
+            role=Role.ENGINEER,
+            handle=messages,
+            summary="List the rejected messages of an uplink, each with its payload and reason.",
+            served=Listener.SOCKET,
+            query=RejectedMessageQuery,
+            gives=RejectedMessagePage,
+            is_slow=True,
+        ),
         Route(
             method="GET",
             path="/uplinks/refused",

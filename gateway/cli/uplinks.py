@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -16,6 +17,7 @@ from gateway.terminal.url_option import gateway_options
 
 if TYPE_CHECKING:
     from gateway.pipeline.views.network_links import LineInterval, LineView
+    from gateway.pipeline.views.rejected import RejectedMessageView
     from gateway.pipeline.views.source import BudgetStatus
 
 _BARS: Final = " ▁▂▃▄▅▆▇█"
@@ -60,6 +62,20 @@ def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - a clic
     Shows the number of messages and the reason for each topic.
     """
     write_lines(list_rejected(state, as_json=as_json))
+
+
+@uplinks.command(short_help="Show the rejected messages or rows, each with its reason.")
+@click.argument("uplink", metavar="UPLINK")
+@click.argument("topic", metavar="[TOPIC]", default="")
+@JSON_OPTION
+@state_option()
+def show(uplink: str, topic: str, as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - a click flag
+    """Show the rejected messages of an uplink, or of one topic or table.
+
+    Each has the reason for its last rejection. Use --json to save them before `discard`.
+    """
+    for line in show_rejected(state, uplink, topic, as_json=as_json):  # all may not fit into memory
+        write_out(line)
 
 
 @uplinks.command(short_help="Retry rejected messages now.")
@@ -204,6 +220,35 @@ def list_rejected(state: Path | None, *, as_json: bool) -> Iterator[str]:
             for view in topics
         ]
         yield from table([("UPLINK", "TOPIC", "MESSAGES", "SIZE", "SINCE", "REASON"), *rows])
+
+
+def show_rejected(state: Path | None, uplink: str, topic: str, *, as_json: bool) -> Iterator[str]:
+    """Yield the lines for the rejected messages of an uplink. Raises `GatewayError`."""
+    from gateway.api.rejected import PATH
+    from gateway.pipeline.views.rejected import RejectedMessagePage
+    from gateway.terminal.control_client import call
+
+    fields = {"uplink": uplink, "topic": topic}
+    while True:
+        page = msgspec.json.decode(call("GET", f"{PATH}/messages", state, fields), type=RejectedMessagePage)
+        for view in page.messages:
+            yield from [msgspec.json.encode(view).decode()] if as_json else format_rejected(view)
+        if page.after is None:
+            break
+        fields["after"] = str(page.after)
+    if not as_json and "after" not in fields:
+        yield "no rejected messages"
+
+
+def format_rejected(view: RejectedMessageView) -> Iterator[str]:
+    """Yield a message's topic and reason, and then its payload. Of a table's row, only time and values."""
+    text = view.payload if view.encoding == "utf-8" else f"base64:{view.payload}"
+    with suppress(msgspec.DecodeError, RecursionError):
+        match msgspec.json.decode(text):
+            case {"values": dict(values), "context": {"time": str(time)}}:
+                text = f"{time}  {msgspec.json.encode(values).decode()}"
+    for line in (f"{view.topic}: {view.reason}", f"  {text}"):
+        yield line if line.isprintable() else line.encode("unicode_escape").decode()
 
 
 def change_rejected(state: Path | None, fields: Mapping[str, str | Sequence[str]]) -> str:

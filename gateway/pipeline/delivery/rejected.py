@@ -23,13 +23,20 @@ from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import StorageError
 from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.core.tasks import Launch, RunInThread
-from gateway.pipeline.delivery.rejected_changes import Changes, Contents, Read, RejectedBuffer, SavedTopic
+from gateway.pipeline.delivery.rejected_changes import (
+    Changes,
+    Contents,
+    ListedMessage,
+    Read,
+    RejectedBuffer,
+    SavedTopic,
+)
 from gateway.pipeline.delivery.rejected_counts import RejectedCounts
 from gateway.pipeline.delivery.rejected_queue import RetryQueue
 from gateway.pipeline.delivery.rejected_topics import RejectedTopic
 from gateway.pipeline.flow.outbox import DeliveryEntry
 from gateway.pipeline.flow.outbox_entry import EntrySource
-from gateway.pipeline.flow.rejected import RejectedMessage, Rejection
+from gateway.pipeline.flow.rejected import RejectedMessage, Rejection, RejectionScope
 
 if TYPE_CHECKING:
     from gateway.pipeline.delivery.rejected_file import RejectedFile
@@ -105,6 +112,7 @@ class RejectedMessages:
         self._unsaved: Final[list[tuple[RejectedMessage, DeliveryEntry]]] = []
         self._delivered: Final[list[RejectedMessage]] = []
         self._postponed: Final[list[int]] = []
+        self._reasons: Final[dict[int, str]] = {}  # of the messages in `_unsaved` and `_postponed`, by id
         self._stale: Final[set[str]] = set()  # buffers whose retained values must be published again
         # become stale next minute, because republishing can overflow again
         self._outdated: Final[set[str]] = set()
@@ -244,6 +252,13 @@ class RejectedMessages:
             )
         return messages[0] if messages else None
 
+    async def listed(self, name: bytes | None, *, after: int) -> list[ListedMessage]:
+        """Return the next messages on disk, of one topic or of all. Raises `StorageError`."""
+        async with self._lock:
+            if self._file is None:
+                return []
+            return await self._run_in_thread(partial(self._file.listed, name, after=after))
+
     async def delete_damaged(self) -> None:
         """Delete the damaged files, so that they are no longer reported. Raises `StorageError`."""
         if self._file is not None and self.contents.damaged:
@@ -280,6 +295,7 @@ class RejectedMessages:
         self._unsaved.append((message, entry))
         if rejection is not None:
             state.sent = in_flight - 1
+            self._record_reason(message, rejection)
             self._retries.record_rejection(state, rejection, holds_if_unknown=is_repeated or state.is_held)
         elif state.is_cached and len(self.ready) < 2 * READY_MAX:
             self._retries.append(state, [message])
@@ -324,6 +340,11 @@ class RejectedMessages:
         self._retries.record_rejection(topic, rejection, holds_if_unknown=holds, was_probe=message.is_probe)
         if not topic.is_held:
             self._postponed.append(message.id)
+            self._record_reason(message, rejection)
+
+    def _record_reason(self, message: RejectedMessage, rejection: Rejection) -> None:
+        if rejection.scope is RejectionScope.MESSAGE:
+            self._reasons[message.id] = rejection.reason
 
     # File access
 
@@ -379,6 +400,7 @@ class RejectedMessages:
             added=[*(message for message, _ in self._unsaved), *adopted],
             delivered=[message.id for message in self._delivered],
             postponed=self._postponed.copy(),
+            reasons=self._reasons.copy(),
             topics=[self.topics[name].to_saved() for name in sorted(self._retries.changed)],
             reads=reads,
             skipped=frozenset(self._retries.loaded),
@@ -444,6 +466,9 @@ class RejectedMessages:
         finished = self._delivered[: len(changes.delivered)]
         del self._delivered[: len(changes.delivered)]
         del self._postponed[: len(changes.postponed)]
+        for id_, reason in changes.reasons.items():
+            if self._reasons.get(id_) == reason:
+                del self._reasons[id_]
         for message, entry in saved:
             self._records.on_added(message, entry, self.contents.new_records)
             entry.waiting -= 1

@@ -52,6 +52,7 @@ class Changes(msgspec.Struct, frozen=True, kw_only=True):
     added: Sequence[RejectedMessage]
     delivered: Sequence[int]
     postponed: Sequence[int]  # rejected again: the other messages of their topics are tried first
+    reasons: Mapping[int, str] = {}  # by id: why the receiver rejected this very message
     topics: Sequence[SavedTopic]
     reads: Sequence[Read]
     skipped: Collection[int]  # ids that are already in memory and need not be read
@@ -60,6 +61,15 @@ class Changes(msgspec.Struct, frozen=True, kw_only=True):
     is_time_due: bool  # save the running time even if nothing else changes
     is_on_probation: bool = False  # if so, the messages of removed rules are all kept
     is_limited: bool = True  # False: the limits of the buffers are unknown, so nothing is dropped
+
+
+class ListedMessage(msgspec.Struct, frozen=True):
+    """A stored message with the reason for its last rejection, or "" if only its topic has one."""
+
+    id: int
+    topic: bytes
+    payload: bytes
+    reason: str
 
 
 class RemovedMessage(msgspec.Struct, frozen=True):

@@ -16,6 +16,7 @@ from gateway.disk.database import storage_errors, transaction
 from gateway.pipeline.delivery.rejected_changes import (
     Changes,
     Contents,
+    ListedMessage,
     Read,
     RecordKey,
     RejectedBuffer,
@@ -54,7 +55,15 @@ CREATE TRIGGER IF NOT EXISTS removed AFTER DELETE ON messages BEGIN
     WHERE topic = old.topic AND buffer = old.buffer;
     DELETE FROM usage WHERE topic = old.topic AND buffer = old.buffer AND count = 0;
 END;
+CREATE TABLE IF NOT EXISTS reasons (id INTEGER PRIMARY KEY, reason TEXT);
+CREATE TRIGGER IF NOT EXISTS removed_reason AFTER DELETE ON messages BEGIN
+    DELETE FROM reasons WHERE id = old.id;
+END;
 """
+_SET_REASON: Final = """INSERT INTO reasons SELECT id, ?2 FROM messages WHERE id = ?1
+    ON CONFLICT (id) DO UPDATE SET reason = ?2 WHERE reason != ?2"""
+_LISTED: Final = """SELECT id, topic, payload, coalesce(reason, '') FROM messages LEFT JOIN reasons USING (id)
+    WHERE id > ? AND +topic = coalesce(?, topic) ORDER BY id LIMIT ?"""
 _INSERT: Final = "INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 _DELETE: Final = "DELETE FROM messages WHERE id = ?"
 _OLDEST: Final = """SELECT id, payload, qos, retain, buffer, epoch, seq FROM messages WHERE topic = ?
@@ -169,6 +178,19 @@ class RejectedFile:
         read = Read(topic, min(limit, ROWS_PER_TRANSACTION))
         return self._transact(lambda database: _read(database, read, ())[0])
 
+    def listed(self, topic: bytes | None, *, after: int) -> list[ListedMessage]:
+        """Return the next messages of a topic, or of all, whose ids are above `after`."""
+
+        def read(database: sqlite3.Connection) -> list[ListedMessage]:
+            messages, size_bytes = [], 0
+            for row in database.execute(_LISTED, (after, topic, ROWS_PER_TRANSACTION)):
+                messages.append(message := ListedMessage(*row))
+                if (size_bytes := size_bytes + len(message.payload) + ROW_BYTES) >= READ_BYTES:
+                    break
+            return messages
+
+        return self._transact(read)
+
     def read(
         self, reads: Sequence[Read], skipped: Collection[int]
     ) -> list[tuple[list[RejectedMessage], bool]]:
@@ -214,9 +236,11 @@ def _write(database: sqlite3.Connection, changes: Changes) -> None:
     rows = []
     for new in changes.added:
         size_bytes = ROW_BYTES + 2 * (len(new.topic) + len(new.buffer)) + len(new.payload)
+        size_bytes += len(changes.reasons.get(new.id, ""))
         head = (new.id, new.topic, new.buffer, *new.position)
         rows.append((*head, 0, changes.elapsed_ns, size_bytes, new.qos, new.retain, new.payload))
     database.executemany(_INSERT, rows)
+    database.executemany(_SET_REASON, changes.reasons.items())
     database.executemany(
         "UPDATE messages SET tries = tries + 1 WHERE id = ?", [(id_,) for id_ in changes.postponed]
     )

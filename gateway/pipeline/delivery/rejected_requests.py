@@ -1,9 +1,10 @@
-"""Handles the requests of `gateway uplinks refused`, `resend` and `discard`, and writes their audit."""
+"""Handles the requests of `gateway uplinks` about rejected messages, and writes their audit."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+import base64
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import Final
@@ -17,10 +18,13 @@ from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.rejected import ORPHAN_ADVICE, RejectedMessages
+from gateway.pipeline.delivery.rejected_changes import ListedMessage
 from gateway.pipeline.views.rejected import (
     RejectedActionRequest,
     RejectedActionResult,
     RejectedList,
+    RejectedMessagePage,
+    RejectedMessageView,
     RejectedTopicView,
 )
 
@@ -61,11 +65,7 @@ class RejectedRequestHandler:
         refused: Callable[[int, str], None],
     ) -> None:
         """Start a request, or raise `ValueError`. Later calls `done`, or `refused` with status and reason."""
-        store = self._stores.get(request.uplink)
-        if store is None:
-            raise ValueError(
-                f"uplink: found {request.uplink!r}, expected {', '.join(self._stores) or 'none'}"
-            )
+        store = self._store(request.uplink, request.topics)
         targets = [
             name
             for name, other in self._stores.items()
@@ -76,10 +76,24 @@ class RejectedRequestHandler:
             raise ValueError(f"via: found {request.via!r}, expected {expected}")
         if store.is_orphaned and request.action != "discard" and not request.via:
             raise ValueError(f"uplink {request.uplink} is not configured: {ORPHAN_ADVICE}")
-        for topic in request.topics:
+        self._launch(f"{request.action} rejected messages", self._respond(request, store, done, refused))
+
+    def _store(self, uplink: str, topics: Iterable[str]) -> RejectedMessages:
+        """Return the store of an uplink. Raises `ValueError` unless it has these topics."""
+        store = self._stores.get(uplink)
+        if store is None:
+            raise ValueError(f"uplink: found {uplink!r}, expected {', '.join(self._stores) or 'none'}")
+        for topic in topics:
             if topic.encode() not in store.topics:
                 raise ValueError(f"topic: found {topic!r}, expected one that `gateway uplinks refused` lists")
-        self._launch(f"{request.action} rejected messages", self._respond(request, store, done, refused))
+        return store
+
+    async def messages(self, uplink: str, topic: str, *, after: int) -> RejectedMessagePage:
+        """Return a page of the messages of a topic, or of all. Raises `ValueError` or `StorageError`."""
+        store = self._store(uplink, [topic] if topic and after < 0 else ())  # a later page may find it gone
+        messages = await store.listed(topic.encode() or None, after=after)
+        views = tuple([_view(message, store) for message in messages])
+        return RejectedMessagePage(messages=views, after=messages[-1].id if messages else None)
 
     def topics(self) -> RejectedList:
         """Return the topics that have stored messages."""
@@ -145,6 +159,18 @@ class RejectedRequestHandler:
                 series.write(line, sync=True)
 
         await self._run_in_thread(write)
+
+
+def _view(message: ListedMessage, store: RejectedMessages) -> RejectedMessageView:
+    reason, name = message.reason, message.topic.decode(errors="replace")
+    if not reason and (topic := store.topics.get(message.topic)) is not None:
+        reason = f"last for its topic: {topic.reason}"
+    try:
+        text = message.payload.decode()
+    except UnicodeDecodeError:
+        text = base64.b64encode(message.payload).decode()
+        return RejectedMessageView(topic=name, reason=reason, payload=text, encoding="base64")
+    return RejectedMessageView(topic=name, reason=reason, payload=text, encoding="utf-8")
 
 
 def _topics(request: RejectedActionRequest, store: RejectedMessages) -> list[bytes]:

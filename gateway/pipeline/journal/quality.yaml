@@ -127,21 +127,21 @@ records and rows:
     kind: defect
     risk: wrong
     when: "A crash can repeat a record that was waiting for other tags, with `durability: spill`, with two rules, or if the journal was full, had deleted it or had grown by 16 MB meanwhile."
-    remedy: "Include a serial number, and make its column `UNIQUE`."
+    remedy: "Include a serial number and a cycle counter, and give the table a `UNIQUE` key of both."
   a birth and its history give one row in a table: {status: done, proof: [tests/pipeline/flow/test_rows_of_messages.py::test_a_birth_stands_for_one_message_of_the_history]}
   a birth and its history never give two records:
     status: todo
     kind: defect
     risk: wrong
     when: "A Sparkplug birth and the history that follows it can give two records for one event, if the record's other metrics changed before the birth."
-    remedy: "Include a serial number, and make its column `UNIQUE`."
+    remedy: "Include a serial number and a cycle counter, and give the table a `UNIQUE` key of both."
   a record from messages is healthy while its device is idle: {status: todo, kind: defect, why: "after a lost connection or stale_after it is degraded until the next message"}
   a cycle is recorded once although its handshake is interrupted:
     status: exempt
     risk: wrong
     common: "Repeated cycles"
     when: "A cycle can be recorded twice if a restart, a reload or a lost device interrupts its handshake."
-    remedy: "Include a serial number, and make its column `UNIQUE`."
+    remedy: "Include a serial number and a cycle counter, and give the table a `UNIQUE` key of both."
     proof:
       - tests/system/test_common_limits.py::test_a_unique_serial_number_stores_an_interrupted_cycle_once
   every trigger is seen without a handshake:

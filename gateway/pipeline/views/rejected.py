@@ -8,7 +8,7 @@ import msgspec
 
 
 class RejectedTopicView(msgspec.Struct, frozen=True, kw_only=True):
-    """The stored rejected messages of one topic. Payloads are never shown."""
+    """The stored rejected messages of one topic, without their payloads."""
 
     uplink: str
     topic: str
@@ -23,6 +23,22 @@ class RejectedList(msgspec.Struct, frozen=True, kw_only=True):
     """The topics that have rejected messages, as the response to `GET`."""
 
     topics: tuple[RejectedTopicView, ...]
+
+
+class RejectedMessageView(msgspec.Struct, frozen=True, kw_only=True):
+    """One stored message or row."""
+
+    topic: str
+    reason: str
+    payload: str
+    encoding: Literal["utf-8", "base64"]
+
+
+class RejectedMessagePage(msgspec.Struct, frozen=True, kw_only=True):
+    """Some stored messages of an uplink. `after` selects the next page, and is None after the last."""
+
+    messages: tuple[RejectedMessageView, ...]
+    after: int | None
 
 
 class RejectedActionRequest(msgspec.Struct, frozen=True, kw_only=True):

@@ -18,7 +18,7 @@ from gateway.aio.transport.error_text import explain
 from gateway.core.errors import LinkError
 from gateway.uplink.batching.sink import NotReadyError
 from gateway.uplink.mysql.config import MysqlUrl
-from gateway.uplink.mysql.errors import MysqlError
+from gateway.uplink.mysql.errors import PLUGIN_UNSUPPORTED, MysqlError
 from gateway.uplink.sql.database import Database
 
 APPLICATION: Final = "edge-gateway"  # shown in performance_schema.session_connect_attrs
@@ -86,6 +86,11 @@ async def connect(
             if isinstance(error.__cause__, OSError):
                 raise error.__cause__ from None
             raise
+        except RuntimeError as error:
+            if "auth method" not in str(error):  # such as ed25519, for which it needs another library
+                raise
+            reason = "the account's authentication plugin is not supported: use mysql_native_password"
+            raise MysqlError(PLUGIN_UNSUPPORTED, "HY000", reason) from error
         return AsyncmyDatabase(connection)
 
     with _translated_errors():

@@ -27,7 +27,7 @@ from gateway.uplink.mysql.literals import (
 from gateway.uplink.mysql.samples import SampleWriter
 from gateway.uplink.mysql.statements import Statements
 from gateway.uplink.sql.database import Blame, ServerError
-from gateway.uplink.sql.dialect import Dialect, Run, Skip
+from gateway.uplink.sql.dialect import Dialect, Purpose, Run, Skip
 from gateway.uplink.sql.rows import AlarmChange
 from gateway.uplink.sql.samples import Block, Tag
 from gateway.uplink.sql.sql_text import json_text, stable_id
@@ -108,13 +108,13 @@ class MysqlDialect(Dialect):
             f"{statement}; DO RELEASE_LOCK({self._lock}); SET SESSION wait_timeout = DEFAULT"
         )
 
-    async def inspect(self) -> list[str]:
-        missing = await schema.missing_relations(self.database, self._url.database)
+    async def inspect(self, purpose: Purpose) -> list[str]:
+        missing = await schema.missing_relations(self.database, self._url.database, purpose)
         await schema.check_may_create(self.database, missing)
         return missing
 
-    async def prepare(self) -> None:
-        await schema.create_missing(self.database, self._url.database)
+    async def prepare(self, purpose: Purpose) -> None:
+        await schema.create_missing(self.database, self._url.database, purpose)
 
     async def has_tags(self) -> bool:
         condition = f"site = {literal(self.site)} AND gateway = {literal(self.gateway)}"

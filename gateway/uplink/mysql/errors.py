@@ -8,6 +8,7 @@ from typing import Final
 from gateway.uplink.sql.database import Blame, ServerError
 
 PRIVILEGE_MISSING: Final = 1142
+PLUGIN_UNSUPPORTED: Final = 2059
 _CONFLICTS: Final = frozenset({1022, 1062, 1169, 1586})
 # By the class of the SQLSTATE. A trigger's SIGNAL has 45, and strict mode turns warnings (01) into errors.
 _CLASSES: Final = {
@@ -34,7 +35,7 @@ _SUMMARIES: Final = {
     1130: "the server accepts no user from this address",
     PRIVILEGE_MISSING: "the user lacks a privilege",
     1290: "the server is read-only",
-    2059: "the account's authentication plugin is not supported",
+    PLUGIN_UNSUPPORTED: "the account's authentication plugin is not supported",
     3159: "the server requires TLS: append ?ssl-mode=VERIFY_IDENTITY to url",
 }
 # These messages quote the rejected value, which may be personal data. The server may cut them off anywhere.

@@ -20,6 +20,8 @@ _INTEGER_TYPES: Final = frozenset({"tinyint", "smallint", "mediumint", "int", "b
 _NUMERIC_TYPES: Final = _INTEGER_TYPES | {"decimal", "float", "double"}
 _INTEGER: Final = re.compile(r"\s*[-+]?[0-9]{1,30}\s*")
 _TYPE: Final = re.compile(r"([a-z]*)(\([0-9,]+\))?")
+_MEMBER: Final = re.compile(r"'((?:[^']|'')*)'")
+_POSITION: Final = re.compile(r"\s*[-+]?[0-9][0-9.]*\s*")
 _BYTES: Final = re.compile(r"\\x((?:[0-9a-f]{2})*)")  # from `storable_json`
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -55,6 +57,9 @@ def parse_column(column_type: str) -> Column:
     match = _TYPE.match(column_type)
     assert match is not None  # it also matches an empty text
     name = match[1]
+    if name in {"enum", "set"}:
+        members = [text.replace("''", "'").replace("\\\\", "\\") for text in _MEMBER.findall(column_type)]
+        return Column(name, is_numeric=False, members=tuple(members))
     return Column(match[0] if name in {"decimal", "datetime", "timestamp"} else name, name in _NUMERIC_TYPES)
 
 
@@ -65,6 +70,8 @@ def holds_value(value: Any, name: str, column: Column) -> str:
         return f"{stored} IS NULL"
     if column.is_time or sql_type.startswith(("decimal", "float", "date")):
         return f"{stored} = CAST({text} AS {sql_type.replace('timestamp', 'datetime')})"
+    if sql_type == "set" and isinstance(value, int) and str(value) not in column.members:  # a mask
+        return f"{stored} + 0 = {value:d}"
     if sql_type == "json":
         return f"{stored} = JSON_EXTRACT({text}, '$')"
     if sql_type.endswith(("char", "text")):  # the first can use an index, but may ignore case and spaces
@@ -75,7 +82,7 @@ def holds_value(value: Any, name: str, column: Column) -> str:
 
 
 def column_literal(value: Any, name: str, column: Column) -> str:
-    """Return a JSON value for a column of the user. Raises `ServerError` if the server would round it."""
+    """Return a JSON value for a column of the user. Raises `ServerError` if the server would alter it."""
     sql_type = column.sql_type
     if value is None or (isinstance(value, float) and not math.isfinite(value)):
         return "NULL"
@@ -86,6 +93,14 @@ def column_literal(value: Any, name: str, column: Column) -> str:
         return literal(int(value))
     if column.is_numeric and isinstance(value, int | float):
         return literal(value)
+    if sql_type == "enum":
+        text = value if isinstance(value, str) else json_text(value)
+        if _POSITION.fullmatch(text) and text not in column.members:  # the server would take it as a position
+            raise rejection(
+                f"the column {name} is an ENUM, but the value is a number that is not the name of a member: "
+                "give the tag an `enum` with the members' names"
+            )
+        return literal(text)
     if sql_type == "json" or not isinstance(value, str):
         return literal(json_text(value))
     if column.is_time or sql_type == "date":

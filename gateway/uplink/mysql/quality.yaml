@@ -19,6 +19,8 @@ uplink:
   a value that does not fit is set aside in any sql_mode: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_a_value_that_does_not_fit_is_rejected_and_stored_later]}
   a row that a unique key rejects is no fault if it equals the stored row: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_a_conflict_is_no_fault_only_if_the_stored_row_is_equal]}
   a missing table, column or privilege, or a read-only server, makes values wait: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_values_wait_for_a_usable_database]}
+  a number is never the position of a member of an ENUM: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_a_number_is_never_the_position_of_a_member]}
+  rules with a table need only written_rows: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_rules_with_a_table_need_only_written_rows]}
   TLS and client certificates: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_tls_verifies_the_server_and_presents_the_certificate]}
   the console's Test writes nothing: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_the_connection_test_writes_nothing_and_the_documented_privileges_suffice]}
   several hosts, Unix sockets, and logins with ed25519, PAM or Kerberos: {status: todo, kind: not-planned, why: "not implemented"}

@@ -11,6 +11,7 @@ from gateway.uplink.batching.sink import NotReadyError
 from gateway.uplink.mysql.errors import PRIVILEGE_MISSING, MysqlError
 from gateway.uplink.mysql.literals import identifier, literal, parse_column
 from gateway.uplink.sql.database import Database
+from gateway.uplink.sql.dialect import Purpose
 from gateway.uplink.sql.samples import EXACT_FLOAT_MAX
 from gateway.uplink.sql.sql_text import stable_id
 from gateway.uplink.sql.tables import TIME_COLUMNS, check_version, quality_text, version_comment
@@ -99,10 +100,10 @@ async def describe_table(database: Database, schema: str, name: str) -> Table:
     raise NotReadyError(f"the table {name} does not exist, or the user has no privilege on it")
 
 
-async def missing_relations(database: Database, schema: str) -> list[str]:
+async def missing_relations(database: Database, schema: str, purpose: Purpose) -> list[str]:
     """Return the tables and views that do not exist. Raises `NotReadyError` if one is unusable."""
     missing = []
-    for name in (*_TABLES, *_VIEWS):
+    for name in filter(purpose.needs, (*_TABLES, *_VIEWS)):
         relation, title = await _describe(database, schema, name), f"{schema}.{name}"
         if relation is None:
             missing.append(name)
@@ -141,17 +142,17 @@ async def check_may_create(database: Database, names: list[str]) -> None:
             ) from error
 
 
-async def create_missing(database: Database, schema: str) -> None:
+async def create_missing(database: Database, schema: str, purpose: Purpose) -> None:
     """Create the tables and views that do not exist, and alter none. Each statement commits by itself."""
-    if not await missing_relations(database, schema):
+    if not await missing_relations(database, schema, purpose):
         return
     # Several gateways may start at once. The later ones find the tables after waiting for the lock.
     lock = f"'edge-gateway {stable_id('schema', schema)}'"
     if not (await database.fetch(f"COMMIT; SELECT GET_LOCK({lock}, @@lock_wait_timeout)"))[0][0]:
         raise LinkError("another gateway is creating the tables")
-    missing = await missing_relations(database, schema)
+    missing = await missing_relations(database, schema, purpose)
     await check_may_create(database, missing)
     for name in missing:
         await database.run(_definition(name))
     await database.run(f"DO RELEASE_LOCK({lock})")  # after an error, the connection is closed
-    await missing_relations(database, schema)  # checks the privileges on the new tables
+    await missing_relations(database, schema, purpose)  # checks the privileges on the new tables

@@ -21,7 +21,7 @@ from gateway.uplink.postgres.statements import (
     identifier,
     insert_from_json,
 )
-from gateway.uplink.sql.dialect import Dialect, Run, Skip
+from gateway.uplink.sql.dialect import Dialect, Purpose, Run, Skip
 from gateway.uplink.sql.rows import AlarmChange
 from gateway.uplink.sql.samples import Block, Tag
 from gateway.uplink.sql.sql_text import json_text, stable_id
@@ -53,16 +53,16 @@ class PostgresDialect(Dialect):
     async def begin(self) -> None:
         await self.database.run(self._begin)
 
-    async def inspect(self) -> list[str]:
+    async def inspect(self, purpose: Purpose) -> list[str]:
         await self.database.run("BEGIN")  # never committed
         await schema.check_writable(self.database)
-        if missing := await schema.missing_relations(self.database, self._schema):
+        if missing := await schema.missing_relations(self.database, self._schema, purpose):
             await schema.check_may_create(self.database, self._schema)
         return missing
 
-    async def prepare(self) -> None:
+    async def prepare(self, purpose: Purpose) -> None:
         await schema.check_writable(self.database)
-        await schema.create_missing(self.database, self._schema)
+        await schema.create_missing(self.database, self._schema, purpose)
 
     async def has_tags(self) -> bool:
         [(exists,)] = await self.database.fetch(self._statements.has_tags, self.site, self.gateway)

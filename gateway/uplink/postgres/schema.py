@@ -8,6 +8,7 @@ from typing import Final
 from gateway.uplink.batching.sink import NotReadyError
 from gateway.uplink.postgres.statements import identifier
 from gateway.uplink.sql.database import Database
+from gateway.uplink.sql.dialect import Purpose
 from gateway.uplink.sql.samples import EXACT_FLOAT_MAX
 from gateway.uplink.sql.sql_text import stable_id
 from gateway.uplink.sql.tables import TABLES, TIME_COLUMNS, check_version, quality_text, version_comment
@@ -96,13 +97,14 @@ async def _check_version(database: Database, schema: str) -> None:
         check_version(comment or "", f"the schema {schema}", key="`schema`")
 
 
-async def missing_relations(database: Database, schema: str) -> list[str]:
+async def missing_relations(database: Database, schema: str, purpose: Purpose) -> list[str]:
     """Return the tables and views that do not exist.
 
     Raise `NotReadyError` if the user lacks a privilege, or if the schema has a newer version.
     """
     await _check_version(database, schema)
-    existing = await database.fetch(_EXISTING, schema, list(_DEFINITIONS))
+    needed = list(filter(purpose.needs, _DEFINITIONS))
+    existing = await database.fetch(_EXISTING, schema, needed)
     for name, may_write, may_update, may_use_schema in sorted(map(tuple, existing)):
         if not may_use_schema:
             raise NotReadyError(f"permission denied: the user needs USAGE on the schema {schema}")
@@ -111,7 +113,7 @@ async def missing_relations(database: Database, schema: str) -> list[str]:
         if name == "current_samples" and not may_update:
             raise NotReadyError(f"permission denied: the user needs UPDATE on {schema}.{name}")
     names = {name for name, *_ in existing}
-    return [name for name in _DEFINITIONS if name not in names]
+    return [name for name in needed if name not in names]
 
 
 async def check_may_create(database: Database, schema: str) -> bool:
@@ -126,13 +128,13 @@ async def check_may_create(database: Database, schema: str) -> bool:
     return in_schema is not None
 
 
-async def create_missing(database: Database, schema: str) -> None:
+async def create_missing(database: Database, schema: str, purpose: Purpose) -> None:
     """Create the tables and views that do not exist, and alter none. Call it in a transaction."""
-    if not await missing_relations(database, schema):
+    if not await missing_relations(database, schema, purpose):
         return
     # Several gateways may start at once. The later ones find the tables after waiting for the lock.
     await database.run(f"SELECT pg_advisory_xact_lock({stable_id('schema', schema)})")
-    missing = await missing_relations(database, schema)
+    missing = await missing_relations(database, schema, purpose)
     if missing and not await check_may_create(database, schema):
         await database.run(f"CREATE SCHEMA {identifier(schema)}")
     for name in missing:

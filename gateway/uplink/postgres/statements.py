@@ -11,7 +11,9 @@ from typing import Final
 DESCRIBE_TABLE: Final = """
     SELECT n.nspname::text, c.relname::text, has_any_column_privilege(c.oid, 'INSERT'),
         (SELECT coalesce(json_object_agg(a.attname, json_build_array(format_type(a.atttypid, a.atttypmod),
-                coalesce(e.typcategory, t.typcategory) = 'N')), '{}')::text
+                coalesce(e.typcategory, t.typcategory) = 'N',
+                ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid IN (t.oid, t.typbasetype))
+            )), '{}')::text
             FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
             LEFT JOIN pg_type e ON e.oid = t.typelem AND t.typcategory = 'A'
             WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)

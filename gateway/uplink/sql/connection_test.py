@@ -12,7 +12,7 @@ from gateway.core.errors import ConfigError, LinkError
 from gateway.uplink.sql.compiled import CompiledSql, load_credentials
 from gateway.uplink.sql.config import SqlUplink
 from gateway.uplink.sql.database import ServerError
-from gateway.uplink.sql.dialect import Dialect
+from gateway.uplink.sql.dialect import Dialect, Purpose
 
 
 def make_tester(uplink: type[CompiledSql]) -> Tester:
@@ -51,8 +51,12 @@ async def _test(uplink: type[CompiledSql], test: ConnectionTest) -> None:
 async def _check_schema(test: ConnectionTest, dialect: Dialect) -> None:
     schema = test.model.own_schema
     test.steps.begin("Schema")
-    if missing := await dialect.inspect():
+    tables = [rule.model.table for rule in test.site.publish if rule.uplink == test.name]
+    purpose = Purpose.of(tables, has_alarms=False)  # the alarms' rules belong to a feature
+    if missing := await dialect.inspect(purpose):
         test.steps.passed(f"the uplink will create {', '.join(missing)} in {schema}; nothing was written")
+    elif purpose is Purpose.OWN_TABLES:
+        test.steps.passed(f"the user may write to written_rows in {schema}; alarms would need more tables")
     else:
         test.steps.passed(f"the user may write to the tables in {schema}; nothing was written")
 

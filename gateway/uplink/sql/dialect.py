@@ -30,6 +30,22 @@ class Skip(enum.Enum):
     SAME_READING = enum.auto()
 
 
+class Purpose(enum.Enum):
+    """What an uplink writes, which decides the tables and views that it needs."""
+
+    OWN_TABLES = enum.auto()  # only rows in the user's tables
+    ANYTHING = enum.auto()
+
+    @classmethod
+    def of(cls, tables: Collection[str], *, has_alarms: bool) -> Purpose:
+        """Return the purpose of an uplink whose publish rules have these values of `table`."""
+        return cls.OWN_TABLES if tables and all(tables) and not has_alarms else cls.ANYTHING
+
+    def needs(self, relation: str) -> bool:
+        """Return whether a table or view of the uplink is needed."""
+        return self is Purpose.ANYTHING or relation == "written_rows"
+
+
 class Dialect(ABC):
     """The connection and the statements of one gateway. Coroutines raise `ServerError` or `LinkError`.
 
@@ -67,14 +83,14 @@ class Dialect(ABC):
         await self.database.run("ROLLBACK")
 
     @abstractmethod
-    async def inspect(self) -> list[str]:
+    async def inspect(self, purpose: Purpose) -> list[str]:
         """Return the tables and views that `prepare` would create, or raise its errors. It writes nothing.
 
         It runs without `begin`, and is followed only by `describe_table`.
         """
 
     @abstractmethod
-    async def prepare(self) -> None:
+    async def prepare(self, purpose: Purpose) -> None:
         """Create the missing tables and views. Raises `NotReadyError` if the uplink cannot write to them."""
 
     @abstractmethod

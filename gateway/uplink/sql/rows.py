@@ -10,14 +10,14 @@ import msgspec
 from gateway.config.keys.publish import Publish
 from gateway.config.site import PublishRule
 from gateway.core.batch import Batch, BatchKind, columns_of
-from gateway.core.point import Layout
+from gateway.core.point import Layout, Point
 from gateway.pipeline.plan.subscriptions import rule_subscription, stream_name
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.uplink.batching.sink import Record, Row
 from gateway.uplink.sql.samples import Sample, SampleEncoder, Samples, Special, Tag
 from gateway.uplink.sql.sql_text import storable, storable_json
 from gateway.uplink.sql.stamps import Stamp
-from gateway.uplink.sql.wide_rows import WideRow, wide_rows
+from gateway.uplink.sql.wide_rows import LABELS, WideRow, wide_rows
 
 ALARMS_TARGET: Final = b"alarms"
 # A row's units by tag are in its context, where the previous release ignores them. No column has this name.
@@ -38,6 +38,7 @@ RowData: TypeAlias = Samples | WideRow | AlarmChange
 class _Selection(NamedTuple):
     columns: Sequence[int]
     units: dict[str, str]  # of the tags that have one, by their name in the table
+    labelled: dict[str, Point]  # likewise the tags with `enum` or `flags`
 
 
 class RowCodec:
@@ -142,12 +143,18 @@ class RowCodec:
         model, layout = current or rule.model, batch.layout
         if (selected := self._selected.get((stream, layout))) is None:
             columns = rule_subscription(rule).columns(layout)
-            units = _units(model, layout, {*columns_of(batch), *columns})
-            selected = _Selection(columns, {tag: unit for tag, unit in units.items() if unit})
+            points = _points(model, layout, {*columns_of(batch), *columns})
+            selected = _Selection(
+                columns,
+                {tag: point.unit for tag, point in points.items() if point.unit},
+                {tag: point for tag, point in points.items() if point.labels or point.flags},
+            )
             self._selected[stream, layout] = selected
         rows = []
         for row in wide_rows(model, batch, selected.columns, **self._identity):
             row.is_orphan = current is None
+            if selected.labelled:
+                row.context[LABELS] = _labels(selected.labelled, row.values)
             rows.append(_json_row(model.table.encode(), row))
             if selected.units:  # added last, because they are not sent
                 row.context[_UNITS] = selected.units
@@ -176,8 +183,27 @@ def _units_by_table(
 
 
 def _units(rule: Publish, layout: Layout, columns: Iterable[int]) -> dict[str, str]:
+    return {tag: point.unit for tag, point in _points(rule, layout, columns).items()}
+
+
+def _points(rule: Publish, layout: Layout, columns: Iterable[int]) -> dict[str, Point]:
+    """Return the points of these columns by their name in the table."""
     points = layout.declared_points
-    return {storable(rule.metric_name(points[column].tag)): points[column].unit for column in columns}
+    return {storable(rule.metric_name(points[column].tag)): points[column] for column in columns}
+
+
+def _labels(points: dict[str, Point], values: dict[str, Any]) -> dict[str, str]:
+    """Return the label of each value that has one. The names of flags are joined with commas."""
+    labels = {}
+    for tag, point in points.items():
+        if not isinstance(value := values.get(tag), int | float):
+            continue
+        if point.labels:
+            if (label := next((text for number, text in point.labels if number == value), None)) is not None:
+                labels[tag] = storable(label)
+        elif isinstance(value, int) and not value & ~sum(1 << bit for bit, _ in point.flags):
+            labels[tag] = storable(",".join(name for bit, name in point.flags if value >> bit & 1))
+    return labels
 
 
 def _json_row(target: bytes, data: WideRow | AlarmChange) -> Row[RowData]:

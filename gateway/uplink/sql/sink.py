@@ -12,7 +12,7 @@ from gateway.pipeline.flow.uplink import UplinkFeed
 from gateway.uplink.batching.credentials import Credentials
 from gateway.uplink.batching.sink import BatchRejectedError, NotReadyError, Record, Row, RowRejection, Sink
 from gateway.uplink.sql.database import Blame, ServerError
-from gateway.uplink.sql.dialect import Dialect, Run
+from gateway.uplink.sql.dialect import Dialect, Purpose, Run
 from gateway.uplink.sql.rows import RowCodec, RowData
 from gateway.uplink.sql.samples import Samples
 from gateway.uplink.sql.wide_rows import WideRow
@@ -47,11 +47,14 @@ class SqlSink(Sink[RowData]):
         self._database: Final = dialect.database
         self._writer: Writer | None = None
         self._writes_samples = False  # otherwise `tags` says nothing, and the database may always be empty
+        self._purpose = self._prepared = Purpose.ANYTHING  # as configured, and on this connection
 
     def configure(self, feed: UplinkFeed) -> None:
         rules = [rule for rule in feed.site.publish if rule.uplink == self._name]
         self._codec.configure(rules, feed.layouts)
         self._writes_samples = any(not rule.model.table for rule in rules)
+        has_alarms = any(rule is None for _, rule in feed.streams)
+        self._purpose = Purpose.of([rule.model.table for rule in rules], has_alarms=has_alarms)
 
     async def open(self) -> None:
         credentials, dialect = self._credentials, self._dialect
@@ -60,8 +63,11 @@ class SqlSink(Sink[RowData]):
             await dialect.connect(password=credentials.secrets.get("password_file", ""), tls=credentials.tls)
         self.address, self.remark = dialect.address, dialect.remark
         async with self._transaction():
-            await dialect.prepare()
-            if not self._writes_samples or not await dialect.has_tags():
+            self._prepared = self._purpose
+            await dialect.prepare(self._prepared)
+            if self._prepared is Purpose.OWN_TABLES or not (
+                self._writes_samples and await dialect.has_tags()
+            ):
                 self._on_empty()
         self._writer = Writer(
             dialect,
@@ -99,6 +105,10 @@ class SqlSink(Sink[RowData]):
 
     async def _write(self, rows: Sequence[Row[RowData]]) -> Sequence[RowRejection[RowData]]:
         assert self._writer is not None
+        if self._prepared is Purpose.OWN_TABLES and not all(isinstance(row.data, WideRow) for row in rows):
+            async with self._transaction():  # after a reload, or for the backlog of an earlier rule
+                await self._dialect.prepare(Purpose.ANYTHING)
+            self._prepared = Purpose.ANYTHING
         size_bytes = sum([row.size_bytes for row in rows]) if self._dialect.binds_values else 0
         self._database.sent_bytes += size_bytes
         async with self._transaction():

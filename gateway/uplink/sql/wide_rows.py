@@ -15,7 +15,7 @@ from gateway.core.batch import Batch, BatchCause, columns_of
 from gateway.core.formatting import first_few
 from gateway.pipeline.translate.payload import DEVICE_TIME, gateway_origin
 from gateway.uplink.batching.sink import NotReadyError
-from gateway.uplink.sql.sql_text import stable_id, storable_json, time_text
+from gateway.uplink.sql.sql_text import json_text, stable_id, storable_json, time_text
 from gateway.uplink.sql.stamps import Stamp, group_by_stamp
 
 QUALITY_SUFFIX: Final = "_quality"
@@ -23,6 +23,7 @@ _ABSENT: Final = quality.describe(quality.BAD)
 _NAMES_SHOWN: Final = 5
 _TIME_COLUMN: Final = "\0time"  # the key of the rule's `time_column` in a context; no column has this name
 _DATED: Final = "\0dated"  # likewise for `WideRow.is_dated`; its value is `may_repeat`
+LABELS: Final = "\0labels"  # likewise for the texts that `enum` or `flags` gave the values, by tag
 _CONTENT_EPOCH: Final = -1  # of the keys that stand for a row's content
 _ADVICE: Final = "add it, or use the rule's match or rename"
 _ADVICE_IF_OUTDATED: Final = (
@@ -131,11 +132,28 @@ class Column(NamedTuple):
 
     sql_type: str  # quoted by the server
     is_numeric: bool  # also for an array of numbers
+    members: tuple[str, ...] = ()  # the names of an ENUM or SET
 
     @property
     def is_time(self) -> bool:
         """Whether it holds a date with a time of day."""
         return self.sql_type.startswith(("timestamp", "datetime"))
+
+    def member(self, text: str) -> str | None:
+        """Return the member with this name, or else the only one that differs from it in case, or None."""
+        if text in self.members:
+            return text
+        similar = [member for member in self.members if member.casefold() == text.casefold()]
+        return similar[0] if len(similar) == 1 else None
+
+    def labelled(self, value: Any, label: str) -> Any:
+        """Return what a column with members gets for a value that has a label."""
+        if self.sql_type == "set":  # otherwise the number is a mask of the members
+            names = [self.member(name) for name in label.split(",") if name]
+            return value if None in names else ",".join(map(str, names))
+        if (member := self.member(label)) is not None:
+            return member
+        return value if json_text(value) in self.members else label
 
 
 def _as_number(value: Any) -> Any:
@@ -210,7 +228,11 @@ class Table:
         fields |= {column: row.qualities.get(tag, "good") for tag, column in quality_columns.items()}
         for tag, value in row.values.items():
             column = columns[tag]
-            fields[column] = _as_number(value) if self.columns[column].is_numeric else value
+            kind = self.columns[column]
+            if kind.members and (label := row.context.get(LABELS, {}).get(tag)) is not None:
+                fields[column] = kind.labelled(value, label)
+            else:
+                fields[column] = _as_number(value) if kind.is_numeric else value
         return fields
 
     def _column(self, name: str) -> str:

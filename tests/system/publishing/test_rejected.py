@@ -27,7 +27,7 @@ pytestmark = pytest.mark.kills
 def command(gateway: Gateway, *arguments: str) -> str:
     result = CliRunner().invoke(uplinks, [*arguments, "--state", str(gateway.state)], catch_exceptions=False)
     assert result.exit_code == 0, result.output
-    return result.output
+    return result.stdout
 
 
 def rejected_counts(gateway: Gateway) -> dict[str, int]:
@@ -67,6 +67,12 @@ def test_refused_messages_survive_a_kill_and_can_be_resent_or_discarded(
         after = rejected_counts(gateway)
         assert all(after[topic] >= count for topic, count in before.items())
         assert "not authorized" in command(gateway, "refused")
+        shown = [json.loads(line) for line in command(gateway, "show", "broker", "--json").splitlines()]
+        assert len(shown) == sum(after.values())
+        assert all(
+            "not authorized" in view["reason"] and "n" in json.loads(view["payload"]) for view in shown
+        )
+        assert len(command(gateway, "show", "broker", "plant/d2").splitlines()) == 2 * after["plant/d2"]
         until(lambda: "the topic plant/d" in str(gateway.get("/healthz").json["warnings"]), "a warning")
         assert f"discarded {after['plant/d2']} " in command(
             gateway, "discard", "broker", "plant/d2", "--why", "x"

@@ -1,10 +1,13 @@
 """A real gateway with a real MariaDB: the conformance suite, and crashes of both."""
 
 import json
+import re
 
 import pytest
 from asyncmy.errors import ProgrammingError
+from click.testing import CliRunner
 
+from gateway.cli.uplinks import uplinks
 from tests.system.process import dump_journal, no_tracebacks
 from tests.system.waiting import Background, until
 from tests.uplink.conformance.laws import check_law, laws_of
@@ -83,6 +86,31 @@ def test_law(law, database, tmp_path):
 @pytest.mark.parametrize("law", ["lost_response", "partial_acceptance", "kill"])
 def test_law_for_wide_rows(law, database, tmp_path):
     check_law(law, WideRig(database), tmp_path)
+
+
+def test_each_row_that_is_set_aside_is_shown_with_its_reason(database, trial):
+    def show(*words):
+        result = CliRunner().invoke(uplinks, ["show", UPLINK, *words, "--state", str(trial.gateway.state)])
+        return result.stdout.splitlines() if result.exit_code == 0 else []
+
+    trial.rig = WideRig(database)
+    database.query(
+        "CREATE TRIGGER checked BEFORE INSERT ON runs FOR EACH ROW"
+        " IF NEW.device = 'd1' AND NEW.count IN (2, 3)"
+        " THEN SET @reason = concat('fault ', NEW.count); SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = @reason;"
+        " END IF"
+    )
+    trial.configure()
+    trial.gateway.start()
+    until(lambda: len(show("runs")) == 4, "two rows")
+    assert trial.gateway.stop()[0] == 0
+    trial.gateway.start()
+    views = [json.loads(line) for line in until(lambda: show("--json"), "the rows")]
+    assert {json.loads(view["payload"])["values"]["count"]: view["reason"] for view in views} == {
+        count: f"fault {count} (error 1644)" for count in (2, 3)
+    }
+    assert show()[0].startswith("runs: fault ")
+    assert re.fullmatch(r'  20\S+  {"count":[23]}', show()[1])
 
 
 def test_each_value_and_alarm_arrives_once_across_crashes_of_both_sides(server, database, trial):

@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import math
 import re
+import sys
 from datetime import datetime, timedelta
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from gateway.core import quality as q
 from gateway.core.batch import BatchCause, BatchKind, Recurrence
 from gateway.core.errors import LinkError
+from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.journal.boots import corrected_quality
 from gateway.uplink.batching.sink import BatchRejectedError, NotReadyError
 from gateway.uplink.mysql.compiled import TESTER
@@ -243,6 +245,75 @@ def test_a_value_that_does_not_fit_is_rejected_and_stored_later(database, make_d
         assert database.query("SELECT a FROM runs") == [(value and str(value),)]
 
 
+RESULTS = {"labels": ((0, "it's OK"), (1, "NOK"), (2, "4"))}
+FLAGS = {"flags": ((0, "hot"), (1, "late"))}
+
+
+@pytest.mark.parametrize(
+    ("column", "texts", "value", "stored"),
+    [
+        ("enum('NOK', 'it''s OK')", RESULTS, 0, "it's OK"),
+        ("enum('it''s OK', 'nok')", RESULTS, 1, "nok"),
+        ("enum('4', '2')", RESULTS, 2, "4"),
+        ("enum('2', '1')", RESULTS, 1, "1"),
+        ("enum('2', '1')", {}, 1, "1"),
+        ("enum('a', 'b')", RESULTS, 1, None),
+        ("enum('a', 'b', 'c', 'd')", RESULTS, 2, None),
+        ("enum('a', 'b', 'c')", RESULTS, 3, None),
+        ("enum('a', 'b')", {}, " 2", None),
+        ("set('late', 'hot')", FLAGS, 1, "hot"),
+        ("set('a', 'b')", FLAGS, 3, "a,b"),
+        ("varchar(9)", RESULTS, 1, "1"),
+        ("int", RESULTS, 1, 1),
+    ],
+)
+def test_a_number_is_never_the_position_of_a_member(database, make_driver, column, texts, value, stored):
+    database.query(f"CREATE TABLE parts (result {column} UNIQUE)")
+    point = Point(device="press", tag="Count", type=ValueType.INT, **texts)
+    layout = Layout(device="press", scan="", points=[point])
+    driver = make_driver({"table": "parts", "rename": {"tag": {"Count": "result"}}})
+    driver.configure(layout)
+    [row] = driver.open().encode(batch_of(layout, value))
+    row = driver.sink.load(row.target, driver.sink.dump(row))  # as after it was set aside
+    if stored is None:
+        with pytest.raises(BatchRejectedError, match=r"column '?result"):
+            driver.send([row])
+    else:
+        driver.send([row])
+        driver.write(batch_of(layout, value, seq=2))  # an equal row is no conflict
+    assert database.query("SELECT result FROM parts") == ([] if stored is None else [(stored,)])
+
+
+def test_rules_with_a_table_need_only_written_rows(database, make_driver, tmp_path):
+    name, manual = database.name, (ROOT / "docs/send/mariadb.md").read_text()
+    database.query("CREATE TABLE parts (speed double, count int); CREATE TABLE alarms (mine int)")
+    database.query(re.search(r"CREATE TABLE IF NOT EXISTS written_rows.*?;", manual, re.DOTALL)[0])
+    database.query(f"REVOKE ALL ON {name}.* FROM {name}")
+    for table in ("parts", "written_rows"):
+        database.query(f"GRANT SELECT, INSERT ON {table} TO {name}")
+    rule = {"table": "parts"}
+    assert "the user may insert" in last_step(tmp_path, database.uplink(tmp_path), rule)
+    driver = make_driver(rule).open()
+    driver.write(batch_of(PRESS, 1.0, 2))
+    assert database.query("SELECT * FROM parts") == [(1.0, 2)]
+    alarm = driver.encode_alarm(batch_of(PRESS, 1.0, 2), ALARM)  # from the backlog of a removed rule
+    with pytest.raises(NotReadyError, match="lacks CREATE"):
+        driver.send(alarm)
+    database.query(f"DROP TABLE alarms; GRANT ALL ON {name}.* TO {name}")
+    driver.open().send(alarm)
+    assert database.query("SELECT count(*) FROM alarms") == [(1,)]
+
+
+@pytest.mark.skipif(bool(MYSQLD), reason="MySQL has no ed25519")
+def test_an_account_with_ed25519_is_named_as_the_cause(database, make_driver, tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "nacl", None)  # the extra `mysql` does not install it
+    database.query("INSTALL SONAME 'auth_ed25519'")
+    database.query(f"ALTER USER {database.name} IDENTIFIED VIA ed25519 USING PASSWORD('a')")
+    with pytest.raises(NotReadyError, match="authentication plugin is not supported"):
+        make_driver().open()
+    assert "plugin is not supported (error 2059)" in last_step(tmp_path, database.uplink(tmp_path))
+
+
 def test_a_conflict_is_no_fault_only_if_the_stored_row_is_equal(database, make_driver):
     database.query(
         "CREATE TABLE parts (time datetime, serial varchar(9) UNIQUE, a float, b decimal(4, 1), c blob,"
@@ -296,10 +367,11 @@ def test_a_batch_beyond_the_packet_size_is_one_transaction(database, make_driver
 )
 def test_values_wait_for_a_usable_database(database, make_driver, tmp_path, setup, reason):
     database.query(setup.format(database.name))
+    rule = {"table": "runs"} if "runs" in setup + reason else None
     try:
-        assert reason in last_step(tmp_path, database.uplink(tmp_path), {"table": "runs"})
+        assert reason in last_step(tmp_path, database.uplink(tmp_path), rule)
         with pytest.raises(NotReadyError, match=reason):
-            make_driver({"table": "runs"}).open().write(batch_of(PRESS, 1.0, 2))
+            make_driver(rule).open().write(batch_of(PRESS, 1.0, 2))
     finally:
         database.query("SET GLOBAL read_only = OFF")
 

@@ -78,7 +78,7 @@ class SinkDriver:
 
     def configure(self, layout):
         """Set the device's current tags, as a reload does."""
-        self.sink.configure(SimpleNamespace(site=self.site, layouts=[layout]))
+        self.sink.configure(SimpleNamespace(site=self.site, layouts=[layout], streams=()))
 
     def open(self):
         """Connect, after closing any earlier connection."""

@@ -270,7 +270,7 @@ def test_a_wide_row_is_stored_once_in_a_table_without_a_key(database, make_drive
     assert database.query('SELECT * FROM "My; runs"') == [
         (1, NOW, "press", "bad/invalid", None, "bad/invalid", 2**64 - 1, "none")
     ]
-    assert readings(database, "tag") == []
+    assert database.query("SELECT to_regclass('gateway.samples')") == [(None,)]
 
 
 def test_wide_rows_of_scans_and_of_events(database, make_driver):
@@ -503,7 +503,8 @@ def test_the_connection_test_writes_nothing(database, make_driver, tmp_path):
     [(before,)] = database.query("SELECT pg_snapshot_xmax(pg_current_snapshot())::text")
     steps = run_connection_test(tmp_path, database.uplink(tmp_path), {"table": "runs"})
     assert [step.partition(":")[0] for step in steps] == ["Login True", "Schema True", "Table runs True"]
-    assert "will create tags, samples" in steps[1]
+    assert "will create written_rows in" in steps[1]
+    assert "will create tags, samples" in run_connection_test(tmp_path, database.uplink(tmp_path))[-1]
     assert database.query("SELECT pg_snapshot_xmax(pg_current_snapshot())::text") == [(before,)]
     make_driver().open()
     assert "may write" in run_connection_test(tmp_path, database.uplink(tmp_path))[-1]
@@ -597,3 +598,19 @@ def test_native_values_fill_columns_of_their_own_types(database, make_driver):
     [(floats, integers, date)] = database.query("SELECT * FROM typed")
     assert (floats, integers) == ([[0.1, None]], [2**64 - 1])
     assert date.isoformat() == "2026-03-01T12:30:05.123456+00:00"
+
+
+def test_an_enum_column_gets_the_label_and_the_uplink_creates_only_written_rows(database, make_driver):
+    database.execute(
+        "CREATE TYPE verdict AS ENUM ('NOK', 'OK'); CREATE TABLE parts (a verdict, b text)", as_owner=True
+    )
+    points = [Point(device="press", tag=tag, type=ValueType.INT, labels=((1, "OK"),)) for tag in "ab"]
+    driver, layout = make_driver({"table": "parts"}), Layout(device="press", scan="", points=points)
+    driver.configure(layout)
+    driver.open().write(batch_of(layout, 1, 1))
+    with pytest.raises(BatchRejectedError):
+        driver.write(batch_of(layout, 2, 2, seq=2))
+    assert database.query("SELECT a::text, b FROM parts") == [("OK", "1")]
+    assert database.query("SELECT tablename FROM pg_tables WHERE schemaname = 'gateway'") == [
+        ("written_rows",)
+    ]
