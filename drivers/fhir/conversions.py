@@ -28,7 +28,7 @@ _UUID: Final = re.compile(r"[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}",
 _SEARCH_UNESCAPED: Final = frozenset("/:@")
 _SEARCH_SPECIAL: Final = re.compile(r"([\\,$|])")
 _BLOCK: Final = 12 << 15  # a multiple of 3 and 4; one call for a whole attachment would block the event loop
-_PDF_START: Final = "JVBERi"  # `%PDF` in Base64
+PDF_START: Final = "JVBERi"  # `%PDF` in Base64
 
 _LOCAL: Final = re.compile(r"(\d{1,14})(?:\.(\d*?)0*)?(?:[+-]\d{4})?", re.ASCII)
 _AT_NIGHT: Final = re.compile(r"[\d-]+T0[0-3]:[\d:.]+(Z|[+-]\d\d:\d\d)", re.ASCII)
@@ -127,10 +127,10 @@ def _base64(text: str) -> str:
     return packed
 
 
-def _joined_pdf(text: str) -> str | Absent:
+def joined_pdf(text: str) -> str | Absent:
     """Join `|PART|PART` in Base64, if these are the parts of one PDF. Whole files give nothing."""
     parts = [part.strip() for part in text.split("|")[1:]]
-    starts = [part.startswith(_PDF_START) for part in parts]
+    starts = [part.startswith(PDF_START) for part in parts]
     if all(starts) or not any(starts):
         return ABSENT
     if any(starts[1:]):
@@ -178,7 +178,7 @@ CONVERSIONS: Final[Mapping[str, Conversion]] = MappingProxyType(
         "id": _id,
         "search": _search,
         "base64": _base64,
-        "joined-pdf": _joined_pdf,
+        "joined-pdf": joined_pdf,
         "hex-as-base64": _from_hex,
         "text-as-base64": _from_text,
         "moment": _instant,

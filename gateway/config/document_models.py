@@ -186,15 +186,28 @@ class DocumentRoute(Model):
     )
     complete_lists: bool = Field(
         default=False,
-        description="Declares that the sender's ADT messages list all allergies of a patient, or all "
-        "diagnoses of a visit, if they list any. With a map that carries them, those that a later "
-        "list omits become inactive.",
+        description="Declares that the sender's ADT messages list all allergies or insurers of a patient, or "
+        "all diagnoses of a visit, if they list any. With a map that carries them, those that a later "
+        "list omits end.",
+    )
+    result_category: Literal["laboratory", "vital-signs", "imaging", "procedure", "exam", "survey"] | None = (
+        Field(
+            None,
+            description="The category that the included maps to FHIR give a result if neither its code nor "
+            "`OBR-24` states one.",
+        )
+    )
+    ucum_units: bool = Field(
+        default=False,
+        description="Makes the included maps to FHIR write the MDC units of vital signs as UCUM, which R4's "
+        "profiles require. The numbers stay the same.",
     )
 
     @property
     def declarations(self) -> frozenset[str]:
-        """The names of the keys that declare something about the sender and are set. Maps can read them."""
-        return frozenset(name for name in DECLARATIONS if getattr(self, name))
+        """The keys that declare something about the sender and are set, as `name` or `name=text`."""
+        values = ((name, getattr(self, name)) for name in DECLARATIONS)
+        return frozenset(name if value is True else f"{name}={value}" for name, value in values if value)
 
     @property
     def edit_id(self) -> str:

@@ -62,6 +62,7 @@ class Group:
     siblings: list[Resource] = field(default_factory=list)  # further services that take an order's status
     later_status: str = ""  # the status that a newer message gave it, its whole order or its report
     is_late: bool = False  # the server has a newer version, which is kept
+    repeats: Resource | None = None  # the stored reading that it only repeats under another number
     effect: Effect = Effect.STATUS
     is_whole: bool = False  # for a report: it replaces all stored results, or all texts
     report: Group | None = None  # the report that refers to it

@@ -81,6 +81,12 @@ from drivers.fhir.results.originals import (
     require_same_final_values,
     require_same_sample,
 )
+from drivers.fhir.results.readings import (
+    changes_reading,
+    reading_tokens,
+    readings_of_report,
+    repeated_reading,
+)
 from drivers.fhir.results.texts import are_separate_findings, require_one_text
 from drivers.fhir.results.versions import (
     apply_stated_values,
@@ -119,6 +125,7 @@ class Matcher:
             if not group.stored:
                 await self._match_report(group)
         await self._match_observations(of_type[OBSERVATION])
+        await self._match_readings(of_type[OBSERVATION])
         keep_earlier_addenda(of_type[OBSERVATION])
         for group in of_type[ORDER]:
             await self._match_order(group)
@@ -172,6 +179,7 @@ class Matcher:
                 (KEY_AND_TIME, group.key),
             ]
             tokens += map(legacy_token, group.instruction("legacy"))
+            tokens += reading_tokens(group)
             if group.instruction("unordered"):
                 tokens.append((KEY, group.key))
         await lookup.load(type_, tokens)
@@ -320,6 +328,20 @@ class Matcher:
             is_restated = group.effect is Effect.REPLACES and group.instruction("restates-text")
             if is_restated and not group.is_late and not is_declared(group.report):
                 await self._find_obsolete_lines(group)
+
+    async def _match_readings(self, groups: Sequence[Group]) -> None:
+        """Match the readings that the server has only under the number of an earlier message."""
+        for group in (group for group in groups if not group.stored):
+            same = self._lookup.with_identifiers(OBSERVATION, *reading_tokens(group))
+            stored = repeated_reading(group, await self._available(group, same)) if same else None
+            if stored is not None and not changes_reading(group, stored):
+                group.repeats = stored
+                self._claimed.add(path_of(stored))
+            elif stored is not None:
+                self._claim(group, [stored])
+            elif group.revision in {Revision.CORRECTION, Revision.STATUS}:
+                shared = await self._available(group, await readings_of_report(group, self._lookup))
+                self._claim(group, shared if len(shared) == 1 else [])
 
     async def _match_original(self, group: Group) -> None:
         """Match an observation that is not a revision, and has no stored version of its key and time."""

@@ -60,6 +60,7 @@ from drivers.fhir.updates.instructions import (
     without_instructions,
 )
 from drivers.fhir.updates.merging import merge_resource
+from drivers.fhir.updates.pending import with_list
 from drivers.fhir.updates.server_state import ServerState
 from drivers.fhir.updates.sets import update_entry
 
@@ -87,7 +88,10 @@ async def supersede(entries: list[BundleEntry], server: ServerState) -> list[Bun
     rewriter = _Rewriter(lookup)
     # reports last, because they refer to the other resources
     for group in sorted(groups, key=lambda group: group.type_ == REPORT):
-        rewriter.rewrite(group)
+        if group.repeats is None:
+            rewriter.rewrite(group)
+        else:
+            rewriter.refer_to(group.entries[0], group.repeats)
     rewritten = (rewriter.replaced.get(id(entry), entry) for entry in entries)
     return [*(entry for entry in rewritten if entry is not None), *rewriter.added]
 
@@ -138,6 +142,14 @@ class _Rewriter:
             if line.get("status") not in {WITHDRAWN, CANCELLED} and not is_overtaken_by(group, line):
                 self._add(group, line, _merge(line, {"status": CANCELLED}, {}))
 
+    def refer_to(self, entry: BundleEntry, stored: Resource) -> None:
+        """Make an entry stand for a stored result, which stays as it is."""
+        condition = token_query("identifier", UNIQUE, identifier_value(stored, UNIQUE))
+        request = {"method": "POST", "url": OBSERVATION, "ifNoneExist": condition}
+        resource = {name: value for name, value in stored.items() if name not in {"id", "meta"}}
+        self.replaced[id(entry)] = {**without_instructions(entry), "resource": resource, "request": request}
+        self._urls[path_of(stored)] = entry.get("fullUrl", path_of(stored))
+
     def _with_unused_identifier(
         self, group: Group, entry: BundleEntry, stored: Resource | None
     ) -> BundleEntry:
@@ -153,7 +165,7 @@ class _Rewriter:
     def _entry(self, group: Group, entry: BundleEntry, stored: Resource | None) -> BundleEntry:
         bare_entry, resource = without_instructions(entry), entry["resource"]
         if group.type_ == REPORT:
-            resource = _with_list(resource, "result", self._results(group, stored, resource))
+            resource = with_list(resource, "result", self._results(group, stored, resource))
         if group.later_status:
             resource = {**resource, "status": group.later_status}
         is_mention = entry["request"].get("method") == "POST"  # created only if it is missing
@@ -172,7 +184,7 @@ class _Rewriter:
         if group.type_ == ORDER and is_overtaken_by(group, stored):
             return {**bare_entry, **update_entry(stored, stored)}
         if group.is_late:  # a report still gains the results and the conclusion that the server lacks
-            kept = _with_list(stored, "result", resource.get("result", []))
+            kept = with_list(stored, "result", resource.get("result", []))
             kept = with_conclusion(group, entry["resource"], stored, kept) if group.type_ == REPORT else kept
             return {**bare_entry, **update_entry(stored, kept)}
         base = stored
@@ -188,7 +200,7 @@ class _Rewriter:
             }
         else:
             base = _with_former_time(base, group)
-        resource = _merge(base, resource, update_instructions(entry))
+        resource = _in_stored_order(_merge(base, resource, update_instructions(entry)), stored)
         return {**bare_entry, **update_entry(stored, _stamped(group, entry, stored, resource))}
 
     def _results(self, group: Group, stored: Resource | None, resource: Resource) -> list[dict[str, Any]]:
@@ -234,6 +246,13 @@ class _Rewriter:
 
     def _add(self, group: Group, stored: Resource, resource: Resource) -> None:
         self.added.append(update_entry(stored, stamp_message_time(resource, group, stored)))
+
+
+def _in_stored_order(resource: Resource, stored: Resource) -> Resource:
+    """Keep the order of unchanged identifiers, so that a repeated message makes no new version."""
+    new, old = objects(resource.get("identifier")), objects(stored.get("identifier"))
+    is_same = len(new) == len(old) and all(identifier in old for identifier in new)
+    return with_list(resource, "identifier", old) if is_same else resource
 
 
 def _stamped(group: Group, entry: BundleEntry, stored: Resource | None, resource: Resource) -> Resource:
@@ -302,7 +321,7 @@ def _next_content(
     if group.effect is Effect.ADDS and continues(entry, stored) and stored.get("status") not in UNFINISHED:
         notes = objects(stored.get("note"))
         notes += [note for note in objects(resource.get("note")) if note not in notes]
-        return stored, _with_list(resource, "note", notes)
+        return stored, with_list(resource, "note", notes)
     return _without_content(stored, resource), resource
 
 
@@ -313,7 +332,7 @@ def _without_content(stored: Resource, resource: Resource) -> Resource:
     if list(_units(old)) != list(_units(new)):
         outdated.add("referenceRange")
     remaining = {name: value for name, value in stored.items() if name not in outdated}
-    return _with_list(
+    return with_list(
         remaining,
         "extension",
         [
@@ -335,7 +354,7 @@ def _without_identity(resource: Resource) -> Resource:
         if identifier.get("system") not in {KEY, KEY_AND_TIME, TEXT}
         and not is_derived(identifier_token(identifier))
     ]
-    return _with_list(resource, "identifier", identifiers)
+    return with_list(resource, "identifier", identifiers)
 
 
 def _with_former_time(stored: Resource, group: Group) -> Resource:
@@ -348,7 +367,7 @@ def _with_former_time(stored: Resource, group: Group) -> Resource:
         if identifier.get("system") == KEY_AND_TIME and identifier.get("value") != current
         if identifier.get("use") == "old" or not is_repeated
     ]
-    return _with_list(stored, "identifier", [*objects(_without_identity(stored).get("identifier")), *former])
+    return with_list(stored, "identifier", [*objects(_without_identity(stored).get("identifier")), *former])
 
 
 def _repeats(group: Group, stored: Resource) -> bool:
@@ -368,15 +387,6 @@ def _update_line_identifiers(line: Resource, group: Group) -> Resource:
         if identifier.get("system") in {KEY, KEY_AND_TIME, TEXT}
     ]
     return {**line, "identifier": [*objects(_without_identity(line).get("identifier")), *shared]}
-
-
-def _with_list(resource: Resource, name: str, items: list[dict[str, Any]]) -> Resource:
-    """Return a copy with element `name` set to `items`, or removed if the list is empty, which
-    FHIR forbids.
-    """
-    return (
-        {**resource, name: items} if items else {key: value for key, value in resource.items() if key != name}
-    )
 
 
 def _merge(stored: Resource, resource: Resource, instructions: Mapping[str, list[str]]) -> Resource:

@@ -42,6 +42,7 @@ from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
 _PREFIX: Final = "urn:edge-gateway:entry:"
 _CONTENT: Final = f"{_PREFIX}content"
+_NUMBER: Final = f"{_PREFIX}number"
 _ADDENDUM: Final = "urn:edge-gateway:addendum"
 _CLINICAL, _VERIFICATION = "clinicalStatus", "verificationStatus"
 _OF_ONE_VISIT: Final = frozenset({"Condition", "Procedure"})  # senders number these within a visit
@@ -188,6 +189,13 @@ def _match(incoming: dict[int, _Incoming]) -> dict[int, Resource]:
     """Return the stored version of each entry that has one. The most certain pairs are formed first."""
     matches: dict[int, Resource] = {}
     taken: set[str] = set()
+    for number, item in incoming.items():
+        former = {(_NUMBER, value) for value in update_instructions(item.entry).get("formerly", ())}
+        for stored in [
+            stored for stored in item.candidates if former.intersection(identifier_tokens(stored))
+        ][:1]:
+            matches[number] = stored
+            taken.add(path_of(stored))
     for is_version in _RULES:
         for number, item in incoming.items():
             resource = item.entry["resource"]
@@ -200,7 +208,11 @@ def _match(incoming: dict[int, _Incoming]) -> dict[int, Resource]:
                 unique = identifier_value(resource, UNIQUE)
                 matches[number] = min(
                     fitting,
-                    key=lambda stored: (_has_ended(stored), identifier_value(stored, UNIQUE) != unique),
+                    key=lambda stored: (
+                        _has_ended(stored),
+                        identifier_value(stored, UNIQUE) != unique,
+                        stored.get("status") == "superseded",
+                    ),
                 )
                 taken.add(path_of(matches[number]))
     return matches
@@ -244,10 +256,10 @@ def _is_about_same(resource: Resource, stored: Resource) -> bool:
     content = _keys(resource).get(_CONTENT)
     is_same = content is not None and content == _keys(stored).get(_CONTENT)
     numbers = _number_agreement(resource, stored)
-    return is_same and all(numbers) and (bool(numbers) or not _is_code_reused(resource, stored))
+    return is_same and all(numbers) and (bool(numbers) or not is_code_reused(resource, stored))
 
 
-def _is_code_reused(resource: Resource, stored: Resource) -> bool:
+def is_code_reused(resource: Resource, stored: Resource) -> bool:
     """Return whether one code stands for two things: in two systems, or as a placeholder such as `OTHER`."""
     concepts = [
         next(iter(objects(item.get("code") or item.get("vaccineCode"))), {}) for item in (resource, stored)
@@ -318,7 +330,7 @@ def _with_one_status(entry: BundleEntry, stored: Resource) -> BundleEntry:
     is_unchanged = action == ["unchanged"] or (action == ["update"] and _is_erroneous(stored))
     if is_unchanged or (time and any(map(time.is_before, times))):
         resource = {name: value for name, value in resource.items() if name not in {_CLINICAL, _VERIFICATION}}
-        deleted = [name for name in deleted if name != _VERIFICATION]
+        deleted = [name for name in deleted if name not in {_CLINICAL, _VERIFICATION}]
     elif _is_erroneous(resource):
         deleted = [*deleted, _CLINICAL]
     elif _is_erroneous(stored):

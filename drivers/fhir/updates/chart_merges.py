@@ -13,7 +13,7 @@ from drivers.fhir.updates.event_times import EventTime
 from drivers.fhir.updates.instructions import BundleEntry, condition_of, update_instructions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
-from drivers.fhir.updates.sets import CLINICAL_STATUSES, update_entry, with_part_time
+from drivers.fhir.updates.sets import CLINICAL_STATUSES, INSURANCE, update_entry, with_part_time
 from drivers.fhir.updates.visit_lookup import event_time
 
 LIST: Final = "urn:edge-gateway:list"  # its values are `NAME.OWNER`, where OWNER stands for a patient number
@@ -73,7 +73,8 @@ async def _renumbered_lists(
         if not former:
             continue
         records = await lookup.patient_records(str(entry.get("fullUrl")))
-        own = [item for type_ in CLINICAL_STATUSES for item in await chart_entries(type_, records, server)]
+        types = (*CLINICAL_STATUSES, INSURANCE)
+        own = [item for type_ in types for item in await chart_entries(type_, records, server)]
         keys = [
             (item, key)
             for item in [*merged, *own]

@@ -15,12 +15,16 @@ from drivers.fhir.patient_types import CHART_TYPES
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.identity import objects
+from drivers.fhir.results.organisms import link_organisms
+from drivers.fhir.results.presented_forms import present_reports
 from drivers.fhir.results.superseding import supersede
 from drivers.fhir.transactions import with_references
 from drivers.fhir.updates.anonymous import omit_anonymous_patients
+from drivers.fhir.updates.beds import with_beds
 from drivers.fhir.updates.chart_lookup import LenientState
 from drivers.fhir.updates.chart_matching import identify_chart_entries
 from drivers.fhir.updates.chart_merges import merge_charts
+from drivers.fhir.updates.diagnoses import reconcile_diagnoses
 from drivers.fhir.updates.instructions import (
     NEW,
     BundleEntry,
@@ -28,11 +32,13 @@ from drivers.fhir.updates.instructions import (
     update_instructions,
     without_instructions,
 )
+from drivers.fhir.updates.mentions import end_mentions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import removed_labels, with_stored_times
 from drivers.fhir.updates.patient_details import with_former_names
 from drivers.fhir.updates.patient_links import link_patients
 from drivers.fhir.updates.patients import identify_patients
+from drivers.fhir.updates.pending import PendingState
 from drivers.fhir.updates.separation import require_separate_patients
 from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 from drivers.fhir.updates.sets import as_member, end_omitted, find_sets
@@ -53,6 +59,13 @@ STEPS: Final[Sequence[Step]] = (
     omit_anonymous_patients,
 )
 """The steps that run before entries are merged. A step may append entries, or point one at `Type/id`."""
+RULES: Final[Sequence[Callable[[PendingState], Awaitable[None]]]] = (
+    link_organisms,
+    present_reports,
+    reconcile_diagnoses,
+    end_mentions,
+)
+"""The rules that run after entries are merged, because they depend on the result."""
 
 
 class Completed(NamedTuple):
@@ -119,7 +132,9 @@ async def complete(
         entry = ready[number]
         # so that references compare equal to stored ones
         incoming = with_references(entry["resource"], addresses)
-        resource = merge_resource(existing, incoming, update_instructions(entries[number]), now_s=now_s)
+        instructions = update_instructions(entries[number])
+        resource = merge_resource(existing, incoming, instructions, now_s=now_s)
+        resource = with_beds(existing, incoming, resource, instructions)
         resource = as_member(resource, sets, is_new=existing is None, now_s=now_s)
         request = dict(entry["request"])
         path, _, condition = request["url"].partition("?")
@@ -148,6 +163,9 @@ async def complete(
     if sets:
         addressed = {str(request.get("url")) for entry in ready for request in objects(entry.get("request"))}
         ready += end_omitted(sets, addressed, now_s=now_s)
+    pending = PendingState(ready, entries, server)
+    for rule in RULES:
+        await rule(pending)
     optional = _types_in(ready).intersection(CHART_TYPES) - written
     return Completed({**bundle, "entry": ready}, created, labels, lenient.denied, optional)
 

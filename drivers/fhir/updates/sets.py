@@ -28,6 +28,8 @@ from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 
 RESULTS: Final = "result"
 INACTIVE: Final = "inactive"
+INSURANCE: Final = "Coverage"
+CANCELLED: Final = "cancelled"
 _SEARCH: Final = re.compile(r"([A-Za-z]+)\?(identifier=([^&,|]+)\|([^&,|]+))")
 CLINICAL_STATUSES: Final = {
     "AllergyIntolerance": "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical",
@@ -84,7 +86,7 @@ async def find_sets(entries: Sequence[BundleEntry], server: ServerState, *, now_
                 members = [member for member in members if not visit.isdisjoint(visit_references(member))]
             times = filter(None, (_times(member).get(LISTED) for member in members))
             later = [other for other in times if time.is_before(other) and not other.is_in_future(now_s)]
-            latest = _format_time(max(later)) if later else text
+            latest = format_time(max(later)) if later else text
             sets[search] = empty._replace(
                 members=members,
                 time=latest,
@@ -108,6 +110,8 @@ async def _without_strangers(
 def omitted_status(type_: str, instructions: Instructions) -> str:
     """Return the status for the omitted members of a set. Raises `UpdateRejectedError` if it is invalid."""
     expected = INACTIVE if type_ in CLINICAL_STATUSES else WITHDRAWN
+    if type_ == INSURANCE and instructions.get("omitted") == [CANCELLED]:
+        return CANCELLED
     if instructions.get("omitted") != [expected]:
         raise UpdateRejectedError(f"found a `set` of {type_} in an update, expected `omitted: {expected}`")
     return expected
@@ -150,11 +154,20 @@ def update_entry(stored: Resource, resource: Resource) -> BundleEntry:
 def _ended(member: Resource, stored_set: StoredSet, now_s: float, *, is_new: bool = False) -> Resource:
     """Return a member with the status for omitted ones, unless a later event has set its status."""
     change: Resource = {"status": stored_set.omitted}
-    if stored_set.omitted == INACTIVE:
+    if stored_set.omitted == CANCELLED:
+        if member.get("status") == WITHDRAWN or not (
+            is_new or _is_older(member, stored_set, now_s, "status")
+        ):
+            change = {}
+    elif stored_set.omitted == INACTIVE:
         has_ended = not status_codes(member, "clinicalStatus").isdisjoint({"resolved", "remission"})
         # R4 forbids a clinical status beside `entered-in-error`.
         is_erroneous = WITHDRAWN in status_codes(member, "verificationStatus")
-        if has_ended or is_erroneous or not (is_new or _is_older(member, stored_set, now_s)):
+        if (
+            has_ended
+            or is_erroneous
+            or not (is_new or _is_older(member, stored_set, now_s, "clinicalStatus"))
+        ):
             change = {}
         else:
             coding = {"system": CLINICAL_STATUSES[stored_set.type_], "code": INACTIVE}
@@ -162,9 +175,9 @@ def _ended(member: Resource, stored_set: StoredSet, now_s: float, *, is_new: boo
     return merge_resource(member, change, {"time": [stored_set.time]}, now_s=now_s)
 
 
-def _is_older(member: Resource, stored_set: StoredSet, now_s: float) -> bool:
+def _is_older(member: Resource, stored_set: StoredSet, now_s: float, part: str) -> bool:
     """Return whether the set is later than a member's status. Equal or incomparable times end nothing."""
-    stated, time = _times(member).get("clinicalStatus"), parse_event_time(stored_set.time)
+    stated, time = _times(member).get(part), parse_event_time(stored_set.time)
     return stated is None or stated.is_in_future(now_s) or (time is not None and stated.is_before(time))
 
 
@@ -187,7 +200,8 @@ def _type_of(entry: BundleEntry) -> object:
     return next((resource.get("resourceType") for resource in objects(entry.get("resource"))), None)
 
 
-def _format_time(time: EventTime) -> str:
+def format_time(time: EventTime) -> str:
+    """Return an event time as the instruction `time`."""
     return datetime.fromtimestamp(time.start_s, UTC).strftime("%Y%m%d%H%M%S") + ("Z" if time.has_zone else "")
 
 

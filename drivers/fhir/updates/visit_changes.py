@@ -12,6 +12,7 @@ from typing import Final
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.identity import WITHDRAWN, objects, path_of, targets
 from drivers.fhir.results.lookup import ResultLookup
+from drivers.fhir.updates.beds import with_beds
 from drivers.fhir.updates.instructions import BundleEntry, Instructions, condition_of, update_instructions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.parts import ACCOUNT_ID
@@ -165,7 +166,7 @@ class _VisitChange:
         if source is None or entry is None or source.get("status") in CLOSED:
             return
         if path_of(source) not in map(path_of, await find_visits(entry, self._url, self._lookup)):
-            self._write(source, _merge(source, {"status": "finished"}, self._time))
+            self._write(source, _merge(source, {"status": "finished"}, {**self._time, "beds": ["update"]}))
 
     async def _change(self, source: Resource, entry: BundleEntry | None) -> None:
         is_own = bool(await self._lookup.filter_by_patient(self._url, [source]))
@@ -247,4 +248,5 @@ class _VisitChange:
 
 
 def _merge(stored: Resource, change: Resource, instructions: Instructions) -> Resource:
-    return merge_resource(stored, change, instructions, now_s=0)  # 0 keeps all stored event times
+    merged = merge_resource(stored, change, instructions, now_s=0)  # 0 keeps all stored event times
+    return with_beds(stored, change, merged, instructions)

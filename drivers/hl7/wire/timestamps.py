@@ -10,7 +10,8 @@ from calendar import monthrange
 from typing import Final
 
 _DTM: Final = re.compile(
-    r"(\d{4})(?:(\d\d)(?:(\d\d)(?:(\d\d)(?:(\d\d)(?:(\d\d)(\.\d{1,4})?)?)?)?)?)?([+-]\d{4})?", re.ASCII
+    r"(\d{4})(?:(\d\d)(?:(\d\d)(?:(\d\d)(?:(\d\d)(?:(\d\d)(\.\d{1,4})?)?)?)?)?)?(?:([+-]\d{4}|Z)|\+)?",
+    re.ASCII,
 )
 _ISO: Final = re.compile(
     r"(\d{4})(?:-(\d\d)(?:-(\d\d)(?:T(\d\d)(?::(\d\d)(?::(\d\d)(\.\d+)?)?)?(Z|[+-]\d\d:\d\d)?)?)?)?", re.ASCII
@@ -21,6 +22,7 @@ _LIMITS: Final = ((1, 12), (1, 31), (0, 23), (0, 59), (0, 59))
 def to_iso(text: str) -> str:
     """Convert a timestamp to ISO 8601, such as `2008-08-15T10:30-07:00`.
 
+    Also accept `Z` for UTC and a `+` without an offset, which some senders write.
     Raises ValueError with a message for the user.
     """
     match = _DTM.fullmatch(text)
@@ -30,6 +32,7 @@ def to_iso(text: str) -> str:
     date = "-".join(filter(None, (year, month, day)))
     if hour is None:
         return date
+    zone = "+0000" if zone == "Z" else zone
     time = ":".join(filter(None, (hour, minute, second)))
     return f"{date}T{time}{fraction or ''}{f'{zone[:3]}:{zone[3:]}' if zone else ''}"
 

@@ -15,8 +15,8 @@ from typing import Final, TypeAlias
 from gateway.core.errors import FoundExpectedError
 from gateway.core.matching.pattern import EXCLUDE
 
-DECLARATIONS: Final = ("whole_reports", "complete_lists")
-"""The keys of a route that describe its sender. Each is a placeholder in maps: `true`, or absent."""
+DECLARATIONS: Final = ("whole_reports", "complete_lists", "result_category", "ucum_units")
+"""The keys of a route that describe its sender. Each is a placeholder in maps: `true`, a text, or absent."""
 SENDER_ADDRESS: Final = "$sender_address"
 CALLING_AE: Final = "$calling_ae"
 CALLED_AE: Final = "$called_ae"

@@ -101,6 +101,12 @@ class Chart:
             for location in visit.get("location", ())
             if location.get("status") != "completed"
         ]
+        if visit["status"] == "finished":  # its last bed is completed too
+            beds += [
+                item["location"]
+                for item in visit.get("location", ())[:1]
+                if item.get("id") == "group-active.1"
+            ]
         fields = {
             "start": [_minute(value) for value in _optional_as_list(period, "start")],
             "end": [_minute(value) for value in _optional_as_list(period, "end")],

@@ -51,7 +51,11 @@ class HapiServer(Server):
         return {f"{type_}/{resource['id']}": resource for type_ in types for resource in self._search(type_)}
 
     def _search(self, type_: str) -> Iterator[Resource]:
-        targets = [f"{BASE}/{type_}?_lastUpdated=gt{self._since}&_count=50"]
+        return self.search(f"{type_}?_lastUpdated=gt{self._since}&_count=50")
+
+    def search(self, query: str) -> Iterator[Resource]:
+        """Yield the results of `Type?parameters`, from all pages."""
+        targets = [f"{BASE}/{query}"]
         while targets:
             response = self.process(
                 ReceivedRequest("GET", targets[0], {**HEADERS, "cache-control": "no-cache"}, b"")

@@ -17,6 +17,7 @@ from tests.system.hospital.server import Resource
 SENDERS: Final = ("HIS", "ED")
 PATIENTS: Final = ("A", "B", "C")
 CODES: Final = ("X", "Y", "Z")
+LISTED: Final = "listed"  # a diagnosis without a status
 ALLERGY, DIAGNOSIS = "AllergyIntolerance", "Condition"
 
 
@@ -129,6 +130,8 @@ def expected_chart(events: Sequence[Listing | Merge], *, is_complete: bool) -> l
             }
             continue
         patient = event.patient.removesuffix("N")  # a changed number continues the lists of the old one
+        if event.form == "order" and event.visit:
+            continue  # the diagnosis of an order is only its reason
         statuses = lists.setdefault((event.type_, event.sender, patient, event.visit), {})
         if event.form == "delete" and not event.visit and owners[patient] == event.patient:
             for (type_, sender, number, _), merged in lists.items():
@@ -139,14 +142,14 @@ def expected_chart(events: Sequence[Listing | Merge], *, is_complete: bool) -> l
         ended = "entered-in-error" if event.visit else "inactive"
         statuses |= dict.fromkeys(event.codes, ended if event.form == "delete" else "active")
     return sorted(
-        Fact(type_, owners[patient], visit, code, status)
+        Fact(type_, owners[patient], visit, code, LISTED if visit and status == "active" else status)
         for (type_, _, patient, visit), statuses in lists.items()
         for code, status in statuses.items()
     )
 
 
 def read_chart(resources: dict[str, Resource]) -> list[Fact]:
-    """Return the allergies and diagnoses on a server. Each has exactly one status."""
+    """Return the allergies and diagnoses on a server. Each has at most one status."""
 
     def number(reference: Resource | None) -> str:
         return resources[reference["reference"]]["identifier"][0]["value"] if reference else ""
@@ -154,12 +157,9 @@ def read_chart(resources: dict[str, Resource]) -> list[Fact]:
     facts = []
     for resource in resources.values():
         if (type_ := resource["resourceType"]) in {ALLERGY, DIAGNOSIS}:
-            (status,) = [
-                resource[name] for name in ("clinicalStatus", "verificationStatus") if name in resource
-            ]
+            names = resource.keys() & {"clinicalStatus", "verificationStatus"}
+            (status,) = [resource[name]["coding"][0]["code"] for name in names] or [LISTED]
             patient = number(resource.get("patient") or resource["subject"])
             code = resource["code"]["coding"][0]["code"]
-            facts.append(
-                Fact(type_, patient, number(resource.get("encounter")), code, status["coding"][0]["code"])
-            )
+            facts.append(Fact(type_, patient, number(resource.get("encounter")), code, status))
     return sorted(facts)

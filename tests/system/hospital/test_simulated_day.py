@@ -42,7 +42,9 @@ def count_in(messages: list[str]) -> dict[str, int]:
     }
 
 
-def replay(folder: Path, messages: list[str], server_port: int) -> None:
+def replay(
+    folder: Path, messages: list[str], server_port: int, declared: tuple[str, ...] = ("complete_lists",)
+) -> None:
     """Send the messages through a new gateway, and wait until it has delivered all of them."""
     port = free_port()
     documents = {
@@ -50,7 +52,7 @@ def replay(folder: Path, messages: list[str], server_port: int) -> None:
         "destinations": {
             "ehr": {"driver": "fhir", "url": f"http://{LOOPBACK}:{server_port}{BASE}", "timeout": "60s"}
         },
-        "routes": [{"to": "ehr", "map": "hl7-to-fhir", "complete_lists": True}],
+        "routes": [{"to": "ehr", "map": "hl7-to-fhir", **dict.fromkeys(declared, True)}],
     }
     config = {"version": 1, "gateway": {"name": "gw"}, "http": {"listen": f"{LOOPBACK}:0"}}
     gateway = Gateway(folder, {**config, "documents": documents})

@@ -109,7 +109,7 @@ class DocumentTranslator:
 
         `zone` applies to times for which the document gives no time zone. Only brokers need a topic: without
         `needs_topic`, a topic that cannot be rendered is empty instead of an error. `declared` has the
-        `DECLARATIONS` that the document's route sets.
+        `DECLARATIONS` that the document's route sets, as `name` or `name=text`.
 
         Raises ValueError with a user-facing message that contains no document content.
         """
@@ -131,7 +131,9 @@ class DocumentTranslator:
             )
         received = rfc3339(document.received_ns) if document.received_ns else None
         constants: dict[str, Leaf | Absent] = {**self._names, RECEIVED: received or ABSENT}
-        constants |= {name: "true" if name in declared else ABSENT for name in DECLARATIONS}
+        constants |= dict.fromkeys(DECLARATIONS, ABSENT)
+        for name, _, text in (declaration.partition("=") for declaration in sorted(declared)):
+            constants[name] = text or "true"
         header = to_text(self._find_zone(matching[0][0])) if self._find_zone and matching else ""
         with default_zone(header, zone):
             scopes = [self._read(part, node, constants, document.digest) for part, node in matching]

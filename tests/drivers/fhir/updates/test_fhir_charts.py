@@ -22,9 +22,10 @@ from gateway.pipeline.translate.documents.document_zone import SourceZone
 from tests.drivers.fhir.map_outputs import CORPORA, outputs
 from tests.drivers.fhir.rest.fhir_servers import StubResponse, destination, outcome, outgoing, serving
 from tests.drivers.fhir.server.stored_resources import search_resources, store_documents
+from tests.drivers.fhir.updates.feed_messages import feed
 from tests.drivers.fhir.updates.identity_messages import History, pv1
 from tests.drivers.fhir.updates.update_rig import segment
-from tests.drivers.fhir.validation.map_rig import MAPS, bundle, errors_in, resources, translator
+from tests.drivers.fhir.validation.map_rig import MAPS, errors_in, resources, translator
 from tests.system.hospital.list_model import read_chart
 
 pytestmark = pytest.mark.slow
@@ -32,15 +33,6 @@ pytestmark = pytest.mark.slow
 A, B = "A^^^HOSP", "B^^^HOSP"
 VISIT = pv1("V1")
 SCH = "SCH|7|8|||||||20|min|^^^202002031000"
-
-
-def feed(event: str, *lines: str, patient=A, at=0, name="hl7-to-fhir", zone="+0100", app="APP") -> Any:
-    """Return the transaction for a message of a sender with complete lists, sent at minute `at`."""
-    type_ = {"A": "ADT", "O": "ORM", "R": "ORU", "S": "SIU", "T": "MDM", "V": "VXU"}[event[0]]
-    header = f"MSH|^~\\&|{app}|CLINIC|||2020020208{at:02}00{zone}||{type_}^{event}|{event}{at}|P|2.5"
-    before = [line for line in lines if line.startswith("SCH")]
-    after = [line for line in lines if line not in before]
-    return bundle(f"hl7/{name}", header, *before, f"PID|||{patient}", *after, declared=("complete_lists",))
 
 
 def iam(code: str, action: str, number: str = "", status: str = "") -> str:
@@ -100,9 +92,9 @@ def test_the_released_maps_write_no_new_types() -> None:
 def test_a_later_list_ends_what_it_omits(name: str) -> None:
     history = History(feed("A01", VISIT, "AL1|1||X", "AL1|2||Y", "DG1|1||D", name=name))
     history.accept(feed("A08", VISIT, at=1), feed("A08", VISIT, "AL1|1||Y", at=2, name=name))
-    assert chart(history) == ["A X inactive", "A Y active", "A V1 D active"]
+    assert chart(history) == ["A X inactive", "A Y active", "A V1 D listed"]
     history.accept(feed("A08", VISIT, "AL1|1||^No known allergies", "DG1|1||E", at=3, name=name))
-    assert chart(history) == ["A X inactive", "A Y inactive", "A V1 D inactive", "A V1 E active"]
+    assert chart(history) == ["A X inactive", "A Y inactive", "A V1 D inactive", "A V1 E listed"]
 
 
 @pytest.mark.parametrize(
@@ -117,13 +109,13 @@ def test_a_later_list_ends_what_it_omits(name: str) -> None:
 )
 def test_messages_that_end_nothing(event: str, lines: list[str], at: int) -> None:
     history = History(feed("A01", VISIT, "AL1|1||X", "DG1|1||D", at=1), feed(event, VISIT, *lines, at=at))
-    assert {"A X active", "A V1 D active"} <= set(chart(history))
+    assert {"A X active", "A V1 D listed"} <= set(chart(history))
 
 
 def test_diagnoses_without_a_visit_are_no_list() -> None:
     assert chart(History(feed("A31", "DG1|1||D"), feed("A31", "DG1|1||E", at=1))) == [
-        "A D active",
-        "A E active",
+        "A D listed",
+        "A E listed",
     ]
 
 
@@ -311,7 +303,7 @@ def test_diagnoses_follow_a_renumbered_visit_into_its_list() -> None:
         feed("A01", VISIT, "DG1|1||D", "DG1|2||E"), feed("A50", f"MRG|{A}||||V1", pv1("V2"), at=1)
     )
     history.accept(feed("A08", pv1("V2"), "DG1|1||E", at=2))
-    assert chart(history) == ["A V2 D inactive", "A V2 E active"]
+    assert chart(history) == ["A V2 D inactive", "A V2 E listed"]
 
 
 class Restricted(History):

@@ -1,0 +1,198 @@
+"""Links each susceptibility to its organism: the organism's `hasMember` lists the results of its panels.
+
+A panel is a report that names a parent result (OBR-26). It can arrive with its culture, before or after it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.results.evidence import FAR_S
+from drivers.fhir.results.groups import OBSERVATION, REPORT
+from drivers.fhir.results.identity import (
+    KEY,
+    WITHDRAWN,
+    identifier_value,
+    objects,
+    path_of,
+    reference_target,
+    seconds_between,
+    targets,
+    time_of,
+)
+from drivers.fhir.results.lateness import is_corrected
+from drivers.fhir.results.numbers import FILLER, PLACER, numbers_of, value_tokens
+from drivers.fhir.results.originals import PANEL_RESULTS_MAX
+from drivers.fhir.updates.pending import PendingState, with_list
+from drivers.fhir.updates.server_state import UpdateRejectedError
+
+_PARENT: Final = "urn:edge-gateway:parent-result"  # its value is `code|sub-ID|text`
+_PARENT_NUMBERS: Final = {PLACER: "urn:edge-gateway:parent-placer", FILLER: "urn:edge-gateway:parent-filler"}
+_SUB_ID: Final = {"text": "Observation sub-ID"}
+_SEPARATORS: Final = re.compile(r"[&^]")  # the parts of a sub-ID are components in OBX-4, and not in OBR-26
+
+
+class _Candidate(NamedTuple):
+    """A result of a culture that may be an organism."""
+
+    address: str
+    result: Resource
+    culture: Resource
+
+
+async def link_organisms(state: PendingState) -> None:
+    """Link the panels of a transaction, and the stored ones of its cultures. Raises `UpdateRejectedError`."""
+    reports = {address: report for address, report in state.written(REPORT) if identifier_value(report, KEY)}
+    panels = {address: report for address, report in reports.items() if identifier_value(report, _PARENT)}
+    if panels or any(_is_finding(result) for _, result in state.written(OBSERVATION)):
+        panels = await _stored_panels(reports, state) | panels
+    candidates = {address: await _candidates(address, panel, state) for address, panel in panels.items()}
+    organisms = {address: _organism(panel, candidates[address]) for address, panel in panels.items()}
+    for address, panel in panels.items():
+        members = [state.address(target) for target in targets(panel, "result")]
+        for candidate in {item.address: item for item in candidates[address]}.values():
+            result = await state.get(candidate.address) or candidate.result
+            linked = {
+                state.address(reference_target(item)): item for item in objects(result.get("hasMember"))
+            }
+            if candidate.address == organisms[address]:
+                linked = linked | {item: {"reference": item} for item in members if item not in linked}
+            elif not linked.keys().isdisjoint(members):
+                is_valid = result.get("status") != WITHDRAWN
+                if state.is_written(address) and is_valid and candidate.address not in organisms.values():
+                    _require_same_panel(panel, organisms[address])
+                linked = {key: item for key, item in linked.items() if key not in members}
+            state.put(candidate.address, result, with_list(result, "hasMember", list(linked.values())))
+
+
+def _require_same_panel(panel: Resource, organism: str) -> None:
+    """Reject a panel that has the identifiers of another organism's, because only their texts differ."""
+    sub_id = _parent(panel)[1]
+    if organism and not _SEPARATORS.split(sub_id)[0] and not is_corrected(panel):
+        raise UpdateRejectedError(
+            "found a panel that would replace that of another organism, because OBR-26.2 does not tell them "
+            "apart: give it its own number in OBR-3 and ORC-3"
+        )
+
+
+async def _stored_panels(reports: Mapping[str, Resource], state: PendingState) -> dict[str, Resource]:
+    """Return the stored panels whose own or parent's number is that of a report. The search is a repeat."""
+    lookup, panels = state.lookup, dict[str, Resource]()
+    owned = [(subject, report) for report in reports.values() for subject in targets(report, "subject")]
+    await lookup.load_numbered(REPORT, owned)
+    for subject, report in owned:
+        tokens = value_tokens(report)
+        tokens += [(system, value) for _, value in tokens for system in _PARENT_NUMBERS.values()]
+        numbered = [
+            item for item in lookup.with_identifiers(REPORT, *tokens) if identifier_value(item, _PARENT)
+        ]
+        if not identifier_value(report, _PARENT):
+            panels |= {path_of(item): item for item in await lookup.filter_by_patient(subject, numbered)}
+    return panels
+
+
+async def _candidates(address: str, panel: Resource, state: PendingState) -> list[_Candidate]:
+    """Return the findings of the reports that a panel may belong to."""
+    lookup, subject = state.lookup, next(iter(targets(panel, "subject")), "")
+    stated = {
+        kind: value for kind, system in _PARENT_NUMBERS.items() if (value := identifier_value(panel, system))
+    }
+    numbers = stated or _numbers(panel)
+    tokens = [("", value) for value in numbers.values()]
+    if subject:
+        await lookup.load(REPORT, tokens, subject=subject)
+    stored = await lookup.filter_by_patient(subject, lookup.with_identifiers(REPORT, *tokens))
+    records = {subject, *await lookup.patient_records(subject)}
+    sent = {
+        key: report
+        for key, report in state.written(REPORT)
+        if (owner := next(iter(targets(report, "subject")), "")) in records
+        or not records.isdisjoint(await lookup.patient_records(owner))
+    }
+    reports = {path_of(report): report for report in stored} | sent
+    reports = {
+        key: report
+        for key, report in reports.items()
+        if key != address and not identifier_value(report, _PARENT)
+    }
+    cultures = [
+        report for key, report in reports.items() if _is_parent(report, panel, numbers, is_sent=key in sent)
+    ]
+    if not cultures and not stated and state.is_written(address):
+        cultures = [report for key, report in reports.items() if key in sent]
+    return [
+        _Candidate(target, result, culture)
+        for culture in cultures
+        for target in map(state.address, targets(culture, "result")[:PANEL_RESULTS_MAX])
+        if (result := await state.get(target)) is not None and _is_finding(result)
+    ]
+
+
+def _is_parent(report: Resource, panel: Resource, numbers: Mapping[str, str], *, is_sent: bool) -> bool:
+    own = _numbers(report)
+    agreement = [own[kind] == numbers[kind] for kind in own.keys() & numbers.keys()]
+    is_near = (seconds_between(time_of(report), time_of(panel)) or 0) <= FAR_S  # sample numbers are reused
+    return (
+        bool(agreement)
+        and all(agreement)
+        and (is_near or len(agreement) > 1 or (is_sent and "id" not in panel))
+    )
+
+
+def _organism(panel: Resource, candidates: list[_Candidate]) -> str:
+    """Return the address of the one result that a panel names, or an empty string."""
+    code, sub_id, text = _parent(panel)
+    fitting = [
+        item
+        for item in candidates
+        if item.result.get("status") != WITHDRAWN and (not code or code in _codes(item.result))
+    ]
+    fitting = [item for item in fitting if time_of(item.culture) == time_of(panel)] or fitting
+    named = [item for item in fitting if _normalised(text) in _names(item.result)]
+    if sub_id:
+        fitting = [item for item in fitting if _sub_id(item.result) == _SEPARATORS.split(sub_id)]
+    if named:  # a text that names another isolate than the sub-ID does leaves none
+        fitting = [item for item in fitting if item in named]
+    elif text and not sub_id:
+        return ""
+    addresses = {item.address for item in fitting}
+    return addresses.pop() if len(addresses) == 1 else ""
+
+
+def _parent(panel: Resource) -> list[str]:
+    return [*identifier_value(panel, _PARENT).split("|", 2), "", ""][:3]
+
+
+def _numbers(report: Resource) -> dict[str, str]:
+    return {
+        kind: str(number.get("value")) for kind in _PARENT_NUMBERS for number in numbers_of(report, kind)[:1]
+    }
+
+
+def _is_finding(result: Resource) -> bool:
+    return "valueCodeableConcept" in result or "valueString" in result
+
+
+def _sub_id(result: Resource) -> list[str]:
+    values = (item.get("value") for item in objects(result.get("identifier")) if item.get("type") == _SUB_ID)
+    return _SEPARATORS.split(str(next(values, "")))
+
+
+def _codes(result: Resource) -> set[str]:
+    codings = (coding for concept in objects(result.get("code")) for coding in objects(concept.get("coding")))
+    return {str(coding.get("code")) for coding in codings}
+
+
+def _names(result: Resource) -> set[str]:
+    texts = [result.get("valueString")]
+    for concept in objects(result.get("valueCodeableConcept")):
+        texts += [concept.get("text"), *(coding.get("display") for coding in objects(concept.get("coding")))]
+        texts += [coding.get("code") for coding in objects(concept.get("coding"))]
+    return {_normalised(text) for text in texts if isinstance(text, str)}
+
+
+def _normalised(text: str) -> str:
+    return " ".join(text.casefold().split())

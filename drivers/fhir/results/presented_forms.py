@@ -1,0 +1,66 @@
+"""Gives a report the PDF files of its valid results as `presentedForm`, where applications look for them."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any, Final
+
+from drivers.fhir.conversions import PDF_START, joined_pdf
+from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.results.groups import CANCELLED, OBSERVATION, REPORT
+from drivers.fhir.results.identity import KEY, WITHDRAWN, identifier_value, objects, targets
+from drivers.fhir.updates.pending import PendingState, with_list
+
+_PDF: Final = "application/pdf"
+_ID_PREFIX: Final = "result-"  # tells these forms from those of other systems
+
+
+async def present_reports(state: PendingState) -> None:
+    """Update the reports whose results bring a PDF, or have brought one."""
+    with_pdf = {address for address, result in state.written(OBSERVATION) if _pdf_files(result)}
+    for address, report in state.written(REPORT):
+        forms = objects(report.get("presentedForm"))
+        others = [form for form in forms if not str(form.get("id")).startswith(_ID_PREFIX)]
+        if not (with_pdf or len(others) < len(forms)) or not identifier_value(report, KEY):
+            continue
+        results = list(map(state.address, targets(report, "result")))
+        if len(others) == len(forms) and with_pdf.isdisjoint(results):
+            continue
+        valid = [
+            result
+            for target in results
+            if (result := await state.get(target)) and result.get("status") not in {WITHDRAWN, CANCELLED}
+        ]
+        files = _whole_files([file for result in valid for file in _pdf_files(result)])
+        own = [{"id": f"{_ID_PREFIX}{number}", **file} for number, file in enumerate(files, 1)]
+        state.put(address, report, with_list(report, "presentedForm", [*own, *others]))
+
+
+def _pdf_files(result: Resource) -> list[dict[str, Any]]:
+    return [
+        attachment
+        for holder in (result, *objects(result.get("component")))
+        for extension in objects(holder.get("extension"))
+        for attachment in objects(extension.get("valueAttachment"))
+        if attachment.get("contentType") == _PDF and ("data" in attachment or "url" in attachment)
+    ]
+
+
+def _whole_files(files: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Join each file with the parts that follow it. Parts that cannot be joined stay only in the results."""
+    groups: list[list[dict[str, Any]]] = []
+    for file in files:
+        if (
+            "data" not in file
+            or str(file["data"]).startswith(PDF_START)
+            or not groups
+            or "data" not in groups[-1][0]
+        ):
+            groups.append([])
+        groups[-1].append(file)
+    whole = []
+    for first, *rest in groups:
+        with suppress(ValueError):
+            joined = joined_pdf("".join(f"|{part['data']}" for part in (first, *rest))) if rest else None
+            whole += [{**first, "data": joined}] if isinstance(joined, str) else [first, *rest]
+    return whole

@@ -1,0 +1,58 @@
+"""Finds the stored reading that a monitor repeats under a new order number, or that ADT repeats.
+
+The map decides what a reading is, and derives an identifier from its patient, device, time and value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.results.evidence import UNFINISHED, has_value, result_paths
+from drivers.fhir.results.groups import Group, Revision
+from drivers.fhir.results.identity import (
+    WITHDRAWN,
+    Token,
+    has_same_code,
+    identifier_value,
+    time_of,
+)
+from drivers.fhir.results.lateness import is_older
+from drivers.fhir.results.lookup import ResultLookup
+from drivers.fhir.results.originals import PANEL_RESULTS_MAX
+
+READING: Final = "urn:edge-gateway:reading"
+
+
+def reading_tokens(group: Group) -> list[Token]:
+    """Return the identifier that the repetitions of a reading share, if the group is one reading."""
+    value = identifier_value(group.resource, READING) if len(group.entries) == 1 else ""
+    return [(READING, value)] if value else []
+
+
+def repeated_reading(group: Group, candidates: Sequence[Resource]) -> Resource | None:
+    """Return the reading that a group repeats. It keeps its identifier if it is corrected afterwards."""
+    fitting = (stored for stored in candidates if has_value(group, stored) or is_older(group, stored))
+    return min(fitting, key=lambda stored: stored.get("status") == WITHDRAWN, default=None)
+
+
+def changes_reading(group: Group, stored: Resource) -> bool:
+    """Return whether a repetition also finalises, corrects or withdraws the reading."""
+    is_finalised = stored.get("status") in UNFINISHED and group.resource.get("status") == "final"
+    is_revised = group.revision in {Revision.CORRECTION, Revision.STATUS}
+    return (is_finalised or is_revised) and not is_older(group, stored)
+
+
+async def readings_of_report(group: Group, lookup: ResultLookup) -> list[Resource]:
+    """Return the readings that a correction can mean, which its report may share with earlier reports."""
+    paths = result_paths(group.earlier_reports)
+    is_reading = bool(reading_tokens(group)) or group.revision is Revision.STATUS  # which may have no value
+    listed = [await lookup.read(path) for path in paths[:PANEL_RESULTS_MAX]] if is_reading else []
+    return [
+        stored
+        for stored in filter(None, listed)
+        if identifier_value(stored, READING) and has_same_code(stored, group.resource)
+        if time_of(stored) == group.time
+        if all(stored.get(name) == group.resource.get(name) for name in ("device", "bodySite"))
+    ]

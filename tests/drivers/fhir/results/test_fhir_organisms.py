@@ -1,0 +1,96 @@
+"""A susceptibility leads to its organism, however the panels are numbered and divided over messages."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.drivers.fhir.updates.feed_messages import feed, sent_twice
+from tests.drivers.fhir.updates.identity_messages import History
+from tests.drivers.fhir.updates.update_rig import segment
+
+pytestmark = pytest.mark.slow
+
+NAMES = {"1": "Escherichia", "2": "Klebsiella"}
+FLAGS = {"1": "S", "2": "R"}
+BOTH = {"Escherichia": ["S"], "Klebsiella": ["R"]}
+
+
+def obr(service: str, fields: dict[int, str] | None = None) -> str:
+    return segment("OBR", {2: "P1", 3: "F1", 4: service, 7: "202002010700", 25: "F", **(fields or {})})
+
+
+def culture(
+    names: dict[str, str] = NAMES, status: str = "F", fields: dict[int, str] | None = None
+) -> list[str]:
+    results = [
+        {2: "CWE", 3: "600-7^^LN", 4: key, 5: f"{name[0]}^{name}^L", 11: status}
+        for key, name in names.items()
+    ]
+    return [obr("CULT", fields), *(segment("OBX", result) for result in results)]
+
+
+def panel(number: str, fields: dict[int, str] | None = None) -> list[str]:
+    parent = {26: f"600-7&Bacteria&LN^{number}^{NAMES[number]}", 29: "P1^F1", **(fields or {})}
+    return [obr("MIC", parent), segment("OBX", {2: "NM", 3: "MEM", 5: number, 8: FLAGS[number], 11: "F"})]
+
+
+def messages(*parts: list[str]) -> list[object]:
+    return [feed("R01", *lines, at=minute) for minute, lines in enumerate(parts)]
+
+
+def linked(history: History) -> dict[str, list[str]]:
+    return {
+        organism["valueCodeableConcept"]["coding"][0]["display"]: [
+            history.resources[member["reference"]]["interpretation"][0]["coding"][0]["code"]
+            for member in organism["hasMember"]
+        ]
+        for organism in history.resources_of_type("Observation")
+        if "hasMember" in organism
+    }
+
+
+@pytest.mark.parametrize(
+    "numbering",
+    [
+        lambda _number: {},
+        lambda _number: {29: ""},
+        lambda number: {2: "", 3: f"F1-{number}", 29: "P1&HIS^F1&LAB"},
+        lambda number: {3: f"F1-{number}", 26: f"600-7^^{NAMES[number]}"},
+    ],
+    ids=["same numbers", "no parent order", "own numbers", "only a name"],
+)
+@pytest.mark.parametrize("division", ["c12", "c1 c2", "c1 c21", "c 2 1", "1 2 c"])
+def test_each_panel_is_linked_to_its_organism(division: str, numbering) -> None:
+    parts = {"c": culture(), **{number: panel(number, numbering(number)) for number in NAMES}}
+    history = sent_twice(
+        *messages(*([line for key in keys for line in parts[key]] for keys in division.split()))
+    )
+    assert linked(history) == BOTH
+    assert not [order for order in history.resources_of_type("ServiceRequest") if "note" in order]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{26: "600-7^3"}, {26: "600-7"}, {26: "600-7^1^Klebsiella"}, {29: "P9^F9"}, {26: "OTHER^2"}],
+    ids=["unknown isolate", "no isolate", "contradiction", "other order", "other code"],
+)
+def test_a_result_whose_organism_is_in_doubt_is_kept_without_one(fields: dict[int, str]) -> None:
+    history = History(*messages(culture(), panel("2", fields)))
+    assert linked(history) == {}
+    assert len(history.resources_of_type("Observation")) == 3
+
+
+def test_a_reused_sample_number_does_not_lead_to_an_old_culture() -> None:
+    old = culture(fields={2: "", 7: "201902010700"})
+    assert linked(History(*messages(old, panel("2", {2: "", 29: "^F1"})))) == {}
+
+
+def test_renumbered_isolates_do_not_keep_the_other_panel() -> None:
+    swapped = culture({"1": "Klebsiella", "2": "Escherichia"}, status="C")
+    assert linked(History(*messages(culture() + panel("1"), swapped))) == {}
+
+
+def test_a_panel_that_would_replace_that_of_another_organism_is_rejected() -> None:
+    first, second = (panel(number, {26: f"600-7^^{name}"}) for number, name in NAMES.items())
+    history = History(*messages(culture() + first))
+    assert "another organism" in history.rejection(feed("R01", *culture(), *second, at=1))

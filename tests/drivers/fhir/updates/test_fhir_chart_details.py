@@ -1,0 +1,158 @@
+"""Insurers, allergies that other applications repeat, document numbers and findings about vaccinations."""
+
+from __future__ import annotations
+
+import base64
+from pathlib import Path
+
+import pytest
+
+from script.releases import Release
+from tests.drivers.fhir.updates.feed_messages import feed, sent_twice
+from tests.drivers.fhir.updates.identity_messages import History, pv1
+from tests.drivers.fhir.updates.update_rig import segment
+from tests.drivers.fhir.validation.map_rig import bundle, resources
+from tests.support.release import unpack_release
+from tests.system.hospital.list_model import read_chart
+from tests.system.hospital.week import DECLARED, WEEK
+
+pytestmark = pytest.mark.slow
+
+PDF = base64.b64encode(b"%PDF-1.4").decode()
+
+
+def insurers(history: History) -> list[str]:
+    return [
+        f"{item['payor'][0]['identifier']['value']} {item['status']}"
+        for item in history.resources_of_type("Coverage")
+    ]
+
+
+def document(event: str, number: str, parent: str = "", at: int = 0, **header):
+    return feed(event, segment("TXA", {2: "DS", 12: number, 13: parent}), "OBX|1|TX|||Text", at=at, **header)
+
+
+def documents(history: History) -> list[str]:
+    return [
+        f"{item['masterIdentifier']['value']} {item['status']}"
+        for item in history.resources_of_type("DocumentReference")
+    ]
+
+
+@pytest.fixture(scope="module")
+def released_map(tmp_path_factory: pytest.TempPathFactory) -> str:
+    folder: Path = unpack_release(tmp_path_factory.mktemp("maps") / "release", Release.V0_5_0)
+    return str(folder / "translation_maps" / "documents" / "hl7" / "hl7-to-fhir")
+
+
+@pytest.mark.parametrize(
+    ("event", "lines", "declared", "first"),
+    [
+        ("A08", ["IN1|1|GOLD|88"], ("complete_lists",), "cancelled"),
+        ("A08", ["IN1|1|GOLD|88"], (), "active"),
+        ("A08", ["IN1|1|GOLD|88", "IN1|2"], ("complete_lists",), "active"),
+        ("O01", ["IN1|1|GOLD|88"], ("complete_lists",), "active"),
+    ],
+)
+def test_insurers_follow_the_rule_for_lists(event: str, lines: list[str], declared, first: str) -> None:
+    history = sent_twice(
+        feed("A01", "IN1|1|GOLD|77", declared=declared), feed(event, *lines, at=1, declared=declared)
+    )
+    assert insurers(history) == [f"77 {first}", "88 active"]
+
+
+def test_the_latest_list_of_insurers_counts() -> None:
+    history = History(feed("A08", "IN1|1|GOLD|88", at=1), feed("A01", "IN1|1|GOLD|77"))
+    assert insurers(history) == ["88 active", "77 cancelled"]
+    history.accept(feed("A08", "IN1|1|GOLD|77", at=2))
+    assert insurers(history) == ["88 cancelled", "77 active"]
+
+
+@pytest.mark.parametrize("removal", ["AL1|1||NKA", "IAM|1||X|||D"])
+@pytest.mark.parametrize(("minute", "copy"), [(0, "inactive"), (2, "inactive"), (4, "active")])
+def test_a_copy_in_a_result_ends_with_the_entry_of_the_list(removal: str, minute: int, copy: str) -> None:
+    history = History(
+        feed("A01", "AL1|1||X", "IN1|1|GOLD|77", at=1),
+        feed("R01", "AL1|1||X", "AL1|2||Y", "IN1|1|GOLD|77", "OBR|1|7||K", app="LAB", at=minute),
+        feed("A08", removal, "IN1|1|GOLD|88", at=3),
+    )
+    assert [f"{fact.code} {fact.status}" for fact in read_chart(history.resources)] == [
+        f"X {copy}",
+        "X inactive",
+        "Y active",
+    ]
+    assert insurers(history)[1] == ("77 active" if copy == "active" else "77 cancelled")
+
+
+def test_a_list_does_not_end_the_allergy_in_another_admission() -> None:
+    history = History(
+        feed("A01", "AL1|1||X"),
+        feed("A04", "AL1|1||X", app="ED", declared=()),
+        feed("A08", "AL1|1||NKA", at=1),
+    )
+    assert [fact.status for fact in read_chart(history.resources)] == ["active", "inactive"]
+
+
+def test_document_numbers_in_the_third_component() -> None:
+    history = sent_twice(
+        document("T02", "^^100"),
+        document("T10", "^^101", "^^100", at=1),
+        document("T06", "^^102", "^^101", at=2),
+        document("T11", "^^102", at=3),
+    )
+    assert documents(history) == ["100 superseded", "101 current", "102 entered-in-error"]
+
+
+def test_such_an_addendum_of_the_last_release_is_found_again(released_map: str) -> None:
+    history = History(document("T06", "^^102", "^^101", name=released_map))
+    history.accept(document("T06", "^^102", "^^101"), document("T11", "^^102", at=1))
+    assert documents(history) == ["102 entered-in-error"]
+
+
+def test_a_week_that_the_last_release_wrote_gets_no_duplicates(released_map: str) -> None:
+    history = History(*(bundle(released_map, *lines, declared=("complete_lists",)) for lines in WEEK))
+    before = set(history.resources)
+    history.accept(*(bundle("hl7/hl7-to-fhir", *lines, declared=DECLARED) for lines in WEEK))
+    added = [resource for path, resource in history.resources.items() if path not in before]
+    assert [resource["code"]["coding"][0]["code"] for resource in added] == ["30945-0"]  # which it left out
+    (stay,) = [visit for visit in history.resources_of_type("Encounter") if visit["status"] == "finished"]
+    assert [len(item["period"]) for item in stay["location"]] == [2, 2, 2, 2]
+
+
+@pytest.mark.parametrize(
+    ("stated", "type_", "value", "expected"),
+    [
+        ("RTF", "TX", "Text", "text/rtf; charset=utf-8"),
+        ("TX", "TX", "Text", "text/plain; charset=utf-8"),
+        ("PDF", "TX", "See the archive", "text/plain; charset=utf-8"),
+        ("PDF", "TX", PDF, "application/pdf"),
+        ("AP", "ED", f"^AP^Octet-stream^Base64^{PDF}", "application/pdf"),
+        ("image/png", "ED", "^^^Base64^AAAA", "image/png"),
+        ("PDF", "ED", "^^JPEG^Base64^AAAA", "image/jpeg"),
+    ],
+)
+def test_the_content_type_of_a_document(stated: str, type_: str, value: str, expected: str) -> None:
+    (written,) = resources(feed("T02", f"TXA|1|DS|{stated}", f"OBX|1|{type_}|||{value}"), "DocumentReference")
+    assert [content["attachment"]["contentType"] for content in written["content"]] == [expected]
+
+
+def test_the_findings_of_a_vaccination_are_results_of_their_dose() -> None:
+    def vaccination(finding: str, minute: int):
+        given = ["ORC|RE||31", "RXA|0|1|20200130||140", "OBX|1|CE|64994-7^^LN|1|V01||||||F"]
+        withheld = ["ORC|RE||9999", "RXA|0|1|20200130||998", f"OBX|2|CE|30945-0^^LN|1|{finding}||||||F"]
+        return feed("V04", pv1("V1"), *given, *withheld, at=minute)
+
+    history = sent_twice(vaccination("EGG", 0), vaccination("EGG", 1), vaccination("LATEX", 2))
+    assert [
+        (
+            result["valueCodeableConcept"]["coding"][0]["code"],
+            history.resources[result["partOf"][0]["reference"]]["status"],
+        )
+        for result in history.resources_of_type("Observation")
+    ] == [("V01", "completed"), ("EGG", "not-done"), ("LATEX", "not-done")]
+
+
+def test_times_with_z_or_a_bare_plus_are_read() -> None:
+    transaction = feed("R01", "OBR|1|7||K|||20200201070000Z", patient="A^^^HOSP||||20000101+^D")
+    assert resources(transaction, "Patient")[0]["birthDate"] == "2000-01-01"
+    assert resources(transaction, "DiagnosticReport")[0]["effectiveDateTime"] == "2020-02-01T07:00:00+00:00"
