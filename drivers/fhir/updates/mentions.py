@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.patient_types import patient_references
 from drivers.fhir.rest.resources import token_query
 from drivers.fhir.results.identity import (
     WITHDRAWN,
@@ -53,9 +54,16 @@ async def end_mentions(state: PendingState) -> None:
                 stated = part_time(copy, part)
                 is_older = stated is not None and stated.is_before(time)
                 is_open = not _has_ended(copy) and not state.is_written(path_of(copy))
-                if is_older and is_open and _is_mention(copy) and _is_same(ended, copy):
+                is_copy = _is_mention(copy) and _is_same(ended, copy)
+                if is_older and is_open and is_copy and await _has_same_patient(ended, copy, state):
                     changed = merge_resource(copy, {part: status}, {"time": [format_time(time)]}, now_s=0)
                     state.put(path_of(copy), copy, changed)
+
+
+async def _has_same_patient(entry: Resource, copy: Resource, state: PendingState) -> bool:
+    """One patient's second number can be another's first, so the identifier alone does not show this."""
+    records = [await state.lookup.patient_records(url) for url in patient_references(entry)]
+    return any(not own.isdisjoint(patient_references(copy)) for own in records)
 
 
 def _is_mention(entry: Resource) -> bool:

@@ -12,6 +12,7 @@ _WORD: Final = re.compile(r"\b[A-Z0-9]+\b")
 _NAME: Final = re.compile(r"[\w-]+")
 _ESCAPE: Final = re.compile(r"\\.")
 _RESOURCE_TYPE: Final = re.compile(r"'resourceType': '(\w+)'")
+_LEFT_OUT: Final = "left-out"  # a map's table of message types → the segments that it reads only in others
 
 
 class MapContent(NamedTuple):
@@ -40,6 +41,17 @@ class MapContents:
                 frozenset(type_ for content in maps for type_ in content.resource_types),
             )
         return self._of_destinations[destination]
+
+    def segments_read(self, destination: str, message_type: str) -> frozenset[str]:
+        """Return the words of a destination's maps, without the segments that each skips in this type."""
+        names = (name for target, name in self._routes if target == destination)
+        return frozenset[str]().union(*(self.segments_read_by(name, message_type) for name in names))
+
+    def segments_read_by(self, name: str, message_type: str) -> frozenset[str]:
+        """As `segments_read`, for one map."""
+        table = self._specs[name].tables.get(_LEFT_OUT)
+        skipped = str(table.get(message_type, "")).split() if isinstance(table, Mapping) else []
+        return self.of_map(name).words.difference(skipped)
 
     def of_map(self, name: str) -> MapContent:
         """Return the content of a map."""

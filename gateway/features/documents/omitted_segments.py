@@ -22,21 +22,25 @@ class OmittedSegments:
     def count(
         self, contents: MapContents, destination: str, name: str, translator: DocumentTranslator, data: bytes
     ) -> None:
-        """Count the segments of a translated document whose kind the map `name` never reads."""
+        """Count the segments of a translated document whose kind the map `name` does not read in it."""
         kind: object = translator.kind
         if not isinstance(kind, SegmentListingKind):
             return
-        content = contents.of_map(name)
-        segments = [segment for segment in kind.segment_names(data) if segment not in content.words]
+        message_type = _message_type(translator, data)
+        carried = contents.segments_read_by(name, message_type)
+        if not (segments := [segment for segment in kind.segment_names(data) if segment not in carried]):
+            return
         omitted = Counter(f"{segment} segments left out by map {name}" for segment in segments)
-        carriers, read = translator.spec.tables.get(_CARRIERS, {}), contents.of_destination(destination).words
+        carriers, read = (
+            translator.spec.tables.get(_CARRIERS, {}),
+            contents.segments_read(destination, message_type),
+        )
         omitted.update(
             f"{segment} segments that map {carriers[segment]} would carry"
             for segment in segments
             if isinstance(carriers, Mapping) and segment in carriers and segment not in read
         )
-        if omitted:
-            self._counts[destination] = self._counts.get(destination, Counter()) + omitted
+        self._counts[destination] = self._counts.get(destination, Counter()) + omitted
 
     def count_times(self, destination: str, count: int) -> None:
         """Count the different malformed times that the maps have left out of a document."""
@@ -47,3 +51,10 @@ class OmittedSegments:
     def counters(self, destination: str) -> Mapping[str, int]:
         """Return the counts of the routes to a destination, by description."""
         return self._counts.get(destination, {})
+
+
+def _message_type(translator: DocumentTranslator, data: bytes) -> str:
+    """Return the type of an HL7 v2 message, such as `ADT`. Other documents have none."""
+    kind = translator.kind
+    parts = kind.parts(data, "") if translator.spec.type == "hl7v2" else ()
+    return next((str(kind.select("MSH-9.1")(part)) for part in parts), "")

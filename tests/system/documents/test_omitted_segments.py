@@ -5,6 +5,9 @@ from __future__ import annotations
 import pytest
 
 from drivers.hl7.documents import Hl7Documents
+from gateway.features.documents.map_contents import MapContents
+from gateway.features.documents.omitted_segments import OmittedSegments
+from tests.drivers.fhir.validation.map_rig import translator
 from tests.support.planted_patients import NUMBER
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, until
@@ -44,3 +47,25 @@ def test_status_counts_omitted_segments_without_a_warning(tmp_path) -> None:
 def test_the_grouping_segment_of_an_appointment_is_not_counted() -> None:
     message = b"MSH|^~\\&|A|B|||||SIU^S12|1|P|2.5\rSCH|1\rRGS|1\rAIP|1\r"
     assert list(Hl7Documents().segment_names(message)) == ["SCH", "AIP"]
+
+
+@pytest.mark.parametrize(
+    ("names", "type_", "segment", "counted"),
+    [
+        (["hl7-to-fhir"], "SIU^S12", "OBX", 1),
+        (["hl7-to-fhir"], "VXU^V04", "OBX", 0),
+        (["adt-to-fhir", "orm-to-fhir"], "ADT^A01", "DG1", 2),  # also with the name of the map that has it
+        (["adt-to-fhir", "lists-to-fhir"], "ADT^A01", "DG1", 1),
+        (["orm-to-fhir"], "ORM^O01", "DG1", 0),
+    ],
+)
+def test_a_segment_that_only_other_messages_carry_is_counted(names, type_, segment, counted) -> None:
+    maps = {name: translator(f"hl7/{name}") for name in names}
+    contents = MapContents(
+        {name: map_.spec for name, map_ in maps.items()}, [("ehr", name) for name in names]
+    )
+    omitted = OmittedSegments()
+    omitted.count(
+        contents, "ehr", names[0], maps[names[0]], f"MSH|^~\\&|||||||{type_}\r{segment}|1\r".encode()
+    )
+    assert [text.split()[0] for text in omitted.counters("ehr")] == [segment] * counted

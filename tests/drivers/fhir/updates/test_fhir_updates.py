@@ -98,7 +98,10 @@ def test_a_transfer_changes_only_what_it_names(tmp_path: Path, is_local: bool) -
     assert (patient["birthDate"], patient["gender"], "telecom" in patient) == ("1970-01-31", "female", False)
     assert [identifier["value"] for identifier in patient["identifier"]] == ["A", "X"]
     assert (visit["status"], visit["class"]["code"], len(visit["participant"])) == ("in-progress", "IMP", 1)
-    assert [location["location"]["display"] for location in visit["location"]] == ["W2"]
+    assert [(item["location"]["display"], item["status"]) for item in visit["location"]] == [
+        ("W2", "active"),
+        ("W1", "completed"),
+    ]
     assert visit["subject"] == {"reference": f"Patient/{patient['id']}"}
 
 

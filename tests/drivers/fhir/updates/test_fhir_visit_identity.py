@@ -97,7 +97,11 @@ def test_a_reserved_bed_is_released(event, bed):
     history = History(
         message("A15", pv1("V1", f3="W1", f42="W2")), message(event, pv1("V1", f3=bed, f42="W2"))
     )
-    (place,) = history.resources_of_type("Encounter")[0]["location"]
+    (place,) = [
+        item
+        for item in history.resources_of_type("Encounter")[0]["location"]
+        if item["status"] != "completed"
+    ]
     assert (place["location"]["display"], place["status"]) == (bed, "active")
 
 
