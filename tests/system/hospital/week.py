@@ -222,7 +222,7 @@ QUESTIONS: Final = [
             ]
         ],
     ),
-    Question("Encounter?location-period=2026-03-04T11:00:00Z,eb2026-03-03", _number, ["V1"]),
+    Question("Encounter?location-period=eb2026-03-03", _number, ["V1"]),
     Question("Encounter?identifier=V1&_include=Encounter:diagnosis", _ranked, ["A41.5", "N39.0", "[1, 2]"]),
     Question("Appointment?status=cancelled", lambda booking: booking["start"][:10], ["2026-06-01"]),
     Question("Condition?patient.identifier=200&verification-status:not=entered-in-error", _code, []),

@@ -35,23 +35,19 @@ tables:
      "266016": "mm[Hg]", MDC_DIM_MMHG: "mm[Hg]", "268192": Cel, MDC_DIM_DEGC: Cel, MDC_DIM_FAHR: "[degF]",
      "263875": kg, MDC_DIM_KILO_G: kg, "263441": cm, MDC_DIM_CENTI_M: cm, "264096": kg/m2, MDC_DIM_KG_PER_M_SQ: kg/m2}
   ucum-rates: {"{beat}/min": /min, "{beats}/min": /min, "{breath}/min": /min, "{breaths}/min": /min, "{resp}/min": /min}
-  vital-sign-systems: [MDC, LN]
 
 shapes:
-  HasKnownCode: {$first: ["{OBX-3.3 | vital-sign-systems?}", "{OBX-3.6 | vital-sign-systems?}"]}
   MdcVitalSign:                          # OBX: the LOINC code for its MDC code
     $first:
       - {$when: {OBX-3.3: MDC}, $then: {$first: ["{OBX-3.1 | mdc-vital-signs?}", "{OBX-3.2 | mdc-vital-signs?}"]}}
       - {$when: {OBX-3.6: MDC}, $then: {$first: ["{OBX-3.4 | mdc-vital-signs?}", "{OBX-3.5 | mdc-vital-signs?}"]}}
   VitalSign:
     $first:
-      - $with: ". | HasKnownCode"
-        $first:
-          - "{. | MdcVitalSign}"
-          - {$when: {OBX-3.3: LN}, $then: "{OBX-3.1 | loinc-vital-signs?}"}
-          - {$when: {OBX-3.6: LN}, $then: "{OBX-3.4 | loinc-vital-signs?}"}
+      - {$when: {OBX-3.3: LN}, $then: "{OBX-3.1 | loinc-vital-signs?}"}
+      - {$when: {OBX-3.3: MDC}, $then: "{. | MdcVitalSign}"}
+      - {$with: OBX-3.6, $first: ["{. | MdcVitalSign}", {$when: {OBX-3.6: LN}, $then: "{OBX-3.4 | loinc-vital-signs?}"}]}
   VitalSignCodings:                      # unless the sender has chosen a LOINC code
-    $with: [". | VitalSign", ". | MdcVitalSign"]
+    $with: ". | MdcVitalSign"
     $then:
       $when: {". | HasLoincCode": ""}
       coding:
@@ -63,8 +59,8 @@ shapes:
   ResultCategory:                        # OBX
     $first:
       - {$with: ". | VitalSign", $then: vital-signs}
-      - {$with: OBR, $then: "{OBR | OrderCategory}"}
-      - {$when: {OBR: ""}, $then: "{. | OrderCategory}"}
+      - "{OBR | OrderCategory}"
+      - {$with: result_category, $then: "{. | OrderCategory}"}   # without OBR
   UcumCode:                              # OBX-6
     $first:
       - {$when: {OBX-6.3: [MDC, ""]}, $then: {$first: ["{OBX-6.1 | mdc-units?}", "{OBX-6.2 | mdc-units?}"]}}
@@ -74,7 +70,7 @@ shapes:
   IsDeviceReading:
     $first:
       - {$when: {". | ResultCategory": vital-signs}, $then: true}
-      - {$with: ". | HasKnownCode", $then: {$when: {". | ResultCategory": "", OBX-3.3: MDC}, $then: true}}
+      - {$when: {OBX-3.3: MDC, ". | ResultCategory": ""}, $then: true}
   IsLaboratoryResult:
     $first:
       - {$when: {"OBR-24 | section-categories?": laboratory}, $then: true}
