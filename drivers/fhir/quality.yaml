@@ -78,8 +78,18 @@ maps: # translation_maps/documents
     kind: defect
     risk: wrong
     when: "An insurance, procedure or immunisation without a number stays beside its correction if that changes the plan, code or time. So does an appointment or document that is sent again for another patient. An allergy stays active if it arrives late in an order."
-    remedy: "Have the sender end or delete the earlier entry, or correct it on the server. The next complete list ends such an allergy."
+    remedy: "Have the sender end or delete the earlier entry, or correct it on the server. The next complete list ends such an allergy or insurance."
   "lists after a change of the patient number, deletions after a merge, signed addenda, and a PDF in parts": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
+  "no status that no message gave: bookings, cancelled visits, the diagnosis of an order, insurers": {status: done, proof: [tests/system/hospital/test_statuses.py, tests/drivers/fhir/updates/test_fhir_stays.py, tests/drivers/fhir/updates/test_fhir_chart_details.py]}
+  a susceptibility leads to its organism: {status: done, proof: [tests/drivers/fhir/results/test_fhir_organisms.py]}
+  "ordinary searches: categories, vital signs, repeated readings, the principal diagnosis, PDF files, beds": {status: done, proof: [tests/drivers/fhir/results/test_fhir_measurements.py, tests/system/hospital/test_week_at_hapi.py]}
+  a blood pressure as one panel with components: {status: todo, kind: not-planned, why: "each part is an Observation with its own LOINC code and released identifier"}
+  statuses that 0.5.0 wrote are corrected:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "Visits that a booking started in 0.5.0 stay in progress. Diagnoses that it took from orders stay active, and so do insurers that no later message lists."
+    remedy: "[End them on the server](../operate/upgrading.md#fhir-resources)."
   allergies of a retired number:
     status: exempt
     risk: wrong

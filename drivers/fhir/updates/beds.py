@@ -16,7 +16,7 @@ from drivers.fhir.updates.pending import with_list
 from drivers.fhir.updates.sets import with_part_time
 from drivers.fhir.updates.visit_lookup import part_time, period_bound
 
-# Limit (FHIR): Earlier beds that a visit lists.
+# Limit (FHIR): Earlier beds that an Encounter lists.
 # Beyond: The oldest are left out.
 BEDS_MAX: Final = 200
 _CURRENT: Final = "location:active"
@@ -43,9 +43,10 @@ def with_beds(
     latest = part_time(stored, _CURRENT)
     is_late = bool(time and latest and time.is_before(latest))
     beds = _items(stored, _EARLIER, _PRIOR)
-    if stored.get("status") in _CANCELLED and merged.get("status") not in _CANCELLED:
-        beds, was = [], None  # admitted again
-    elif (was and was.get("status") not in {"active", "completed"}) or stored.get("status") == "planned":
+    if stored.get("status") in _CANCELLED:
+        if merged.get("status") not in _CANCELLED:
+            beds, was = [], None  # admitted again
+    elif stored.get("status") == "planned" or (was or {}).get("status") not in {"active", "completed"}:
         was = None  # only planned, or named by an order
     if is_late:
         cancelled = part_time(stored, _CANCELLED_MOVE)

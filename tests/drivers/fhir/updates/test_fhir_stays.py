@@ -95,6 +95,11 @@ def test_a_cancelled_transfer_and_discharge_leave_no_trace() -> None:
     assert beds(history) == ["W0 active 00-"]
 
 
+def test_the_bed_of_a_cancelled_admission_is_not_occupied() -> None:
+    history = sent_twice(move("A01", "W0", 0, f44="202002020800"), move("A11", "W0", 1))
+    assert beds(history) == ["W0 None 00-"]
+
+
 def test_a_return_to_a_bed_is_a_stay_of_its_own() -> None:
     history = sent_twice(
         move("A02", "W0", 0), move("A02", "W1", 10), move("A02", "W0", 20), move("A08", "W0", 30)
