@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from datetime import UTC
 from typing import TYPE_CHECKING, Final
 
@@ -13,7 +13,7 @@ from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.kept_counts import KeptCounts
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.overrides import OverrideValue
+from gateway.pipeline.flow.hub_plan import EarlierState
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.subscriptions import LANES
 from gateway.runtime.store import Store
@@ -60,23 +60,30 @@ class CalculatedState(MonitoredPart):
         gate.on_change(self._refresh_quality)
         gate.on_totals(self._refresh_quality)
 
-    def apply(self, compiled: CompiledSite, overrides: Mapping[str, OverrideValue]) -> None:
-        """Give the hub, which already has the new image, its calculated tags and windows."""
-        hub, ownerless = self._hub, self._store.ownerless
+    def earlier_state(self, compiled: CompiledSite) -> EarlierState:
+        """Return the state from which the hub's calculated tags and windows continue in a configuration."""
         saved, self._saved = self._saved, ()
         self._has_totals = any(point.is_total for point in compiled.virtual.points)
         # With `stop`, counting ends when the disk fails. In a pair, the partner has the totals.
         self._may_count_unsaved = (
             compiled.site.journal.on_failure == "live_only" and compiled.site.pair is None
         )
-        hub.source_times.restore(saved)
-        counts = self._kept.attach(compiled.virtual, saved or self._counts())
-        hub.set_calculated_tags(compiled.virtual, counts, overrides)
-        self._update_quality()
+        self._hub.source_times.restore(saved)
+
+        def resume_windows() -> TimeWindows | None:
+            self.windows, self._stopped_ns = self._create_windows(compiled, saved), 0
+            return None if compiled.windows is None else self.windows
+
+        return EarlierState(
+            counts=self._kept.attach(compiled.virtual, saved or self._counts()),
+            are_totals_unsaved=self._are_totals_unsaved(),
+            windows=resume_windows,
+        )
+
+    def report_ownerless(self) -> None:
+        """Report the state that has no owner in the hub's new configuration."""
+        ownerless, windows = self._store.ownerless, self.windows
         ownerless.report("totals and detectors", self._kept.identities(), self._kept.discard)
-        windows = self.windows = self._create_windows(compiled, saved)
-        self._stopped_ns = 0
-        hub.set_windows(None if compiled.windows is None else windows)
         if windows is not None:
             ownerless.report("open windows", windows.kept.identities(windows.plan), windows.kept.discard)
         if not self._store.probation.is_active:
@@ -134,21 +141,22 @@ class CalculatedState(MonitoredPart):
 
     def _refresh_quality(self) -> None:
         if not self._hub.is_blocked():
-            self._update_quality()
+            self._hub.derived.set_totals_unsaved(is_unsaved=self._are_totals_unsaved())
 
-    def _update_quality(self) -> None:
+    def _are_totals_unsaved(self) -> bool:
         counters = self._counters
-        is_unsaved = bool(counters.error or counters.damage or counters.setback)
-        self._hub.set_totals_unsaved(is_unsaved=is_unsaved or not self._gate.has_current_totals)
+        return (
+            bool(counters.error or counters.damage or counters.setback) or not self._gate.has_current_totals
+        )
 
     def health(self) -> ServiceHealth:
         """Return a warning for each file that cannot be saved, or was damaged."""
         warnings = []
-        if self._counters.error and self._hub.virtual is not None:
+        if self._counters.error and self._hub.calculated_plan is not None:
             warnings.append(f"totals are uncertain, because they cannot be saved: {self._counters.error}")
         if self._spans.error and self.windows is not None:
             warnings.append(f"open windows cannot be saved: {self._spans.error}")
-        if self._counters.damage and self._hub.virtual is not None:
+        if self._counters.damage and self._hub.calculated_plan is not None:
             warnings.append(
                 f"totals are uncertain, because they began again at their start values: "
                 f"{self._counters.damage}"
@@ -175,7 +183,7 @@ class CalculatedState(MonitoredPart):
             and windows.plan.groups
             and windows.is_clock_stepped(clock.wall_ns(), clock.monotonic_ns())
         ):
-            self._hub.on_clock_step()
+            self._hub.derived.on_clock_step()
 
     def _counts(self) -> list[Count]:
         return self._kept.to_save(self._hub.counts())

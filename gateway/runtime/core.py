@@ -9,6 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from gateway.aio.environment import current_environment
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.aio.tasks.supervisor import Supervisor
@@ -56,10 +58,10 @@ from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.delivery.stored_rules import StoredRules
 from gateway.pipeline.flow.calculated.counters import SPANS, CounterFile
 from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.hub_plan import HubPlan
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.quiet_values import QuietValues
 from gateway.pipeline.flow.service import Subscription
-from gateway.pipeline.flow.staleness import Staleness
 from gateway.pipeline.plan.calculated.last_value_plan import plan_last_values
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.history_rule import STREAM as HISTORY_STREAM
@@ -313,25 +315,38 @@ class Core:
             *connect(compiled),
         ]
         self.links.use(compiled)
-        self.hub.set_expressions(compiled.expressions.blocks)
         self.discarded_values.collect(compiled.links.values(), self.hub.image)
         self.disabled_values.collect(compiled.disabled, site.scans)
-        self.hub.supplied = frozenset(compiled.supplied)
-        self.hub.connect(streams, Image(layouts), "" if site.journal.history is None else HISTORY_STREAM)
-        self.hub.set_last_values(plan_last_values(site, compiled.virtual, self.hub.image))
+        self._configure_hub(compiled, streams)
         self.written.set_site(site)
-        policies = self.links.time_policies()
-        self.hub.source_times.configure(policies, self.hub.image)
-        self.hub.staleness = Staleness(stale_after(site, filter(self.hub.image.has, policies)))
-        points = FieldPoints(site, compiled.links, compiled.disabled_links)
-        self._calculated.apply(compiled, self.overrides.configure(points))
-        resets = self.server_events.resettable_counters(compiled.tallies)
-        self.hub.set_resettable_counters(resets)
-        self.ownerless.report("counter resets", resets.ownerless, resets.discard)
         self.overrides.apply_to_hub()
         self._overlaps.apply(Overlaps(site, compiled.expressions, compiled.links), compiled.writables)
         self.commands.set_rules(site, layouts, compiled.writables)
         self.hub.pace.has_command_rules = bool(site.commands)
+
+    def _configure_hub(self, compiled: CompiledSite, streams: Iterable[Subscription]) -> None:
+        site, image, policies = compiled.site, Image(compiled.layouts), self.links.time_policies()
+        plan = HubPlan(
+            image=image,
+            streams=streams,
+            history="" if site.journal.history is None else HISTORY_STREAM,
+            supplied=frozenset(compiled.supplied),
+            time_policies=policies,
+            stale_after_ns=stale_after(site, filter(image.has, policies)),
+            expressions=compiled.expressions.blocks,
+            last_values=plan_last_values(site, compiled.virtual, image),
+            calculated=compiled.virtual,
+        )
+        points = FieldPoints(site, compiled.links, compiled.disabled_links)
+        previous = msgspec.structs.replace(
+            self._calculated.earlier_state(compiled),
+            overrides=lambda: self.overrides.configure(points),
+            counters=lambda: self.server_events.resettable_counters(compiled.tallies),
+        )
+        self.hub.configure(plan, previous)
+        self._calculated.report_ownerless()
+        resets = self.hub.derived.counters
+        self.ownerless.report("counter resets", resets.ownerless, resets.discard)
 
     @property
     def windows(self) -> TimeWindows | None:

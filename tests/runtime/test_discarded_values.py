@@ -30,7 +30,7 @@ def test_bad_quality_is_published_once_storage_has_room(monkeypatch):
                 name="a", policy=ReportPolicy(), lane=Priority.NORMAL, columns={site.layout: (0, 1)}
             )
             discarded.collect([link], site.hub.image)
-            site.hub.connect([(stream, ())], Image(link.layouts))
+            site.hub._connect([(stream, ())], Image(link.layouts))
             discarded.publish()
     assert len(site.stored_records()) == 1
     site.event(3, None, column=1)

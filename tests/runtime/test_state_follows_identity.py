@@ -383,7 +383,7 @@ async def test_a_counter_reset_without_an_owner_is_kept_for_thirty_days(plant):
         await plant.use(d=device(a=A))
 
     async def freeze_and_clear():
-        (name,) = plant.core.hub.resettable_counters.counts
+        (name,) = plant.core.hub.derived.counters.counts
         frozen = await plant.machine.call(lambda: plant.core.server_events.freeze([name], clear=True))
         return frozen[name].value
 

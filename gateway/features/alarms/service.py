@@ -264,7 +264,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
 
     def _create_layout_alarms(self, planned: PlannedLayout) -> LayoutAlarms:
         alarms = [[self._register.get(spec.name) for spec in column_specs] for column_specs in planned.specs]
-        return LayoutAlarms(self._register, planned.columns, alarms, self._hub.proven_value)
+        return LayoutAlarms(self._register, planned.columns, alarms, self._hub.derived.proven_value)
 
     async def start(self, section: AlarmPlan) -> None:  # noqa: ARG002 - `connect` has applied it
         """Start evaluating values."""

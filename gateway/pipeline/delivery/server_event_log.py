@@ -60,7 +60,7 @@ class ServerEventLog:
         discontinuous.
         """
         if self._latest is not None:
-            return ResettableCounters(blocks, self._hub.resettable_counters.to_save())
+            return ResettableCounters(blocks, self._hub.derived.counters.to_save())
         self._latest = {}
         try:
             self._latest = self._file.load() or {}
@@ -81,20 +81,20 @@ class ServerEventLog:
 
     def last_frozen_value(self, point: str) -> FrozenCounter | None:
         """Return the frozen value of a counter, or None if it has none."""
-        count = self._hub.resettable_counters.counts.get(point)
+        count = self._hub.derived.counters.counts.get(point)
         return None if count is None else count.frozen
 
     async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, FrozenCounter]:
         """Freeze counters, reset them if `clear` is set, and save the result before returning it."""
         async with self._lock:
-            counters, at_ns = self._hub.resettable_counters, self._clock.wall_ns()
+            counters, at_ns = self._hub.derived.counters, self._clock.wall_ns()
             frozen = {point: self._frozen_now(point, at_ns) for point in points}
             counts = counters.to_save(counters.with_frozen(frozen, clear=clear))
             identities = {counters.identities[point] for point in points}
             await self._run_in_thread(partial(self._file.save_or_raise, dict(counts)))
             self._latest = counts
             # a reload may have replaced the object; the counts carry over
-            counters = self._hub.resettable_counters
+            counters = self._hub.derived.counters
             configured = {name: counts[key] for name, key in counters.identities.items() if key in identities}
             for batch in counters.set(
                 configured, configured, self._clock.wall_ns(), self._clock.monotonic_ns()
@@ -106,7 +106,7 @@ class ServerEventLog:
 
     def maintain(self) -> None:
         """Save the counters: immediately after a reset, otherwise periodically. Called every second."""
-        now_ns, counts = self._clock.monotonic_ns(), self._hub.resettable_counters.to_save()
+        now_ns, counts = self._clock.monotonic_ns(), self._hub.derived.counters.to_save()
         is_due = now_ns >= self._next_ns
         if is_due:
             self._next_ns = now_ns + SAVE_EVERY_NS
@@ -116,7 +116,7 @@ class ServerEventLog:
     async def save(self) -> None:
         """Save the current counter values if they have changed."""
         async with self._lock:
-            counts = self._hub.resettable_counters.to_save()
+            counts = self._hub.derived.counters.to_save()
             if counts != self._latest:
                 self._latest = counts
                 self._file.stage(dict(counts))
@@ -127,7 +127,7 @@ class ServerEventLog:
         reading = self._hub.image.find(device, tag)
         if reading is None or not isinstance(reading.value, int) or reading.quality & SUBSTITUTED:
             return FrozenCounter(value=None, quality=0 if reading is None else reading.quality, at_ns=at_ns)
-        has_jumped = self._hub.resettable_counters.counts[point].has_jumped
+        has_jumped = self._hub.derived.counters.counts[point].has_jumped
         return FrozenCounter(value=reading.value, quality=reading.quality, at_ns=at_ns, has_jumped=has_jumped)
 
 

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Receipt
 from gateway.core.quality import Quality
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.staleness import Staleness
-
-if TYPE_CHECKING:
-    from gateway.pipeline.flow.calculated.virtual import VirtualTags
 
 
 class Windows(Protocol):
@@ -53,11 +51,22 @@ class HubView(Protocol):
     image: Image
     staleness: Staleness
     supplied: Collection[Layout]
-    read_in_parts: set[Layout]
-    virtual: VirtualTags | None
-    windows: Windows | None
-    unsynchronised_ns: int
     offline_reason: Callable[[str], str]
+
+    @property
+    def read_in_parts(self) -> set[Layout]: ...
+
+    @property
+    def calculated_plan(self) -> VirtualPlan | None: ...
+
+    @property
+    def unsynchronised_ns(self) -> int: ...
+
+    @property
+    def clock_quality(self) -> Callable[[], Quality]: ...
+
+    @property
+    def mark_time(self) -> Callable[[Batch], None]: ...
 
     def put(self, batch: Batch) -> Receipt: ...
 
@@ -65,10 +74,6 @@ class HubView(Protocol):
 
     def is_blocked(self) -> bool: ...
 
-    def clock_quality(self) -> Quality:
-        """Return the time quality of a timestamp that the gateway takes now."""
-        ...
+    def reroute(self) -> None: ...
 
-    def mark_time(self, batch: Batch) -> None: ...
-
-    def arm(self) -> None: ...
+    def arm(self, *, not_before_ns: int = 0) -> None: ...

@@ -159,7 +159,8 @@ class MessageRows(Reporter):
 class MessageObservers:
     """The layouts that receive messages, and their observers under the current configuration."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_change: Callable[[], None]) -> None:
+        self._on_change: Final = on_change
         self.layouts: Collection[Layout] = ()
         self.by_layout: Final[dict[Layout, list[Observer]]] = {}
 
@@ -167,7 +168,9 @@ class MessageObservers:
         """Remove all observers, before the services and the hub connect to a new configuration."""
         self.layouts = layouts
         self.by_layout.clear()
+        self._on_change()
 
     def add(self, layout: Layout, observer: Observer) -> None:
         """Pass each message of a layout to `observer`, until the next `reset`."""
         self.by_layout.setdefault(layout, []).append(observer)
+        self._on_change()

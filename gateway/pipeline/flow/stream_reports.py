@@ -224,11 +224,11 @@ class StreamReports:
 
     def _with_calculated(self, layouts: list[Layout]) -> list[Layout]:
         """Add the layouts that are calculated from the parts of these."""
-        in_parts, virtual = self._hub.read_in_parts.intersection(layouts), self._hub.virtual
-        if virtual is None or not in_parts:
+        in_parts, plan = self._hub.read_in_parts.intersection(layouts), self._hub.calculated_plan
+        if plan is None or not in_parts:
             return layouts
-        names = {point.shown.point.name for point in virtual.plan.points if point.sources & in_parts}
-        return layouts + [layout for layout in virtual.plan.layouts if layout.points[0].name in names]
+        names = {point.shown.point.name for point in plan.points if point.sources & in_parts}
+        return layouts + [layout for layout in plan.layouts if layout.points[0].name in names]
 
     def devices_with_long_rows(self) -> list[str]:
         """Return the polled devices whose rows are assembled in memory from the parts of a scan."""
@@ -303,8 +303,7 @@ class StreamReports:
     def _event_layouts(self) -> set[Layout]:
         """Return the layouts of messages and records, and those that are calculated only from them."""
         events = {*self._messages.layouts, *self._hub.supplied}
-        if events and self._hub.virtual is not None:
-            plan = self._hub.virtual.plan
+        if events and (plan := self._hub.calculated_plan) is not None:
             names = {tag.shown.point.name for tag in plan.points if tag.sources and tag.sources <= events}
             events.update(layout for layout in plan.layouts if layout.points[0].name in names)
         return events

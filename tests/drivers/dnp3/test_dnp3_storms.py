@@ -259,7 +259,7 @@ async def gateway(folder: Path, after: asyncio.Task[None] | None) -> None:
     store.open(compiled.layouts)
     image = Image(compiled.layouts)
     hub = Hub(clock=clock, journal=store, epoch=store.epoch, image=image, set_alarm=lambda _ns: None)
-    hub.connect([(stream, ()) for stream in history_streams(loaded, compiled.layouts)], image)
+    hub._connect([(stream, ()) for stream in history_streams(loaded, compiled.layouts)], image)
     driver = loop.create_task(make_driver(compiled.links["line"], sink=hub, clock=clock).run())
     try:
         while not driver.done():

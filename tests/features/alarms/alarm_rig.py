@@ -95,7 +95,7 @@ class AlarmRig:
             stream = Stream("cloud", ReportPolicy(), Priority.ALARM, {site.plan(AlarmPlan).events: (0,)})
             box: Any = self.rig.box
             streams.append((stream, (box,)))
-        self.rig.hub.connect(streams, Image(site.layouts))
+        self.rig.hub._connect(streams, Image(site.layouts))
         self.layouts = {point.name: layout for layout in site.layouts for point in layout.points}
 
     async def _run(self, work: Callable[[], object]) -> object:

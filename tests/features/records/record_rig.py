@@ -199,9 +199,9 @@ class Rig:
     def connect(self, compiled):
         columns = {layout: tuple(range(len(layout))) for layout in compiled.supplied}
         self.stream = Stream("rule", ReportPolicy(min_ns=10**12), Priority.NORMAL, columns)
-        self.hub.connect([(self.stream, ())], Image(compiled.layouts))
+        self.hub._connect([(self.stream, ())], Image(compiled.layouts))
         self.hub.supplied = compiled.supplied
-        self.hub.set_calculated_tags(compiled.virtual)
+        self.hub._calculate(compiled.virtual)
 
     def _new_service(self):
         ports = RecorderPorts(

@@ -98,7 +98,7 @@ class SyncRig:
             check=self._check,
         )
         assert self.site.plan(SyncPlan) is not None
-        self.rig.hub.connect(list(self.service.connect(self.site.plan(SyncPlan))), Image(self.site.layouts))
+        self.rig.hub._connect(list(self.service.connect(self.site.plan(SyncPlan))), Image(self.site.layouts))
         await self.service.start(self.site.plan(SyncPlan))
         self.scan()
         await self.seconds(1)

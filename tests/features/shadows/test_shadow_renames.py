@@ -55,7 +55,7 @@ def test_a_desired_value_follows_its_tag_and_returns_with_a_rollback(
             await rig.start()
         else:
             rig.written.set_site(rig.site.site)
-            rig.rig.hub.connect(list(rig.service.connect(rig.site.plan(SyncPlan))), Image(rig.site.layouts))
+            rig.rig.hub._connect(list(rig.service.connect(rig.site.plan(SyncPlan))), Image(rig.site.layouts))
             await rig.service.reload(rig.site.plan(SyncPlan))
         await rig.seconds(3)
         return {tag.name: tag.desired for tag in rig.service.shadow_source().list_page().tags if tag.desired}

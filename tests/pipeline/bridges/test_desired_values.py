@@ -81,8 +81,8 @@ class BridgedDevices:
             clock=self.clock,
             launch=lambda _name, work: tasks.create_task(work),
         )
-        self.hub.connect(self.bridges.connect(compiled.bridges), Image(compiled.layouts))
-        self.hub.set_calculated_tags(compiled.virtual)
+        self.hub._connect(self.bridges.connect(compiled.bridges), Image(compiled.layouts))
+        self.hub._calculate(compiled.virtual)
         self.bridges.open()
 
     def is_blocked(self):
@@ -132,7 +132,7 @@ class BridgedDevices:
     async def reload(self, compiled):
         """Apply other settings of the bridge. The devices keep their layouts, as in a running gateway."""
         plan, _ = compile_bridges(compiled.site, self.layouts, compiled.virtual, compiled.links)
-        self.hub.connect(self.bridges.connect(plan), Image(self.layouts))
+        self.hub._connect(self.bridges.connect(plan), Image(self.layouts))
         await self.bridges.reload(plan)
         return await self.wait()
 

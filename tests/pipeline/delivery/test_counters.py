@@ -34,7 +34,7 @@ class Restarted:
             run_in_thread=self.run,
             launch=lambda _name, work: self.tasks.append(work),
         )
-        self.plant.hub.set_calculated_tags(self.plant.compiled.virtual, self.keeper.read())
+        self.plant.hub._calculate(self.plant.compiled.virtual, self.keeper.read())
 
     async def run(self, work: Callable[[], None]) -> None:
         work()

@@ -111,7 +111,7 @@ class Rig:
 
     def connect(self, *streams: Stream, layouts: tuple[Layout, ...]) -> None:
         box: Any = self.box  # duck-typed as an outbox
-        self.hub.connect([(stream, [box]) for stream in streams], Image(layouts))
+        self.hub._connect([(stream, [box]) for stream in streams], Image(layouts))
 
     def put(
         self,

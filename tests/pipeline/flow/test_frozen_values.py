@@ -111,7 +111,9 @@ def test_calculated_tags_follow_their_inputs_and_count_nothing_twice(tmp_path: P
     )
     assert plant.compiled.windows is not None
     now_ns = plant.clock.now_ns
-    plant.hub.set_windows(TimeWindows(plant.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns))
+    plant.hub.derived.replace_windows(
+        TimeWindows(plant.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns)
+    )
     plant.read("pump-1", 5, columns=(0,), kind=BatchKind.EVENT, cause=BatchCause.EVENT)
     wait(plant, 20)
     names = ("hall/double", "hall/sum", "hall/scanned")
@@ -130,7 +132,9 @@ def test_a_window_does_not_count_a_restored_value_again(tmp_path: Path, argument
     plant = ConfiguredHub(tmp_path, f"readings: {{expr: count({argument}), {keys}}}", site=STATION)
     assert plant.compiled.windows is not None
     now_ns = plant.clock.now_ns
-    plant.hub.set_windows(TimeWindows(plant.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns))
+    plant.hub.derived.replace_windows(
+        TimeWindows(plant.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns)
+    )
     wait(plant, 301 - now_ns // S % 300)
     plant.read("pump-1", 5, columns=(0,), kind=BatchKind.EVENT, cause=BatchCause.EVENT)
     wait(plant, 20)

@@ -278,17 +278,17 @@ def test_expressions_run_before_reporting_and_keep_state_across_a_reload() -> No
         return BlockExpressions(block_layout, {"t0": TagExpression(point, ValueType.INT, expression)})
 
     rig = Rig(stream("a", block_layout), layouts=(block_layout,))
-    rig.hub.set_expressions({block_layout: block("value - prev")})
+    rig.hub._convert({block_layout: block("value - prev")})
     rig.put(block_layout, 10)
     rig.put(block_layout, 17)
-    rig.hub.set_expressions({block_layout: block("value - prev")})
+    rig.hub._convert({block_layout: block("value - prev")})
     rig.put(block_layout, 30)
     rig.put(block_layout, 43)  # 13 again: nothing to report
     assert [batch.values for _, _, batch in rig.journal.records] == [(None,), (7,), (13,)]
-    rig.hub.set_expressions({block_layout: block("prev - value")})
+    rig.hub._convert({block_layout: block("prev - value")})
     rig.put(block_layout, 50)
     assert rig.journal.records[-1][2].values == (None,)
-    rig.hub.set_expressions({})
+    rig.hub._convert({})
     rig.put(block_layout, 51)
     assert rig.journal.records[-1][2].values == (51,)
 

@@ -27,7 +27,7 @@ class Table:
         )
         policy = ReportPolicy(on=ReportOn.SCAN, is_row=True, is_table=True)
         hub.messages.reset({LAYOUT})
-        hub.connect([(Stream("table", policy, Priority.NORMAL, {LAYOUT: (0, 1)}), ())], Image([LAYOUT]))
+        hub._connect([(Stream("table", policy, Priority.NORMAL, {LAYOUT: (0, 1)}), ())], Image([LAYOUT]))
         hub.source_times.configure({LAYOUT: TimePolicy(link="in")}, hub.image)
 
     def append(self, batches, *, lane):

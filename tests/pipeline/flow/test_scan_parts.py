@@ -215,7 +215,7 @@ def test_resettable_counters_make_one_row_for_each_scan():
     points = [Point(device="c", tag=f"t{n}", type=ValueType.INT) for n in range(2)]
     counted = Layout(device="c", scan="s", points=points)
     rig = Rig(stream("s", counted, on=ReportOn.SCAN, is_row=True), layouts=(LAYOUT, counted))
-    rig.hub.resettable_counters = ResettableCounters([CounterBlock(counted, LAYOUT, (0, 1), (0, 0))])
+    rig.hub.derived.replace_counters(ResettableCounters([CounterBlock(counted, LAYOUT, (0, 1), (0, 0))]))
     for value in (1, 2):
         put(rig, ScanPart.MORE, {0: value})
         put(rig, ScanPart.MORE, {1: value})

@@ -78,7 +78,7 @@ class OfflineHub:
             self.cursors.append(journal.cursor(rule.name, lane=N, streams=frozenset([rule.name]), **limits))
         streams += history_streams(site, self.layouts)
         journal.set_copies(history_copies(site, self.layouts))
-        self.hub.connect([(stream, ()) for stream in streams], Image(self.layouts))
+        self.hub._connect([(stream, ()) for stream in streams], Image(self.layouts))
         self.hub.throttle(slow)
 
     def run(self, seed, configurations):

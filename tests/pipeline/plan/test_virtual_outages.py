@@ -43,7 +43,7 @@ def test_a_product_with_dt_restarts_after_an_outage_and_a_rate_spans_it(tmp_path
         "smooth: {expr: prev / 2 + (pump-1/u - prev(pump-1/u)) / dt, start: 0}",
     ]
     plant = ConfiguredHub(tmp_path, *tags, site=site)
-    plant.hub.set_expressions(plant.compiled.expressions.blocks)
+    plant.hub._convert(plant.compiled.expressions.blocks)
     plant.read("pump-1", 10, 10, True)
     plant.read("pump-1", None, None, None, quality=LOST)
     wait(plant, 5)

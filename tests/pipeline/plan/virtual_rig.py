@@ -54,7 +54,7 @@ class ConfiguredHub(Rig):
         self.directory = directory
         self.compiled = compile_config(directory, *tags, site=site)
         super().__init__(self._stream(), layouts=tuple(self.compiled.layouts))
-        self.hub.set_calculated_tags(self.compiled.virtual, counts)
+        self.hub._calculate(self.compiled.virtual, counts)
 
     def reload(self, *tags: str, site: str = SITE) -> None:
         """Reload as the gateway does: unchanged links keep their layouts."""
@@ -66,7 +66,7 @@ class ConfiguredHub(Rig):
         after.virtual, _ = compile_virtual(after.site, read, known=before.virtual.layouts)
         self.compiled = after
         self.connect(self._stream(), layouts=tuple(after.layouts))
-        self.hub.set_calculated_tags(after.virtual)
+        self.hub._calculate(after.virtual)
 
     def _stream(self) -> Stream:
         columns = {layout: tuple(range(len(layout))) for layout in self.compiled.layouts}

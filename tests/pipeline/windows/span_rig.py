@@ -92,19 +92,21 @@ class SpanSite:
             self.alarms.set(plan.specs(), self._now(), known=alarms)
             for planned in plan.layouts:
                 by_column = [[self.alarms.get(spec.name) for spec in specs] for specs in planned.specs]
-                process = LayoutAlarms(self.alarms, planned.columns, by_column, self.hub.proven_value).process
+                process = LayoutAlarms(
+                    self.alarms, planned.columns, by_column, self.hub.derived.proven_value
+                ).process
                 self.hub.image.snapshot(planned.layout).watchers = (partial(process, clock=self._now),)
 
     def _connect(self, counts: Any, before: TimeWindows | None = None) -> None:
         columns = {layout: tuple(range(len(layout))) for layout in self.compiled.layouts}
         self.rig.connect(Stream("all", ReportPolicy(), Priority.NORMAL, columns), layouts=tuple(columns))
-        self.hub.set_calculated_tags(self.compiled.virtual, counts)
+        self.hub._calculate(self.compiled.virtual, counts)
         self.windows = TimeWindows(
             self.compiled.windows, wall_ns=self.clock.wall_ns(), monotonic_ns=self.clock.now_ns, counts=counts
         )
         if before is not None:
             self.windows.adopt(before, self.clock.now_ns)
-        self.hub.set_windows(self.windows)
+        self.hub.derived.replace_windows(self.windows)
 
     def _now(self) -> ClockReading:
         return ClockReading(self.clock.wall_ns(), self.clock.now_ns)

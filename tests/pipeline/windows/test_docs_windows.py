@@ -79,7 +79,9 @@ class Press(ConfiguredHub):
         super().__init__(directory, site=site)
         assert self.compiled.windows is not None
         self.clock.now_ns = 86_400 * S
-        self.hub.set_windows(TimeWindows(self.compiled.windows, wall_ns=86_400 * S, monotonic_ns=86_400 * S))
+        self.hub.derived.replace_windows(
+            TimeWindows(self.compiled.windows, wall_ns=86_400 * S, monotonic_ns=86_400 * S)
+        )
 
     def read_press(self, *, is_shift: bool, is_running: bool, parts: int, scrap: int) -> None:
         readings = {"shift": is_shift, "running": is_running, "parts": parts, "scrap": scrap}

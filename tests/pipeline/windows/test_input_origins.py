@@ -85,9 +85,9 @@ def test_a_total_ignores_the_partners_reading_of_another_input(
     }
     site = SpanSite(tmp_path, tags)
     site.run(3, a={"energy": 1000})
-    totals = {total.count.tag: total for total in site.hub.virtual.totals(site.clock.now_ns)}
+    totals = {total.count.tag: total for total in site.hub.derived.calculated.totals(site.clock.now_ns)}
     site.energy_keys["a"] += keys
     site.edit_while_stopped(tags)
-    list(site.hub.virtual.adopt_totals(totals, site.clock.wall_ns(), site.clock.now_ns))
+    list(site.hub.derived.calculated.adopt_totals(totals, site.clock.wall_ns(), site.clock.now_ns))
     site.run(3, a={"energy": 10_000})
     assert site.current("a/total")[0] == expected

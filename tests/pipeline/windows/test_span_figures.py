@@ -101,7 +101,7 @@ def test_spans_count_after_the_clock_is_set_back(tmp_path):
     site = SpanSite(tmp_path, TOTAL)
     site.run(35, a={"peak": 1})
     site.step_ns = -22 * S
-    site.hub.on_clock_step()
+    site.hub.derived.on_clock_step()
     site.run(30, a={"peak": 1})
     assert site.current("x/total")[0] == 2 * len(site.series("a/top")) == 14
 

@@ -19,7 +19,7 @@ class WindowPlant(ConfiguredHub):
         assert self.compiled.windows is not None
         now_ns = self.clock.now_ns
         self.windows = TimeWindows(self.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns, counts=counts)
-        self.hub.set_windows(self.windows)
+        self.hub.derived.replace_windows(self.windows)
 
     def run(self, seconds: int, *values: Value) -> None:
         for _ in range(seconds):

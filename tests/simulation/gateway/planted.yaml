@@ -5,7 +5,7 @@
 
 frozen-values-stay-good:
   edits:
-    - file: gateway/pipeline/flow/ageing.py
+    - file: gateway/pipeline/flow/stages/ageing.py
       old: "for batch in self._hub.staleness.due(self._hub.image, now_ns):"
       new: "if is_blocked: return\n        for batch in self._hub.staleness.due(self._hub.image, now_ns):"
 sparkplug-time-not-corrected:

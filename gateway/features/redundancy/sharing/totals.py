@@ -117,7 +117,7 @@ class SharedTotals:
 
     def _with_this_run(self, totals: Iterable[Total]) -> Iterator[Total]:
         """Add what this gateway has counted since its start to each total that is a sum."""
-        points, local = self._points(), {total.count.tag: total for total in self._hub.totals()}
+        points, local = self._points(), {total.count.tag: total for total in self._hub.derived.totals()}
         for total in totals:
             tag = total.count.tag
             own, count = local[tag], None
@@ -135,7 +135,7 @@ class SharedTotals:
 
     def _winners(self, state: Snapshot, is_newer: Callable[[str], bool]) -> tuple[list[Total], list[Total]]:
         """Return the partner's totals that win as established, and those that win as newer."""
-        own = {total.count.tag: total.count for total in self._hub.totals()}
+        own = {total.count.tag: total.count for total in self._hub.derived.totals()}
         established, newer, self._conflicts = list[Total](), list[Total](), {}
         for total in state.totals:
             if (count := own.get(tag := total.count.tag)) is None:
@@ -154,8 +154,8 @@ class SharedTotals:
 
     def _adopt_at_once(self, totals: Sequence[Total]) -> None:
         if totals:
-            own = {total.count.tag: total.count for total in self._hub.totals()}
-            self._hub.adopt_totals(
+            own = {total.count.tag: total.count for total in self._hub.derived.totals()}
+            self._hub.derived.adopt_totals(
                 msgspec.structs.replace(
                     total, count=_up_to_span(total.count, own[total.count.tag]), age_ns=None
                 )
@@ -168,7 +168,7 @@ class SharedTotals:
     def warnings(self) -> Iterator[str]:
         """Yield the reason why totals are uncertain, and the question about two established ones."""
         gate, partner = self._pair.gate, self._pair.spec.partner
-        if not gate.has_current_totals and gate.duty is not Duty.STANDBY and self._hub.totals():
+        if not gate.has_current_totals and gate.duty is not Duty.STANDBY and self._hub.derived.totals():
             yield f"totals are uncertain: gateway {partner} may have counted more; start or reconnect it"
         if conflicts := list(self._conflicts.values()):
             more = f" and {len(conflicts) - 1} more" if conflicts[1:] else ""
@@ -180,7 +180,7 @@ class SharedTotals:
 
     def query(self) -> bytes:
         """Offer the established totals that the active gateway may lack."""
-        totals = [total for total in self._hub.totals() if total.count.tag not in self._agreed]
+        totals = [total for total in self._hub.derived.totals() if total.count.tag not in self._agreed]
         return self._encode([total for total in totals if self.origins.of(total.count.tag)])
 
     def snapshot(self, query: bytes) -> bytes:
@@ -191,7 +191,7 @@ class SharedTotals:
             self._adopt_at_once(self._winners(offer, lambda _: False)[0])
         self.origins.has_met = True
         self._update_certainty()
-        return self._encode(self._hub.totals())
+        return self._encode(self._hub.derived.totals())
 
     def follow(self, snapshot: bytes) -> None:
         """Adopt the totals, except those that only this gateway can count at present.
@@ -231,7 +231,7 @@ class SharedTotals:
                     postponed[tag] = rounds + 1
         # An outdated value must not wait for the next scan, because it is about to become good.
         self._adopt_at_once(established if self._stopped_ns is None else [*established, *totals])
-        self._hub.adopt_totals(totals)
+        self._hub.derived.adopt_totals(totals)
         self._on_follow()
         self._postponed, self._stopped_ns = postponed, None
         self.origins.has_met |= not self._conflicts
@@ -280,7 +280,9 @@ class SharedTotals:
         """Write what is due. Raises `GatewayError`."""
         self._watch_checkpoint()
         if self.origins.has_new_partner:
-            self.origins.establish([*self._counted(total.count for total in self._hub.totals()), WINDOWS])
+            self.origins.establish(
+                [*self._counted(total.count for total in self._hub.derived.totals()), WINDOWS]
+            )
         await self.origins.save()
         if abs(self._current_ns - self._saved_ns) >= _SAVE_NS:
             await self.save()
@@ -294,10 +296,12 @@ class SharedTotals:
 
     async def commit(self) -> None:
         """Write a checkpoint if a total has changed. Raises `GatewayError`."""
-        if counts := [(total.count, self.origins.of(total.count.tag)) for total in self._hub.totals()]:
+        if counts := [
+            (total.count, self.origins.of(total.count.tag)) for total in self._hub.derived.totals()
+        ]:
             self._current_ns = self._pair_clock.now_ns()
         if counts != self._committed and not self._pair.role.is_forced:
-            if len(value := self._encode(self._hub.totals())) > VALUE_BYTES_MAX:
+            if len(value := self._encode(self._hub.derived.totals())) > VALUE_BYTES_MAX:
                 raise GatewayError(
                     f"found a checkpoint of {len(value)} bytes, expected at most {VALUE_BYTES_MAX}"
                 )
@@ -306,7 +310,7 @@ class SharedTotals:
         self._due_ns = self._clock.monotonic_ns() + CHECKPOINT_NS
 
     def _counting(self) -> dict[str, Total]:
-        return {total.count.tag: total for total in self._hub.totals() if total.is_counting}
+        return {total.count.tag: total for total in self._hub.derived.totals() if total.is_counting}
 
     def _watch_checkpoint(self) -> None:
         if (item := self._pair.store.get(_KEY)) is not None and item.value != self._checkpoint:

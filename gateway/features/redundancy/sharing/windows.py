@@ -79,7 +79,7 @@ class SharedWindows:
 
     def engine(self) -> PairedWindows | None:
         """Return the windows of the running configuration, if it has any to share."""
-        windows = self._hub.windows
+        windows = self._hub.derived.windows
         if not isinstance(windows, PairedWindows) or not (windows.devices or windows.with_past):
             return None
         if windows is not self._windows:

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart, columns_of
+from gateway.core.point import Layout
 from gateway.core.quality import BAD, STALE, UNCERTAIN, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.counters import Count
@@ -90,6 +91,10 @@ class VirtualTags(RestorableEvaluator):
             for block in self._blocks:
                 if (batch := self._batch(block, changed, context)) is not None:
                     yield batch
+
+    def reads(self, layout: Layout) -> bool:
+        """Return whether the batches of a layout can have an effect on these tags."""
+        return layout in self._steps or layout.is_of_spans or layout in self.plan.combined
 
     def after(self, batch: Batch) -> Iterator[Batch]:
         """Process a complete batch, and yield the calculated results that it causes."""

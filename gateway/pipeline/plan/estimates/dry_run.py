@@ -29,6 +29,7 @@ from gateway.pipeline.commands.audit import Audit, AuditContents
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.hub_plan import HubPlan
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.flow.stream import Stream
@@ -160,7 +161,6 @@ class DryRun:
         hub = Hub(
             clock=clock, journal=collector, epoch=1, image=Image(()), set_alarm=lambda _deadline_ns: None
         )
-        hub.set_expressions(compile_expressions(site, layouts, is_scaled=True).blocks)
         streams = [
             Stream(name=name, policy=ReportPolicy(), lane=lane, columns=columns[lane])
             for name, columns in self._rule_columns
@@ -179,8 +179,13 @@ class DryRun:
             (replace(bridge_stream, policy=replace(bridge_stream.policy, min_ns=0)), (bridges,))
             for bridge_stream in self.compiled.bridges.streams
         ]
-        hub.connect([*((stream, ()) for stream in streams), *streams_of_bridges], Image(layouts))
-        hub.set_calculated_tags(self.compiled.virtual)
+        plan = HubPlan(
+            image=Image(layouts),
+            streams=[*((stream, ()) for stream in streams), *streams_of_bridges],
+            expressions=compile_expressions(site, layouts, is_scaled=True).blocks,
+            calculated=self.compiled.virtual,
+        )
+        hub.configure(plan)
         columns: dict[Layout, list[tuple[Value, Quality]]] = {}
         values: dict[tuple[str, str], tuple[Value, Quality]] = {}
         for values in map(self._read, scans):

@@ -107,7 +107,7 @@ class JournalledDriver:
         self.hub = Hub(
             clock=clock, journal=self.store, epoch=self.store.epoch, image=image, set_alarm=lambda _ns: None
         )
-        self.hub.connect([(stream, ()) for stream in history_streams(site, compiled.layouts)], image)
+        self.hub._connect([(stream, ()) for stream in history_streams(site, compiled.layouts)], image)
         self.driver: Iec104Driver = make_driver(compiled.links["line"], sink=self.hub, clock=clock)
         self.clock = clock
 

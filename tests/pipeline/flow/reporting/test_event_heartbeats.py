@@ -31,7 +31,7 @@ class Rig:
 
     def connect(self, **policy):
         stream = Stream("s", ReportPolicy(**policy), None, {LAYOUT: (0, 1, 2)})
-        self.hub.connect([(stream, [self])], Image([LAYOUT]))
+        self.hub._connect([(stream, [self])], Image([LAYOUT]))
 
     def offer(self, batch, _stream):
         if batch.kind is not BatchKind.EVENT:

@@ -43,7 +43,7 @@ class Bay(AlarmRig):
         self.rig.clock.now_ns = 56 * YEAR
         await self.start(site)
         hub.source_times.configure({self.layouts["bay/trip"]: TimePolicy(link="rtu")}, hub.image)
-        hub.set_calculated_tags(site.virtual)
+        hub._calculate(site.virtual)
         self.changes: list[tuple[str, bool]] = []
         self.service.subscribe(lambda state: self.changes.append((state.name, state.is_active)))
         for tag, value in {"trip": False, "slow": False, "u": 10.0, "meter": 100.0}.items():

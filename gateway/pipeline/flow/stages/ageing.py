@@ -12,6 +12,7 @@ from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.frozen_values import FrozenValues, QualityChange
 from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
+from gateway.pipeline.flow.stages.derived_tags import DerivedTags
 from gateway.pipeline.flow.stream_reports import StreamReports
 from gateway.pipeline.flow.times.source_times import SourceTimes
 
@@ -28,6 +29,7 @@ class Ageing:
         deadbands: EventDeadbands,
         frozen: FrozenValues,
         source_times: SourceTimes,
+        derived: DerivedTags,
     ) -> None:
         self._hub = hub
         self._clock = clock
@@ -35,6 +37,7 @@ class Ageing:
         self._deadbands = deadbands
         self._frozen = frozen
         self._source_times = source_times
+        self._derived = derived
 
     def each_second(self) -> None:
         """Publish values that have become stale, and those that need a record with the gateway's time."""
@@ -72,10 +75,8 @@ class Ageing:
         """Report some stale values of a layout. Calculated tags and windows know only the layout's age."""
         batch.part = ScanPart.NAMED
         self._report_quality(batch, wall_ns, now_ns)
-        if self._hub.windows is not None:
-            now = msgspec.structs.replace(batch, received_ns=wall_ns, monotonic_ns=now_ns, is_repeated=True)
-            for derived in self._hub.windows.after(now):
-                self._hub.put(derived)
+        now = msgspec.structs.replace(batch, received_ns=wall_ns, monotonic_ns=now_ns, is_repeated=True)
+        self._derived.requalify_windows(now)
 
     def mark_held(self, batch: Batch) -> None:
         """Apply `FrozenValues.mark_held` to a batch of current values that have no age limit."""
@@ -111,15 +112,10 @@ class Ageing:
             batch = change.for_receivers(wall_ns, now_ns)
             self._hub.mark_time(batch)
             self._report_quality(batch, wall_ns, now_ns)
-            if self._hub.windows is not None:
-                for derived in self._hub.windows.after(batch):
-                    self._hub.put(derived)
+            self._derived.requalify_windows(batch)
 
     def _report_quality(self, batch: Batch, wall_ns: int, now_ns: int) -> None:
         """Report values whose quality has changed without a reading, and the tags calculated from them."""
         self._deadbands.record_repeat(batch.layout, batch.columns)
         self._reports.report(batch)
-        if self._hub.virtual is not None:
-            for derived in self._hub.virtual.requalify(batch, wall_ns, now_ns):
-                derived.is_repeated, derived.part = True, batch.part
-                self._hub.put(derived)
+        self._derived.requalify(batch, wall_ns, now_ns)

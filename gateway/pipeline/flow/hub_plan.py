@@ -1,0 +1,46 @@
+"""The arguments of `Hub.configure`: a configuration, and the state from which it continues."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+import msgspec
+
+from gateway.core.point import Layout
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.expressions import BlockExpressions
+from gateway.pipeline.flow.hub_view import Windows
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.last_values import LastValuePlan
+from gateway.pipeline.flow.overrides import OverrideValue
+from gateway.pipeline.flow.resettable_counters import ResettableCounters
+from gateway.pipeline.flow.stream import Stream, Subscriber
+from gateway.pipeline.flow.times.source_times import TimePolicy
+
+
+class HubPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """What the stages need to know of a configuration."""
+
+    image: Image  # empty; it takes over the values of the previous one
+    streams: Iterable[tuple[Stream, Sequence[Subscriber]]] = ()
+    history: str = ""  # see `StreamReports.connect`
+    supplied: Collection[Layout] = ()  # see `CompiledSite.supplied`; each batch is independent
+    time_policies: Mapping[Layout, TimePolicy] = {}
+    stale_after_ns: Mapping[Layout, int] = {}
+    expressions: Mapping[Layout, BlockExpressions] = {}
+    last_values: LastValuePlan | None = None
+    calculated: VirtualPlan = msgspec.field(default_factory=VirtualPlan)
+
+
+class EarlierState(msgspec.Struct, frozen=True, kw_only=True):
+    """The state that is kept outside the hub.
+
+    Each function is called when the hub has applied everything on which its result depends.
+    """
+
+    counts: Sequence[Count] = ()  # the saved totals, detectors and outages
+    overrides: Callable[[], Mapping[str, OverrideValue]] | None = None  # by their tags' new names
+    are_totals_unsaved: bool = False
+    windows: Callable[[], Windows | None] = lambda: None
+    counters: Callable[[], ResettableCounters] = ResettableCounters

@@ -1,0 +1,38 @@
+"""The stage that turns raw values into engineering values, with the expressions of their tags."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from gateway.core.batch import Batch
+from gateway.core.point import Layout
+from gateway.core.ports import Receipt
+from gateway.pipeline.flow.expressions import BlockExpressions
+from gateway.pipeline.flow.stages.routes import Route
+
+
+class Conversions:
+    """The expressions of each layout that has any."""
+
+    def __init__(self) -> None:
+        self._blocks: dict[Layout, BlockExpressions] = {}
+
+    def configure(self, blocks: Mapping[Layout, BlockExpressions]) -> None:
+        """Set the expressions. Unchanged ones keep their state."""
+        previous = self._blocks
+        self._blocks = {
+            layout: previous[layout] if layout in previous and previous[layout].is_like(block) else block
+            for layout, block in blocks.items()
+        }
+
+    def route(self, layout: Layout, later: Route) -> Route:
+        """As `Stage.route`."""
+        if (block := self._blocks.get(layout)) is None:
+            return later
+
+        def convert(batch: Batch) -> Receipt:
+            block.apply(batch)
+            batch.unlike = None
+            return later(batch)
+
+        return convert

@@ -1,0 +1,239 @@
+"""The stage that evaluates the tags which are derived from a batch, whether it is live or late.
+
+They are evaluated in the order of their dependencies: calculated tags, the counters that servers can reset,
+windows, and the calculated tags that combine windows. Each result goes back into the hub as a batch,
+and so reaches whatever is derived from it in turn.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+from gateway.core.batch import Batch, BatchCause
+from gateway.core.clock import Clock
+from gateway.core.point import Layout, Value
+from gateway.core.ports import Receipt
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.device_states import with_recurrence_of
+from gateway.pipeline.flow.hub_view import HubView, Windows
+from gateway.pipeline.flow.last_values import LastValues
+from gateway.pipeline.flow.overrides import OverrideValue
+from gateway.pipeline.flow.receipts import joint_receipt
+from gateway.pipeline.flow.resettable_counters import ResettableCounters
+from gateway.pipeline.flow.stages.routes import Route, end_of_route
+from gateway.pipeline.flow.times.late_events import LateCalculation
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.calculated.shared_totals import Total
+    from gateway.pipeline.flow.calculated.virtual import VirtualTags
+    from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
+
+_HISTORY: Final = BatchCause.HISTORY  # looking up an enum member is slow in Python 3.11
+
+
+class DerivedTags:
+    """The owner of calculated tags, windows and resettable counters."""
+
+    def __init__(self, hub: HubView, clock: Clock, last_values: LastValues) -> None:
+        self._hub: Final = hub
+        self._clock: Final = clock
+        self._last_values: Final = last_values
+        self.calculated: VirtualTags | None = None
+        self._spans: VirtualTagsWithSpans | None = None  # the same object, if the plan needs that class
+        self._late: LateCalculation | None = None
+        self.windows: Windows | None = None
+        self.counters = ResettableCounters()
+        self._is_putting_windows = False  # further results of the same instant may follow
+
+    # Configuration, in the order of `Hub.configure`
+
+    def replace_calculated(self, plan: VirtualPlan, counts: Sequence[Count]) -> None:
+        """Set the calculated tags. Unchanged ones keep their state, and others begin from `counts`."""
+        before, now_ns = self.calculated, self._clock.monotonic_ns()
+        self.calculated = self._spans = self._late = None
+        if plan.combined or any(layout.is_of_spans for layout in plan.layouts):
+            from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
+
+            self._spans = VirtualTagsWithSpans(plan, now_ns=now_ns, counts=counts)
+        if plan.points:
+            from gateway.pipeline.flow.calculated.virtual import VirtualTags
+
+            self.calculated = self._spans or VirtualTags(plan, now_ns=now_ns, counts=counts)
+            self._late = LateCalculation(self.calculated)
+            self.calculated.adopt(before, self._hub.image)
+            self.calculated.await_first_readings(before, self._clock.monotonic_ns())
+        self._hub.reroute()
+
+    def put_initial_values(self) -> None:
+        """Put the results of the calculated tags that are new."""
+        if self.calculated is not None and not self._hub.is_blocked():
+            self._put(self.calculated.initial_values(*self._now()))
+
+    def set_totals_unsaved(self, *, is_unsaved: bool) -> None:
+        """Make totals uncertain while they cannot be saved."""
+        if self.calculated is not None and self.calculated.is_unsaved != is_unsaved:
+            self._put(self.calculated.set_unsaved(*self._now(), is_unsaved=is_unsaved))
+
+    def replace_windows(self, windows: Windows | None) -> None:
+        """Set the engine of the windows."""
+        self.windows = windows
+        if windows is not None:
+            windows.update_inputs = self._update_window_inputs
+            windows.connect(lambda: self._hub.image)
+        self._hub.reroute()
+        self._hub.arm()
+
+    def replace_counters(self, counters: ResettableCounters) -> None:
+        """Set the counters that clients of servers can reset."""
+        self.counters = counters
+        self._hub.reroute()
+        if not self._hub.is_blocked():
+            self._put(counters.initial_values(self._hub.image, *self._now()))
+
+    # Batches
+
+    def route(self, layout: Layout, later: Route) -> Route:
+        """As `Stage.route`."""
+        is_calculated = self.calculated is not None and self.calculated.reads(layout)
+        is_counted = any(block.source is layout for block in self.counters.blocks)
+        if not (is_calculated or is_counted or self.windows is not None):  # any batch can end a window
+            return later
+        if later is end_of_route:
+            return self._derive
+        return lambda batch: joint_receipt([self._derive(batch), later(batch)])
+
+    def _derive(self, batch: Batch) -> Receipt:
+        if batch.cause is _HISTORY:
+            return joint_receipt(self._derive_past(batch))
+        put, receipts = self._hub.put, list[Receipt]()
+        if self.calculated is not None:
+            if self.windows is not None and batch.layout in self.windows.meter_layouts:
+                self.windows.before(batch)
+            results: Iterable[Batch] = self.calculated.after(batch)
+            if batch.last_values:
+                results = self._last_values.convert(batch, results)
+            if batch.recurrence:
+                results = with_recurrence_of(batch, results)
+            receipts += map(put, results)
+        if self.counters.blocks:
+            receipts += map(put, self.counters.after(batch))
+        if self.windows is not None:
+            receipts += map(self._put_window_result, self.windows.after(batch))
+            spans = self._spans
+            if spans and spans.held and not (self._is_putting_windows or batch.layout in spans.calculated):
+                receipts += map(put, spans.release())
+        return joint_receipt(receipts)
+
+    def _derive_past(self, batch: Batch) -> list[Receipt]:
+        receipts = []
+        if batch.is_late and self._late is not None:
+            receipts += self._put(self._late.results(batch, self._hub.image))
+        if self._spans is not None and batch.layout.is_of_spans:
+            self._spans.join.add(batch)
+        if self.windows is not None:  # completed windows may be reported again
+            receipts += self._put(self.windows.after(batch))
+        return receipts
+
+    def uncalculated(self, past: Batch) -> Sequence[int]:
+        """Return the columns of a batch of the past that the calculated tags did not use."""
+        if self._late is None:
+            return ()
+        return self._late.skipped(past) if past.is_late else past.columns or ()
+
+    def end_scan(self, empty: Batch) -> list[Receipt]:
+        """Complete the tags of a scan whose last part has no values."""
+        receipts = [] if self.calculated is None else self._put(self.calculated.after(empty))
+        return receipts + self._put(self.counters.after(empty))
+
+    def requalify(self, batch: Batch, wall_ns: int, now_ns: int) -> None:
+        """Pass on to the calculated tags that values became stale or current again without being read."""
+        for result in () if self.calculated is None else self.calculated.requalify(batch, wall_ns, now_ns):
+            result.is_repeated, result.part = True, batch.part
+            self._hub.put(result)
+
+    def requalify_windows(self, batch: Batch) -> None:
+        """Like `requalify`, for the windows."""
+        if self.windows is not None:
+            self._put(self.windows.after(batch))
+
+    def _put(self, results: Iterable[Batch]) -> list[Receipt]:
+        """Put each result before the next one is calculated."""
+        return [self._hub.put(result) for result in results]
+
+    def _put_window_result(self, result: Batch) -> Receipt:
+        before, self._is_putting_windows = self._is_putting_windows, True
+        try:
+            return self._hub.put(result)
+        finally:
+            self._is_putting_windows = before
+
+    def _update_window_inputs(self, layouts: Sequence[Layout]) -> None:
+        if self._spans is not None and self._spans.held and not self._spans.calculated.isdisjoint(layouts):
+            self._put(self._spans.release(layouts))
+
+    # Overrides
+
+    def before_override(self, batch: Batch) -> None:
+        """Note that a span has ended, although an override may hide its result."""
+        if self._spans is not None and batch.layout.is_of_spans:
+            self._spans.join.add(batch)
+
+    @contextmanager
+    def overriding(self, values: Mapping[str, OverrideValue]) -> Iterator[None]:
+        """Apply overrides to calculated tags. The block reports them, and their effects follow."""
+        if self.calculated is not None:
+            self.calculated.force(values)
+        yield
+        if self.calculated is not None:
+            self._put(self.calculated.propagate_overrides(*self._now()))
+
+    # Time
+
+    def deadline_ns(self) -> int | None:
+        """Return when `on_deadline` must next be called, or None."""
+        parts = self.calculated, self.windows
+        return min((part.deadline_ns() for part in parts if part is not None), default=None)
+
+    def on_deadline(self, now_ns: int) -> None:
+        """Put the results of scan classes and windows that are due."""
+        calculated = self.calculated
+        if calculated is not None and calculated.deadline_ns() <= now_ns and not self._hub.is_blocked():
+            self._put(calculated.due(self._clock.wall_ns(), now_ns))
+        if self.windows is not None and self.windows.deadline_ns() <= now_ns:
+            self._advance_windows(now_ns)
+
+    def on_clock_step(self) -> None:
+        """Let the windows follow a clock step now, instead of at their next deadline."""
+        self._advance_windows(self._clock.monotonic_ns())
+        self._hub.arm(not_before_ns=self._clock.monotonic_ns())
+
+    def _advance_windows(self, now_ns: int) -> None:
+        if self.windows is not None and not self._hub.is_blocked():
+            is_synchronised = not self._hub.clock_quality()
+            for result in self.windows.due(self._clock.wall_ns(), now_ns, is_synchronised=is_synchronised):
+                self._put_window_result(result)
+            if self._spans is not None:
+                self._put(self._spans.flush(self._clock.wall_ns(), now_ns))
+
+    def _now(self) -> tuple[int, int]:
+        return self._clock.wall_ns(), self._clock.monotonic_ns()
+
+    # State
+
+    def proven_value(self, name: str, value: Value) -> Value:
+        """Return what the readings prove if a partial value of a tag is an estimate, or else None."""
+        return None if self.windows is None else self.windows.proven(name, value)
+
+    def totals(self) -> list[Total]:
+        """Return the state of the tags that use `prev`, for the other gateway of a pair."""
+        return [] if self.calculated is None else list(self.calculated.totals(self._clock.monotonic_ns()))
+
+    def adopt_totals(self, totals: Iterable[Total]) -> None:
+        """Continue from the other gateway's totals."""
+        if self.calculated is not None and (by_tag := {total.count.tag: total for total in totals}):
+            for result in self.calculated.adopt_totals(by_tag, *self._now()):
+                if not self._hub.is_blocked():
+                    self._hub.put(result)

@@ -1,0 +1,71 @@
+"""The stage that shows an operator's values instead of the device's."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from gateway.core.batch import Batch, BatchCause, BatchKind
+from gateway.core.clock import Clock
+from gateway.core.point import Layout
+from gateway.core.ports import Receipt
+from gateway.pipeline.flow.frozen_values import FrozenValues
+from gateway.pipeline.flow.hub_view import HubView
+from gateway.pipeline.flow.overrides import Overrides, OverrideValue
+from gateway.pipeline.flow.receipts import COMMITTED
+from gateway.pipeline.flow.stages.derived_tags import DerivedTags
+from gateway.pipeline.flow.stages.routes import Route
+
+
+class ManualValues:
+    """The active overrides. A site without any skips this stage."""
+
+    def __init__(self, hub: HubView, clock: Clock, frozen: FrozenValues, derived: DerivedTags) -> None:
+        self._hub: Final = hub
+        self._clock: Final = clock
+        self._frozen: Final = frozen
+        self._derived: Final = derived
+        self._overrides: Overrides | None = None
+        self.values: Mapping[str, OverrideValue] = {}  # by device/tag
+
+    def route(self, _layout: Layout, later: Route) -> Route:
+        """As `Stage.route`."""
+        if (overrides := self._overrides) is None:
+            return later
+
+        def substitute(batch: Batch) -> Receipt:
+            self._derived.before_override(batch)
+            if (seen := overrides.apply(batch)) is None:
+                return COMMITTED
+            seen.is_late, seen.deadbands = batch.is_late, batch.deadbands
+            return later(seen)
+
+        return substitute
+
+    def override(self, values: Mapping[str, OverrideValue]) -> None:
+        """Override device values with `values`, keyed by device/tag, and release all other overrides.
+
+        Each change is reported immediately as an event with the gateway's time.
+        """
+        hub, self.values = self._hub, values
+        overrides = self._overrides or Overrides()
+        changes = overrides.set(values, hub.image)
+        overrides.unfreeze(self._frozen)
+        self._overrides = overrides if values else None
+        hub.reroute()
+        with self._derived.overriding(values):
+            for change in changes:
+                value, quality = change.shown
+                event = Batch(
+                    layout=change.layout,
+                    values=(value,),
+                    quality=quality,
+                    columns=(change.column,),
+                    kind=BatchKind.EVENT,
+                    cause=BatchCause.EVENT,
+                    received_ns=self._clock.wall_ns(),
+                    monotonic_ns=self._clock.monotonic_ns(),
+                )
+                if hub.clock_quality():
+                    hub.mark_time(event)
+                hub.dispatch(event)

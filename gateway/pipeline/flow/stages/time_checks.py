@@ -1,0 +1,60 @@
+"""The stage that orders a batch by its device's timestamps, and marks the times that cannot be trusted."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from gateway.core.batch import Batch
+from gateway.core.clock import Clock
+from gateway.core.point import Layout
+from gateway.core.ports import Receipt
+from gateway.core.quality import GOOD, Quality
+from gateway.pipeline.flow.receipts import joint_receipt
+from gateway.pipeline.flow.reporting.batch_rows import UNCERTAIN_TIME
+from gateway.pipeline.flow.stages.routes import Route
+from gateway.pipeline.flow.times import unsynchronised
+from gateway.pipeline.flow.times.source_times import SourceTimes
+
+
+class TimeChecks:
+    """Applies `SourceTimes`, which may split a batch into current and older events."""
+
+    def __init__(self, clock: Clock, *, marks_time: bool) -> None:
+        """With `marks_time`, the gateway's timestamps are uncertain while its clock is not synchronised."""
+        self._clock: Final = clock
+        self._marks_time: Final = marks_time
+        self.source_times: Final = SourceTimes(clock)
+        self.unsynchronised_ns = -1  # the latest monotonic time at which a batch was marked
+
+    def route(self, layout: Layout, later: Route) -> Route:
+        """As `Stage.route`."""
+        source_times, clock, marks_time = self.source_times, self._clock, self._marks_time
+        timelines = source_times.timelines
+
+        def check(batch: Batch, is_ordered: bool = False) -> Receipt:  # noqa: FBT001, FBT002 - faster
+            if batch.part is not None and not batch.values:  # it only ends a scan
+                return later(batch)
+            if (batch.source_time_ns is not None or layout in timelines) and not is_ordered:
+                parts = source_times.process(batch)
+                if parts is not None:
+                    return joint_receipt([check(part, is_ordered=True) for part in parts])
+            if batch.time_quality:
+                unsynchronised.copy_to_value_quality(batch)
+            if marks_time and not clock.is_synchronised():
+                self.unsynchronised_ns = clock.monotonic_ns()
+                unsynchronised.mark(batch)
+            return later(batch)
+
+        return check
+
+    def clock_quality(self) -> Quality:
+        """Return the time quality of a timestamp that the gateway takes now."""
+        return UNCERTAIN_TIME if self._marks_time and not self._clock.is_synchronised() else GOOD
+
+    def mark_time(self, batch: Batch) -> None:
+        """Mark a time of the unsynchronised clock, also if it is repeated after the synchronisation."""
+        if self.clock_quality():
+            self.unsynchronised_ns = self._clock.monotonic_ns()
+        elif batch.monotonic_ns > self.unsynchronised_ns:
+            return
+        unsynchronised.mark(batch)
