@@ -28,7 +28,7 @@ class MemberRecord(msgspec.Struct, frozen=True):
     first: tuple[int, ...]  # the cluster's initial voters
     is_joining: bool = False
     algorithm: str = "raft"
-    keeps_runs: bool = False  # whether a `runs` file is expected; False until the first start of this release
+    keeps_runs: bool = False  # whether a `runs` file is expected; 0.1.0 wrote none
 
 
 def member_record_file(filesystem: FileSystem, state: Path) -> AtomicFile:
