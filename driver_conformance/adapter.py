@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import abc
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -183,6 +183,13 @@ class Adapter(abc.ABC):
         """Delay all responses until `resume`, but keep receiving requests (`inhibited-write`).
 
         A simulator of a datagram protocol may discard the requests instead.
+        """
+        raise NotImplementedError
+
+    def losing_packets(self, after: int) -> AbstractAsyncContextManager[None]:
+        """Return a context in which `after` requests arrive, and the next ones are lost (`late-write`).
+
+        For TCP, return `Cable.losing_packets(after)`. A simulator of a datagram protocol discards them.
         """
         raise NotImplementedError
 

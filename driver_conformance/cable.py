@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack
+import itertools
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final, TypeAlias
 
+from driver_conformance.packet_loss import PacketLoss
 from driver_conformance.slow_line import SlowLine
 
 HOST: Final = "127.0.0.1"
@@ -62,6 +64,7 @@ class Cable:
         self._responding: Final = asyncio.Event()
         self._responding.set()
         self._writers: Final[set[asyncio.StreamWriter]] = set()
+        self._on_request: Callable[[], None] = lambda: None
 
     @classmethod
     async def forward_to(cls, target_port: int, stack: AsyncExitStack) -> Cable:
@@ -84,6 +87,33 @@ class Cable:
         self._is_cut = True
         for writer in self._writers:
             writer.close()
+
+    @asynccontextmanager
+    async def losing_packets(self, after: int = 0) -> AsyncIterator[None]:
+        """Let `after` requests pass, and then lose what the gateway sends on its open connections.
+
+        New connections work. Leaving the context waits for the packets that the gateway's kernel repeats.
+        """
+        losses: list[PacketLoss] = []
+        requests = itertools.count()
+
+        def lose_if_due() -> None:
+            if next(requests) == after:
+                open_ends = (writer for writer in self._writers if not writer.is_closing())
+                losses.extend(
+                    PacketLoss(end) for end in open_ends if end.get_extra_info("sockname")[1] == self.port
+                )
+
+        lose_if_due()
+        self._on_request = lose_if_due
+        try:
+            yield
+        finally:
+            self._on_request = lambda: None
+            for loss in losses:
+                loss.end()
+        for loss in losses:
+            await loss.wait_for_repeats()
 
     def repair(self) -> None:
         """Resume forwarding after `stall`, `hold_responses` or `cut`."""
@@ -110,6 +140,8 @@ class Cable:
     ) -> None:
         try:
             while data := await reader.read(1 << 16):
+                if gate is self._forwarding:
+                    self._on_request()
                 await gate.wait()
                 if self.line is not None and gate is self._forwarding:
                     await self.line.carry()

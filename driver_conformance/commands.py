@@ -11,6 +11,7 @@ from driver_conformance.site import Site, running_site
 from gateway.core.command import Outcome
 
 SETTLE_S: Final = 10  # time allowed for a duplicate write to appear
+_READS_BEFORE_WRITE_MAX: Final = 4  # such as of the tag's type
 _TRANSIT_S: Final = 0.1  # time allowed for a request to reach the simulator
 
 
@@ -91,6 +92,46 @@ async def _inhibit_during_write(site: Site, value: int) -> None:
     else:
         require((SETPOINT, value) not in adapter.writes, f"{summary}, and was sent after the inhibit")
     await expect_initial_values(site)
+
+
+async def late_write(adapter: Adapter) -> None:
+    """Check that a write whose packets were lost arrives neither after it was given up, nor after a newer
+    write.
+    """
+    async with running_site(adapter) as site:
+        await expect_initial_values(site)
+        await _write(site, SETPOINT, 40)
+        for value, newer in ((50, None), (60, 70)):
+            for after in range(_READS_BEFORE_WRITE_MAX + 1):
+                if await _lose_write(site, value + after, after=after, newer=newer):
+                    break
+            else:
+                raise AssertionError("`losing_packets` lost no write that the driver attempted")
+
+
+async def _lose_write(site: Site, value: int, *, after: int, newer: int | None) -> bool:
+    """Lose packets until a command's final response, or until a `newer` write has had time to overtake it.
+
+    Return whether the write itself was lost, and not a read before it.
+    """
+    adapter = site.adapter
+    adapter.writes.clear()
+    async with adapter.losing_packets(after):
+        outcome, reason = await site.write(SETPOINT, value)
+        has_arrived = (SETPOINT, value) in adapter.writes
+        adapter.writes.clear()
+        if newer is not None:
+            await asyncio.sleep(adapter.stale_after_s + SETTLE_S)
+            await site.write(SETPOINT, newer)
+    await asyncio.sleep(SETTLE_S)
+    await expect_initial_values(site)
+    summary = f"the write of {value} is {outcome.value} ({reason})"
+    values = [written for tag, written in adapter.writes if tag == SETPOINT]
+    if outcome is not Outcome.SENT:  # a protocol without confirmations has not given up
+        require(value not in values, f"{summary}, and arrived after that")
+    if newer is not None and newer in values:
+        require(value not in values[values.index(newer) :], f"{summary}, and arrived after that of {newer}")
+    return not has_arrived and outcome in {Outcome.SENT, Outcome.UNKNOWN}
 
 
 async def _write(site: Site, tag: str, value: int) -> None:

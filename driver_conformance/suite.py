@@ -49,6 +49,7 @@ LAWS: Final[Mapping[str, Callable[[Adapter], Awaitable[None]]]] = {
     "command-outcomes": commands.command_outcomes,
     "isolated-write": commands.isolated_write,
     "inhibited-write": commands.inhibited_write,
+    "late-write": commands.late_write,
     "requested-outputs": outputs.requested_outputs,
     "switching": switching.switching,
     "standby": pair.standby,
@@ -58,6 +59,7 @@ LAWS: Final[Mapping[str, Callable[[Adapter], Awaitable[None]]]] = {
 _OPT_IN: Final = frozenset(
     {
         "inhibited-write",
+        "late-write",
         "requested-outputs",
         "switching",
         "standby",
@@ -72,8 +74,8 @@ _OPT_IN: Final = frozenset(
 def applicable_laws(sheet: Path, section: str = "conformance") -> list[str]:
     """Return the names of all laws that `section` of a `quality.yaml` does not exempt.
 
-    `inhibited-write`, `requested-outputs`, `switching`, `standby` and the laws about polling are included
-    only if the section lists them.
+    `inhibited-write`, `late-write`, `requested-outputs`, `switching`, `standby` and the laws about polling
+    are included only if the section lists them.
 
     Raises `ValueError` if the section names an unknown law, or exempts one without a reason.
     """

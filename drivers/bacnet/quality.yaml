@@ -62,6 +62,7 @@ conformance:
   long-scan: {status: done, proof: [tests/conformance/test_laws.py]}
   single-read-back: {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
+  late-write: {status: done, proof: [tests/conformance/test_laws.py]}
   requested-outputs: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: &no-time {status: exempt, why: "responses and notifications have no timestamp; values get the gateway's time"}
   gateway-time: *no-time
@@ -71,6 +72,7 @@ conformance:
 conformance of COV:
   standby: {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
+  late-write: {status: done, proof: [tests/conformance/test_laws.py]}
   requested-outputs: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: *no-time
   gateway-time: *no-time

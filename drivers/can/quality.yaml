@@ -150,6 +150,7 @@ tools:
 conformance of raw CAN: &exemptions
   standby: {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
+  late-write: {status: done, proof: [tests/conformance/test_laws.py]}
   requested-outputs: {status: done, proof: [tests/conformance/test_laws.py, tests/conformance/test_requested_outputs.py]}
   device-clock: &no-time {status: exempt, why: "a frame has no timestamp; values are timestamped on arrival"}
   gateway-time: *no-time

@@ -199,6 +199,7 @@ conformance:
   switching: {status: done, proof: [tests/conformance/test_laws.py]}
   standby: {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
+  late-write: {status: done, proof: [tests/conformance/test_laws.py]}
   requested-outputs: {status: done, proof: [tests/conformance/test_laws.py]}
   silent-part: {status: exempt, why: "an outstation responds to a poll as a whole and sends no periodic messages; a point without events is unchanged"}
   reduced-grant: {status: exempt, why: "no rate or queue is negotiated; if the outstation rejects unsolicited reporting for a class, the gateway polls that class"}

@@ -163,5 +163,6 @@ conformance:
   switching: {status: done, proof: [tests/conformance/test_laws.py]}
   standby: {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
+  late-write: {status: done, proof: [tests/conformance/test_laws.py]}
   requested-outputs: {status: done, proof: [tests/conformance/test_laws.py]}
   reduced-grant: {status: exempt, why: "nothing is negotiated: both stations are configured with k, w and the timers"}

@@ -15,6 +15,7 @@ peers:
 conformance:
   standby: &law {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: *law
+  late-write: *law
   requested-outputs: *law
   switching: *law
   silent-part: &part {status: exempt, why: "a relay reports only changes, and a request without a response closes the connection"}
@@ -24,6 +25,7 @@ conformance:
 conformance without reports:
   standby: *law
   inhibited-write: *law
+  late-write: *law
   requested-outputs: *law
   silent-part: *part
   event-order: *order

@@ -186,5 +186,6 @@ client:
 conformance:
   standby: {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
+  late-write: {status: done, proof: [tests/conformance/test_laws.py]}
   requested-outputs: {status: done, proof: [tests/conformance/test_laws.py]}
   event-order: {status: exempt, why: "a notification is the node's current value regardless of its timestamp; older values come only from HistoryRead, and are stored as history"}

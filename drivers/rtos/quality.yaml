@@ -69,6 +69,7 @@ firmware:
 conformance:
   standby: {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
+  late-write: {status: done, proof: [tests/conformance/test_laws.py]}
   requested-outputs: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: &no-date {status: exempt, why: "a board reports the age of a value, not a date; the time is computed from the gateway's clock"}
   gateway-time: *no-date

@@ -97,6 +97,7 @@ conformance:
   lost-link: {status: done, proof: [tests/conformance/test_laws.py]}
   single-read-back: {status: done, proof: [tests/conformance/test_laws.py]}
   inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
+  late-write: {status: done, proof: [tests/conformance/test_laws.py]}
   requested-outputs: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: &no-time {status: exempt, why: "a response has no timestamp; values always get the gateway's time"}
   gateway-time: *no-time

@@ -1,6 +1,8 @@
 """A BACnet/IP device for the conformance suite, read by polling or by COV subscriptions."""
 
+import itertools
 import math
+from contextlib import asynccontextmanager
 from functools import partial
 
 from driver_conformance import FLOW, LEVEL, NEIGHBOUR, SETPOINT, Adapter, Extreme, WriteFault
@@ -79,6 +81,13 @@ class BacnetDevice(Adapter):
 
     def silence(self):
         self.peer.is_silent = True
+
+    @asynccontextmanager
+    async def losing_packets(self, after):
+        receive, requests = self.peer.receive, itertools.count()
+        self.peer.receive = lambda *request: receive(*request) if next(requests) < after else None
+        yield
+        del self.peer.receive
 
     def hold_responses(self):
         self.silence()

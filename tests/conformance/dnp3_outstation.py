@@ -84,6 +84,9 @@ class Dnp3Outstation(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def losing_packets(self, after):
+        return self.cable.losing_packets(after)
+
     def hold_responses(self):
         self.cable.hold_responses()
 

@@ -69,6 +69,9 @@ class PolledRelay(Adapter):
     def silence(self):
         self.cable.stall()
 
+    def losing_packets(self, after):
+        return self.cable.losing_packets(after)
+
     def hold_responses(self):
         self.cable.hold_responses()
 

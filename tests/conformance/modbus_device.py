@@ -104,6 +104,9 @@ class ModbusDevice(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def losing_packets(self, after):
+        return self.cable.losing_packets(after)
+
     def hold_responses(self):
         self.cable.hold_responses()
 

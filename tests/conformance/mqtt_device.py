@@ -80,6 +80,9 @@ class MqttSensor(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def losing_packets(self, after):
+        return self.cable.losing_packets(after)
+
     def hold_responses(self):
         self.cable.hold_responses()
 

@@ -3,6 +3,7 @@
 import asyncio
 import math
 import os
+from contextlib import asynccontextmanager
 from functools import partial
 
 from driver_conformance import FLOW, LEVEL, NEIGHBOUR, SETPOINT, Adapter, Extreme, WriteFault
@@ -23,7 +24,7 @@ class RtosBoard(Adapter, asyncio.DatagramProtocol):
 
     async def start(self, stack):
         self.numbers = dict.fromkeys([*POINTS, FLOW], 0)
-        self.requests = 0
+        self.requests, self.last_heard = 0, math.inf
         points = tuple(PointPlan(name=name, is_writable=name in {SETPOINT, NEIGHBOUR}) for name in POINTS)
         firmware = Firmware(name="conformance", points=points, statistics=("pipe.flow",))
         self.board = SimulatedBoard(firmware, lambda: self, random_bytes=os.urandom)
@@ -46,6 +47,12 @@ class RtosBoard(Adapter, asyncio.DatagramProtocol):
 
     def silence(self):
         self.is_silent = True
+
+    @asynccontextmanager
+    async def losing_packets(self, after):
+        self.last_heard = self.requests + after
+        yield
+        self.last_heard = math.inf
 
     def hold_responses(self):
         self.silence()
@@ -90,6 +97,8 @@ class RtosBoard(Adapter, asyncio.DatagramProtocol):
 
     def datagram_received(self, data, address):
         self.requests += 1
+        if self.requests > self.last_heard:
+            return
         if not self.is_silent and (response := self.respond(data)) and not self.is_silent:
             self.transport.sendto(response, address)
 

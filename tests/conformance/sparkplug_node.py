@@ -5,7 +5,7 @@ import math
 from functools import partial
 
 from driver_conformance import FLOW, LEVEL, NEIGHBOUR, SETPOINT, Adapter, Extreme, WriteFault
-from driver_conformance.cable import listen
+from driver_conformance.cable import Cable, listen
 from gateway.core.command import Outcome
 from gateway.kit.mqtt.wire import packets as p
 from gateway.kit.mqtt.wire.decode import decode, parse_fixed_header
@@ -34,10 +34,10 @@ class SparkplugNode(Adapter):
 
     async def start(self, stack):
         self.values = {name: (0, self.now_ms()) for name in NAMES}
-        self.port = await listen(stack, self.serve)
+        self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
 
     def link(self):
-        return {"driver": "sparkplug", "url": f"mqtt://127.0.0.1:{self.port}"}
+        return {"driver": "sparkplug", "url": f"mqtt://127.0.0.1:{self.cable.port}"}
 
     def device(self):
         tags = {
@@ -65,6 +65,9 @@ class SparkplugNode(Adapter):
     def stop_broker(self):
         self.is_broker_down = True
         self.writer.transport.abort()
+
+    def losing_packets(self, after):
+        return self.cable.losing_packets(after)
 
     def hold_responses(self):
         self.ignores_write = True

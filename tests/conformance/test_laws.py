@@ -73,6 +73,7 @@ def test_every_shipped_driver_that_writes_is_checked_for_inhibits():
     for name in SUBJECTS:
         laws = laws_of(name)
         assert ("inhibited-write" in laws) == ("command-outcomes" in laws), name
+        assert ("late-write" in laws) == ("command-outcomes" in laws), name
         assert ("requested-outputs" in laws) == ("command-outcomes" in laws), name
         assert "standby" in laws or name == "hwmon", name
 
