@@ -187,6 +187,18 @@ def test_no_gap_and_a_short_overlap(tmp_path, name):
     scenario(tmp_path, play)
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="an uplink's sent data outlives its process")
+def test_the_late_messages_of_a_dead_gateway_replace_no_retained_value(tmp_path):
+    async def play(rig):
+        rig.network.lenient_ports.clear()
+        await return_with_the_only_copy(rig)
+        await asyncio.sleep(12)
+        retained = [payload["v"] for payload in rig.retained if payload["v"] is not None]
+        assert retained == sorted(retained)
+
+    scenario(tmp_path, play)
+
+
 def test_only_the_active_gateway_has_a_will_and_it_corrects_a_late_one(tmp_path):
     async def play(rig):
         count = len(rig.payloads(STATUS))

@@ -188,6 +188,7 @@ class Machine:
     def boot(self, *, has_clock: bool = True) -> None:
         """Boot. Without a clock, the wall clock starts in 1970 and is not synchronised."""
         assert not self.is_running, "stop the gateway or cut the power first"
+        self.network.lose_power(self.name)
         clock = self.clock
         self.boot_id = f"{self._chance.getrandbits(128):032x}"
         clock.boot_ns = self._host.now_ns - BOOT_NS
@@ -247,6 +248,7 @@ class Machine:
         """End the process without any time passing, and lose or tear unsynced data. Call `boot` next."""
         await self._end_soon(has_power=False)
         self.disk.lose_power()
+        self.network.lose_power(self.name)
 
     async def call(self, work: Callable[[], Awaitable[T]]) -> T:
         """Await `work()` inside the process. Raises `ProcessLookupError` if the process ends first."""

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final, Literal, TypeAlias
 
 from tests.simulation.gateway.stream import Stream, host_of
+from tests.simulation.gateway.tcp import SocketHandle
 from tests.support.virtual_time import RealIoError, VirtualLoop
 
 HOST: Final = "127.0.0.1"
@@ -42,21 +43,37 @@ class Network:
         self.listening: Final[dict[Port, ServerSocket]] = {}
         self.streams: Final[dict[Stream, None]] = {}
         self.refused: Final[set[Port]] = set()  # the ports that have refused a connection
+        self.lenient_ports: Final[set[Port]] = set()  # see `tcp.py`
         self.free_ports: Final = count(40_000)
         self._chance: Final = random.Random(seed)
         self._states: Final[dict[Port, PortState]] = {}
         self.cuts: Final[set[tuple[object, object]]] = set()
         self.on_send: Callable[[Stream, bytes], None] | None = None  # also sees data that never arrives
+        # each transmission by a kernel, with the time of the write
+        self.on_departure: Callable[[Stream, bytes, int], None] = lambda _stream, _data, _written_ns: None
+        self.handles: Final[dict[SocketHandle, None]] = {}
 
     def cut(self, source: object, target: object) -> None:
-        """Hold back the data in one direction. Each end is the name of a machine, or the port of a peer."""
+        """Lose the packets in one direction. Each end is the name of a machine, or the port of a peer."""
         self.cuts.add((source, target))
+        self._on_path_change()
 
     def heal(self) -> None:
         """End all cuts."""
         self.cuts.clear()
-        for stream in self.streams:
-            stream.schedule()
+        self._on_path_change()
+
+    def is_open(self, source: Stream, target: Stream) -> bool:
+        return not self.is_silent(source.port) and (source.host, target.host) not in self.cuts
+
+    def _ends(self) -> list[Stream]:
+        """Return both ends of each connection that is still open at one of them."""
+        open_ends = [*self.streams, *(handle.tcp.stream for handle in self.handles)]
+        return list(dict.fromkeys(end for stream in open_ends for end in (stream, stream.peer)))
+
+    def _on_path_change(self) -> None:
+        for stream in self._ends():
+            stream.tcp.on_path_change()
 
     def _is_unreachable(self, port: Port) -> bool:
         server = self.listening.get(port)
@@ -64,16 +81,15 @@ class Network:
         return self.is_silent(port) or (near, far) in self.cuts or (far, near) in self.cuts
 
     def set(self, port: int, state: PortState) -> None:
-        """Change a port. "refuse" also resets its connections, and "silent" holds their data back."""
+        """Change a port. "refuse" also resets its connections, and "silent" loses their packets."""
         self._states[port] = state
         if state == "refuse":
             self.reset(port)
-        for stream in self.streams:
-            stream.schedule()
+        self._on_path_change()
 
     def reset(self, port: int) -> None:
         """Reset both ends of each connection to a port. Data in transit is lost."""
-        for stream in [stream for stream in self.streams if stream.port == port]:
+        for stream in [stream for stream in self._ends() if stream.port == port]:
             stream.reset()
 
     def is_silent(self, port: Port) -> bool:
@@ -90,8 +106,18 @@ class Network:
                 stream.abort()
             else:
                 stream.vanish()
+        for handle in [handle for handle in self.handles if handle.tcp.stream.loop is loop]:
+            if not has_power:
+                handle.tcp.discard()
+            handle.close()
         for server in [server for server in self.listening.values() if server.loop is loop]:
             server.close()
+
+    def lose_power(self, machine: object) -> None:
+        """Discard what a machine's kernel still resends for its closed sockets."""
+        for stream in self._ends():
+            if stream.is_of_machine and stream.host == machine and stream.is_closing():
+                stream.tcp.discard()
 
     # The methods of an event loop
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import enum
 import errno
 import os
 import socket
@@ -12,15 +11,12 @@ from collections import deque
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Final
 
+from tests.simulation.gateway.tcp import Flag, Segment, SocketHandle, Tcp
+
 if TYPE_CHECKING:
     from tests.simulation.gateway.network import Network, Port
 
 KERNEL_BYTES: Final = 64 << 10  # what the kernels hold before the transport's own buffer fills
-
-
-class _Flag(enum.Enum):
-    FIN = enum.auto()
-    RST = enum.auto()
 
 
 class _UnixSocket:
@@ -46,39 +42,46 @@ class Stream(asyncio.Transport):
         self.loop: Final = loop
         self.port: Final = port
         self.host: Final = host_of(loop, port)
+        self.is_of_machine: Final = hasattr(loop, "machine_name")
+        self.tcp: Final = Tcp(network, self)
+        self.incoming_bytes = 0  # on their way, or not read yet
         self.address: Final = address
         self._network: Final = network
         self._protocol: Any = None
         self._context = copy_context()
-        self._incoming: Final[deque[tuple[int, bytes | _Flag]]] = deque()  # with the time of arrival
-        self._incoming_bytes = 0
+        self._incoming: Final[deque[Segment]] = deque()
+        self._handle: SocketHandle | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._high, self._low = 64 << 10, 16 << 10
         self._is_reading = True
         self._is_writing = True
         self._is_closed = False
-        self._has_sent_fin = False
         network.streams[self] = None
 
     def attach(self, protocol: Any) -> None:
         self._protocol, self._context = protocol, copy_context()
         self.loop.call_soon(protocol.connection_made, self)
         if self._is_closed:
-            self.loop.call_soon(self._report_loss, _reset_error())
+            self.loop.call_soon(self._report_loss, _error(errno.ECONNRESET))
         self.schedule()
 
     # Faults
 
     def reset(self) -> None:
-        self._end(_reset_error())
+        """End as a reset from the network does."""
+        self.tcp.discard()
+        self.fail(errno.ECONNRESET)
+
+    def fail(self, number: int) -> None:
+        self._end(_error(number))
 
     def vanish(self) -> None:
         """End without a word to the peer, which also loses the data in transit."""
-        self.peer._incoming.clear()
-        self.peer._incoming_bytes = 0
-        if self._incoming:  # the peer retransmits it
-            self._send(_Flag.RST)
+        for segment in list(self.peer._incoming):
+            self.peer.take_back(segment)
         self.reset()
+        if self._incoming:  # the peer retransmits it
+            self.tcp.abort()
 
     # The accepted socket
 
@@ -95,6 +98,9 @@ class Stream(asyncio.Transport):
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         if name == "socket" and isinstance(self.port, str):
             return _UnixSocket()
+        if name == "device_socket" and not self._is_closed:
+            self._handle = self._handle or SocketHandle(self._network, self.tcp)
+            return self._handle
         return {"sockname": self.address, "peername": self.peer.address}.get(name, default)
 
     def get_protocol(self) -> Any:
@@ -108,7 +114,7 @@ class Stream(asyncio.Transport):
         self._low = self._high // 4 if low is None else low
 
     def get_write_buffer_size(self) -> int:
-        return max(0, self.peer._incoming_bytes - KERNEL_BYTES)
+        return max(0, self.tcp.lost_bytes + self.peer.incoming_bytes - KERNEL_BYTES)
 
     def is_closing(self) -> bool:
         return self._is_closed
@@ -128,11 +134,7 @@ class Stream(asyncio.Transport):
             return
         if self._network.on_send is not None:
             self._network.on_send(self, bytes(data))
-        if self.peer._is_closed:
-            self.peer._send(_Flag.RST)
-            return
-        self.peer._incoming_bytes += len(data)
-        self._send(bytes(data))
+        self.tcp.send(bytes(data))
         if self._is_writing and self.get_write_buffer_size() > self._high:
             self._is_writing = False
             self._protocol.pause_writing()
@@ -141,44 +143,44 @@ class Stream(asyncio.Transport):
         return True
 
     def write_eof(self) -> None:
-        if not self._is_closed and not self._has_sent_fin:
-            self._has_sent_fin = True
-            self._send(_Flag.FIN)
+        self.tcp.finish()
 
     def close(self) -> None:
-        if not self._is_closed:
-            self.write_eof()
-            if self._incoming_bytes:
-                self._send(_Flag.RST)
-            self._end(None)
+        if self._handle is None or not self._handle.is_open:
+            self.tcp.close()
+        self._end(None)
 
     def abort(self) -> None:
-        """Close, and discard what a silent network holds back."""
-        if not self._is_closed and self.peer._is_held_back():
-            self.peer._incoming.clear()
-            self.peer._incoming_bytes = 0
-            self._has_sent_fin = False
+        """Close. As with a real socket, the kernel keeps what was written, unless it is lenient."""
+        if self.tcp.lost_bytes and self.tcp.is_lenient:
+            self.tcp.abort()
         self.close()
 
     # Delivery
 
-    def _send(self, item: bytes | _Flag) -> None:
-        network = self._network
-        if not self.peer._is_closed and not network.loop.is_closed():
-            self.peer._incoming.append((network.loop.now_ns + round(network.delay_s(self.port) * 1e9), item))
-            self.peer.schedule()
+    def put(self, segment: Segment) -> None:
+        if self._incoming:
+            segment.arrives_ns = max(segment.arrives_ns, self._incoming[-1].arrives_ns)
+        self._incoming.append(segment)
+        self.incoming_bytes += segment.size
+        self.schedule()
+
+    def take_back(self, segment: Segment) -> None:
+        """Lose a segment on its way."""
+        if segment in self._incoming:
+            self._incoming.remove(segment)
+            self.incoming_bytes -= segment.size
+        if self._timer is not None and not self._incoming:
+            self._timer.cancel()
+            self._timer = None
 
     def _can_receive(self) -> bool:
-        is_ready = self._protocol is not None and self.is_reading()
-        return is_ready and bool(self._incoming) and not self._is_held_back()
-
-    def _is_held_back(self) -> bool:
-        return self._network.is_silent(self.port) or (self.peer.host, self.host) in self._network.cuts
+        return self._protocol is not None and self.is_reading() and bool(self._incoming)
 
     def schedule(self) -> None:
         """Set a timer for the next arrival."""
         if self._timer is None and self._can_receive():
-            wait_s = max(0, self._incoming[0][0] - self._network.loop.now_ns) / 1e9
+            wait_s = max(0, self._incoming[0].arrives_ns - self._network.loop.now_ns) / 1e9
             self._timer = self.loop.call_later(wait_s, self._receive, context=self._context)
 
     def _receive(self) -> None:
@@ -186,17 +188,20 @@ class Stream(asyncio.Transport):
         if not self._can_receive():
             return
         incoming, now_ns = self._incoming, self._network.loop.now_ns
-        _, item = incoming.popleft()
-        if item is _Flag.RST:
+        segment = incoming.popleft()
+        segment.arrives_ns = min(segment.arrives_ns, now_ns)  # a fast clock's timer is early
+        if (item := segment.item) is Flag.RST:
             self.reset()
-        elif item is _Flag.FIN:
+        elif item is Flag.FIN:
+            self.tcp.on_received(segment)
             if not self._protocol.eof_received():
                 self.close()
         else:
-            while incoming and incoming[0][0] <= now_ns and isinstance(more := incoming[0][1], bytes):
-                item += more
-                incoming.popleft()
-            self._incoming_bytes -= len(item)
+            while incoming and incoming[0].arrives_ns <= now_ns and incoming[0].size:
+                segment = incoming.popleft()
+                item += segment.item
+            self.tcp.on_received(segment)
+            self.incoming_bytes -= len(item)
             if not self.peer._is_writing and not self.peer._is_closed:
                 self.peer.loop.call_soon(self.peer._resume_writing, context=self.peer._context)
             self._protocol.data_received(item)
@@ -219,5 +224,5 @@ class Stream(asyncio.Transport):
         self._protocol.connection_lost(error)
 
 
-def _reset_error() -> OSError:
-    return OSError(errno.ECONNRESET, os.strerror(errno.ECONNRESET))
+def _error(number: int) -> OSError:
+    return OSError(number, os.strerror(number))

@@ -10,12 +10,14 @@ import traceback
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
 from tests.simulation.gateway.machine import TRUE_START_NS, Machine
 from tests.simulation.gateway.parts.part import Config, Part
 from tests.simulation.gateway.trace import Arrival, ClockSetting, Fault, Log, Note, Run, Sample, Trace, Value
+from tests.simulation.gateway.write_tap import tap_writes
 
 TIMEOUT_S = 60  # for a start, stop, reload or request
 CLOCK_BEHIND_S = 3000
@@ -36,6 +38,7 @@ class World:
         self.keeps_file = False  # whether a part edits the file, so that it is not generated again
         trace.origin_ns = self.machine.clock.true_ns()
         self.record_clock()
+        tap_writes(self.machine.network, partial(self.note, "gateway"))
 
     async def __aenter__(self) -> Self:
         return self

@@ -16,6 +16,7 @@ from tests.simulation.gateway.oracle import (
     figures,
     health,
     isolation,
+    late_writes,
     order,
     over_protection,
     overrides,
@@ -53,6 +54,7 @@ LAWS = (
     *repetition.LAWS,
     *order.LAWS,
     *commands.LAWS,
+    late_writes.no_write_leaves_late,
     *overrides.LAWS,
     *bridges.LAWS,
     *figures.LAWS,
@@ -60,10 +62,12 @@ LAWS = (
     *records.LAWS,
     *disabling.LAWS,
 )
+LAWS_OF_A_PAIR = (*pair_outputs.LAWS, late_writes.no_write_leaves_late, *pair_values.LAWS, *pair_figures.LAWS)
 LAWS_OF_CHANGES = (
     health.nothing_crashes,
     *changed_values.LAWS,
     *changed_state.LAWS,
+    late_writes.no_write_leaves_late,
     *changed_plant.LAWS,
     *over_protection.LAWS,
 )
@@ -77,7 +81,7 @@ def check(trace: Trace) -> list[Violation]:
 def violations(trace: Trace) -> Iterator[Violation]:
     """Yield the first violation of each law. A law is checked only when its result is needed."""
     if "pair" in trace.site:
-        index, laws = Facts(trace), (*pair_outputs.LAWS, *pair_values.LAWS, *pair_figures.LAWS)
+        index, laws = Facts(trace), LAWS_OF_A_PAIR
     else:
         index, laws = Timeline(trace), LAWS_OF_CHANGES if "engineer" in trace.site else LAWS
     return (violation for law in laws if (violation := next(iter(law(index)), None)))

@@ -11,7 +11,7 @@ from tests.simulation.gateway.trace import Trace
 
 ABSENCES = frozenset({"kill", "power_cut", "stop", "pause"})
 PARTITIONS = frozenset({"members", "all"})
-FAULTS = ABSENCES | PARTITIONS | {"plc", "meter", "broker", "disk"}
+FAULTS = ABSENCES | PARTITIONS | {"plc", "meter", "actuator", "broker", "disk"}
 SCANS_PER_COUNT = 3
 SPAN_S = 10
 ESTABLISHED = 5000  # the part of the total that a gateway counts before its conversion

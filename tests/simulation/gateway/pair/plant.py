@@ -38,6 +38,7 @@ from tests.simulation.gateway.parts.modbus import READ, WRITE_ONE, frame, read_f
 from tests.simulation.gateway.peers.broker import BrokerConnection
 from tests.simulation.gateway.stream import Stream
 from tests.simulation.gateway.trace import Note, Trace
+from tests.simulation.gateway.write_tap import tap_writes
 
 PORTS = {"plc": 5020, "meter": 5021, "actuator": 5022, "bus": 5023, "broker": 1883}
 OUTPUTS = ("setpoint", "valve", "follower", "heartbeat")  # the registers of `actuator`
@@ -107,6 +108,7 @@ class SimulatedPair(MachineRig):
         self.seed = seed
         self.places = {member: member for member in self.machines}  # by number in the consensus
         self.network.on_send = self._on_send
+        tap_writes(self.network, self.note)
         self._widths = {1: 1, 2: 1}  # the registers of `plc` that each gateway reads
         self._difference: Upset | None = None
         self._serials = count(1)

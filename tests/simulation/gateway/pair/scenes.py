@@ -103,6 +103,18 @@ def _procedure(dice: Random) -> list[str]:
     return [f"pair backup {member}", "wait 3", *before, f"pair restore {member} {seconds}"]
 
 
+def _lost_write(dice: Random, seconds: float) -> list[str]:
+    """Return steps that lose a write of the active gateway, and take its role away before it can arrive."""
+    ending = dice.choice(["kill active", "stop active", "pause active", "cut active members both"])
+    return [
+        f"pair cut active actuator {dice.choice(['out', 'both'])} {dice.choice([1, 4, 7, 14])}",
+        "operator send broker 1 0",
+        f"wait {dice.choice([0.05, 0.5, 2])}",
+        dice.choice([f"pair {ending} {seconds}"] * 3 + ["pair switch active"]),
+        f"operator send broker 8 {dice.choice([0.1, 0.8])}",
+    ]
+
+
 def _upset(dice: Random) -> list[str]:
     member, gateway = dice.choice(_MEMBERS), dice.choice(_GATEWAYS)
     seconds = dice.choice([0.5, 3, 4.6, 5.5, 8, 14])
@@ -128,6 +140,7 @@ def _upset(dice: Random) -> list[str]:
         (2, [f"pair switch {gateway}"]),
         (2, [f"pair edit {gateway} {dice.choice(['tag', 'link', 'uplink'])}"]),
         (0.5, ["pair kill 3 14", f"pair kill {gateway} 14", "wait 9", "pair force"]),
+        (3, _lost_write(dice, seconds)),
         (6, _procedure(dice)),
         (0.7, _forced_period(dice)),
     ]
