@@ -107,6 +107,7 @@ a redundant pair:
     risk: wrong
     when: "Around a takeover, a delayed message can replace a newer retained value until its sender has reconnected. Triggered records that have waited are retained too."
     remedy: "Have subscribers compare the timestamps."
+    proof: [tests/features/redundancy/test_pair_backlog.py::test_the_late_messages_of_a_dead_gateway_replace_no_retained_value]
   a pair keeps unsent command responses across a reconnection to a broker: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair keeps unsent command responses when a cloud session moves:
     status: todo

@@ -259,6 +259,7 @@ def test_a_retained_value_is_restored_after_a_delayed_message_of_the_former_acti
         def setpoints():
             return [payload["v"] for payload in rig.payloads("north/plc/setpoint") if not payload.get("h")]
 
+        rig.network.lenient_ports.clear()
         rig.network.cut(1, BROKER)
         rig.registers[1] = 1
         await asyncio.sleep(2)
