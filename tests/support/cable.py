@@ -31,9 +31,7 @@ class Cable:
 
     def cut(self, *ports: int) -> None:
         """Drop all packets to and from these listening ports, until `heal`."""
-        self._filter(
-            *(f"-A INPUT -p tcp --{end} {port} -j DROP" for port in ports for end in ("dport", "sport"))
-        )
+        self._filter(*_port_rules("-A", ports))
 
     def lose(self, port: int, data: bytes) -> None:
         """Drop only the packets to `port` that contain `data`, until `heal`.
@@ -44,9 +42,9 @@ class Cable:
             f"-A INPUT -p tcp --dport {port} -m string --algo bm --hex-string |{data.hex()}| -j DROP"
         )
 
-    def heal(self) -> None:
-        """Drop no more packets."""
-        self._filter("-F INPUT")
+    def heal(self, *ports: int) -> None:
+        """End the `cut` of these ports. Without ports, drop no more packets at all."""
+        self._filter(*(_port_rules("-D", ports) or ["-F INPUT"]))
 
     def count_dropped(self) -> int:
         """Return the number of packets dropped since the last `heal`."""
@@ -78,6 +76,10 @@ class Cable:
     def _run(self, *command: str, text: str = "") -> str:
         with self.entered():
             return subprocess.run(command, input=text, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def _port_rules(verb: str, ports: tuple[int, ...]) -> list[str]:
+    return [f"{verb} INPUT -p tcp --{end} {port} -j DROP" for port in ports for end in ("dport", "sport")]
 
 
 def _call(name: str, *arguments: int) -> None:
