@@ -100,7 +100,6 @@ async def late_write(adapter: Adapter) -> None:
     """
     async with running_site(adapter) as site:
         await expect_initial_values(site)
-        await _write(site, SETPOINT, 40)
         for value, newer in ((50, None), (60, 70)):
             for after in range(_READS_BEFORE_WRITE_MAX + 1):
                 if await _lose_write(site, value + after, after=after, newer=newer):
@@ -115,7 +114,7 @@ async def _lose_write(site: Site, value: int, *, after: int, newer: int | None) 
     Return whether the write itself was lost, and not a read before it.
     """
     adapter = site.adapter
-    adapter.writes.clear()
+    await _write(site, SETPOINT, value - 30)  # a driver may read more before a connection's first write
     async with adapter.losing_packets(after):
         outcome, reason = await site.write(SETPOINT, value)
         has_arrived = (SETPOINT, value) in adapter.writes

@@ -31,7 +31,7 @@ def test_a_generated_story_obeys_the_laws_and_is_repeatable():
             "wait 9; pair force; wait 0.5; operator resend; operator send broker 2 0.1"
         ),
         (
-            "pair kill 1 11; pair kill 3 11; wait 9; pair force; wait 0.5; operator send broker 2 0.1; "
+            "pair kill 1 11; pair kill 3 11; wait 9; pair force; wait 1.2; operator send broker 2 0.1; "
             "wait 0.5; pair power_cut 2 0.5; wait 8; pair stop 2 9; wait 7; operator resend"
         ),
     ],

@@ -42,7 +42,7 @@ def request(method: str, path: str, body: object = None, *, port: int = HTTP_POR
 def command(identity: str, device: str, values: dict[str, Any], *, port: int = HTTP_PORT) -> str | None:
     """Send a command, and return its final outcome, or None if the gateway gave none."""
     parts = [{"tag": tag, "v": value} for tag, value in values.items()]
-    body = {"id": identity, "device": device} | ({"values": parts} if parts[1:] else parts[0])
+    body = {"id": identity, "device": device, "values": parts}
     responses = [request("POST", "/v1/commands", body, port=port) or {}]
 
     def is_final() -> bool:
