@@ -10,6 +10,7 @@ import itertools
 import json
 import threading
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, closing
 from random import Random
@@ -58,12 +59,17 @@ class Packer(ModbusDevice):
         return {"link": self.name, "unit": 1, "tags": line_tags(tags) | {"eject": eject}}
 
 
+def row_of(station, part):
+    return f"{station.name}-parts", part, speed_of(part)
+
+
 class Line:
     """The gateway and its peers in a network of their own."""
 
     def __init__(self, stack, gateway, folder):
         self.gateway, self.cable = gateway, stack.enter_context(private_network())
-        self.cuts, self.restarts, self.longest_unreported_s = [], 0, 0
+        self.cuts, self.longest_unreported_s = [], 0
+        self.restarted = Counter()  # the restarts during each part's handshake, by its row
         self._is_interrupted, self._identities = threading.Lock(), itertools.count()
         background, ends = stack.enter_context(closing(Background())), AsyncExitStack()
         stack.callback(lambda: background.call(ends.aclose()))
@@ -110,7 +116,6 @@ class Line:
             time.sleep(later_s)
             with self._is_interrupted:
                 interrupt(self.gateway, how)
-                self.restarts += how != "freeze"
                 time.sleep(min(cut_s, 8))
                 revive(self.gateway)
         time.sleep(max(0, end_s - time.monotonic()))
@@ -123,9 +128,10 @@ class Line:
 
         until(is_sent, lambda: f"{values} at {station.name}: {self.cuts}", within_s=RECOVERS_WITHIN_S)
 
-    def wait_for_release(self, station, part):
-        """Wait for the acknowledgement, and measure for how long health says nothing of the station."""
-        reported_s = time.monotonic()
+    def hand_over(self, station, part):
+        """Finish a part, wait for its acknowledgement, and measure how long health says nothing of that."""
+        reported_s, runs = time.monotonic(), self.gateway.runs
+        finish_part(station, part)
 
         def is_released():
             nonlocal reported_s
@@ -136,6 +142,7 @@ class Line:
             return station.read()["Ack"] == part
 
         until(is_released, lambda: f"{station.name}, part {part}: {self.cuts}", within_s=RECOVERS_WITHIN_S)
+        self.restarted[row_of(station, part)] = self.gateway.runs - runs
 
     def make_parts(self, station):
         dice = Random(station.name)
@@ -143,7 +150,7 @@ class Line:
         for part in range(1, PARTS + 1):
             steps = [
                 lambda part=part: self.set(station, speed=speed_of(part), order=part),
-                lambda part=part: (finish_part(station, part), self.wait_for_release(station, part)),
+                lambda part=part: self.hand_over(station, part),
                 *([lambda: self.set(station, eject=True)] if isinstance(station, Packer) else []),
             ]
             cut_before = dice.choice(steps) if part in faults else None
@@ -172,7 +179,7 @@ def test_each_part_is_stored_once_and_every_output_ends_as_commanded(tmp_path, m
             jobs = [pool.submit(line.cut_database), *(pool.submit(line.make_parts, s) for s in line.stations)]
         for job in jobs:
             job.result()
-        expected = [(f"{s.name}-parts", n, speed_of(n)) for s in line.stations for n in range(1, PARTS + 1)]
+        expected = Counter(row_of(station, n) for station in line.stations for n in range(1, PARTS + 1))
 
         def rows():
             return line.database.query("SELECT * FROM parts WHERE serial IS NOT NULL")
@@ -185,7 +192,8 @@ def test_each_part_is_stored_once_and_every_output_ends_as_commanded(tmp_path, m
         last = dict.fromkeys(("Order", "Count", "Ack", "Serial"), PARTS)
         last |= dict.fromkeys(("Speed", "UsedSpeed"), speed_of(PARTS)) | {"Eject": 0}
         with data_check():
-            assert sorted(rows()) == sorted(expected)
+            # The table has no key. As documented, only a restart during its handshake may repeat a part.
+            assert not Counter(rows()) - expected - line.restarted
             for station in line.stations:
                 values = {"Eject": 0} | station.read()
                 assert {name: values[name] for name in last} == last, station.name

@@ -53,6 +53,7 @@ class Site:
         members = [make_gateway(name=f"{self.name}/{n}") for n in range(3 if kind == "pair" else 1)]
         for member in members:
             stack.callback(member.kill)
+            cut_rig.write_token(member.config_dir)
         self.gateways, folder = members[:2], members[0].folder.parent
         self.device = SHIPPED[driver][0](clock=SystemClock(), folder=folder)
         link = {"driver": driver, "host": f"{LOOPBACK}:{PORT}", "reconnect": {"max": "3s"}}
@@ -71,7 +72,6 @@ class Site:
         else:
             members[0].configure({"version": 1, "gateway": {"name": "gw"}, "http": HTTP} | site)
         for member in members:
-            cut_rig.write_token(member.config_dir)
             member.launch()
         for member in members:
             member.await_log("gateway runs", within_s=120)
