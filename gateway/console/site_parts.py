@@ -128,7 +128,8 @@ def _health(status: _Row) -> _Health:
 
 
 def _documents(status: _Row, key: str) -> Sequence[_Row]:
-    return status.get("services", {}).get("documents", {}).get(key, ())
+    rows: Sequence[_Row] = status.get("services", {}).get("documents", {}).get(key, ())
+    return rows
 
 
 def _link(link: _Row, health: _Health) -> SitePart:
