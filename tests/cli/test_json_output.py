@@ -45,7 +45,7 @@ ACTIONS = {
     "addresses": "accept pin",
     "app": "change remove revoke",
     "can": "replay",
-    "cluster": "delete dismiss drain give-back init join put recover remove replace-authority resolve "
+    "cluster": "adopt-chunks delete dismiss drain give-back init join put recover remove replace-authority resolve "
     "restore take-over transfer",
     "console": "code expose",
     "documents": "catch-up delete dismiss forget hold release replay retry skip",

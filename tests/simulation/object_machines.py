@@ -28,7 +28,7 @@ from gateway.cluster.storage.generated.object_service_pb2 import (
     DownloadRequest,
     PutChunksRequest,
 )
-from gateway.cluster.storage.objects import census, object_storage, repair
+from gateway.cluster.storage.objects import census, object_storage, ownership, repair
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError, digest_of
 from gateway.cluster.storage.objects.members import MemberRecord
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
@@ -66,6 +66,13 @@ class MemoryChunks(ChunkFiles):
     def __init__(self) -> None:
         self.chunks: dict[bytes, bytes] = {}
         self.is_full = False
+        self.owner: bytes | None = None
+
+    def read_owner(self) -> bytes | None:
+        return self.owner
+
+    def write_owner(self, record: bytes) -> None:
+        self.owner = record
 
     def prepare(self) -> None:
         """Do nothing: there are no temporary files."""
@@ -214,7 +221,7 @@ def simulated_surroundings(machines: dict[int, Machine], chance: Random) -> Iter
         stack.enter_context(SeededEnvironment(chance).as_current())
         stack.enter_context(patch.object(Worker, "run", _run_inline))
         stack.enter_context(patch.object(census, "_FOLDERS_AT_ONCE", 128))
-        for module in (census, repair):
+        for module in (census, ownership, repair):
             stack.enter_context(patch.object(module, "GROUPS", (range(128), range(128, 256))))
         stack.enter_context(patch.object(index, "open_database", _memory_database))
         stack.enter_context(

@@ -290,6 +290,7 @@ class ObjectState(msgspec.Struct, frozen=True, array_like=True):
     count: CopyCount | None = None  # None until the copies are counted
     lost_keys: tuple[str, ...] = ()  # the first objects with a lost chunk
     repair_error: str = ""
+    owner_warning: str = ""  # why unused chunks are not deleted
 
 
 LATENCY_BOUNDS_S: Final[tuple[float, ...]] = (0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30)

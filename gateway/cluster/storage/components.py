@@ -25,7 +25,7 @@ def member_unreachable_warning(member: str) -> str:
 
 
 def object_warnings(objects: ObjectState) -> Iterator[str]:
-    """Yield the warnings about lost chunks, missing copies and a full disk."""
+    """Yield the warnings about lost chunks, missing copies, disk space and the chunks' owner."""
     if objects.lost:
         warning = f"{objects.lost} object chunks are not on any reachable member"
         if objects.lost_keys:
@@ -39,6 +39,8 @@ def object_warnings(objects: ObjectState) -> Iterator[str]:
         yield f"copies of object chunks are missing: {progress}{error}"
     if objects.is_full:
         yield OBJECTS_FULL
+    if objects.owner_warning:
+        yield objects.owner_warning
 
 
 def site_unreachable_warning(site: SiteState) -> str:

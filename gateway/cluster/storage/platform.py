@@ -21,7 +21,7 @@ from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import Reply, SitesSettings, StorageSettings, WireRequest
 from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
 from gateway.cluster.keyvalue.write_requests import COMMANDS
-from gateway.cluster.storage.api.removal import MOVE_PATH
+from gateway.cluster.storage.api.removal import ADOPT_PATH, MOVE_PATH
 from gateway.cluster.storage.api.verification import PATH as VERIFY_PATH
 from gateway.cluster.storage.applications.access import ApplicationAccess
 from gateway.cluster.storage.copy import StoreCopy
@@ -33,6 +33,7 @@ from gateway.cluster.storage.http.token_endpoint import TokenEndpoint
 from gateway.cluster.storage.local_verification import LocalVerifier
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
 from gateway.cluster.storage.rpc.calls import CallAuthoriser, RpcService
+from gateway.cluster.storage.rpc.error_replies import error_reply
 from gateway.cluster.storage.rpc.gateway_service import GatewayService
 from gateway.cluster.storage.rpc.query_service import QueryService
 from gateway.cluster.storage.rpc.storage_service import StorageService
@@ -97,7 +98,8 @@ def create_services(platform: Platform) -> OfferedServices:
     if platform.settings.engine:  # keep this data separate from that of the embedded store
         files, cluster = files / platform.settings.engine, f"{cluster}/{platform.settings.engine}"
         RealFileSystem().make_directory(files)
-    indexer = Indexer(files / "labels.sqlite", copy)
+    index_file = files / "labels.sqlite"
+    indexer = Indexer(index_file, copy)
     copies = None if platform.settings.sites is None else DroppedCopies(engine, copy)
     objects = ObjectStorage(
         engine,
@@ -116,6 +118,7 @@ def create_services(platform: Platform) -> OfferedServices:
         clock=clock,
         given_up=copies,
         probation=platform.probation,
+        is_first_start=not index_file.exists(),
     )
     for name, part in (("index of labels", indexer), ("objects", objects)):
         platform.supervisor.spawn(name, part.run)
@@ -160,6 +163,12 @@ def create_services(platform: Platform) -> OfferedServices:
     )
 
     async def handle_request(request: WireRequest) -> Reply:
+        if (request.method, request.path) == ("POST", ADOPT_PATH):
+            try:
+                await objects.ownership.adopt()
+            except GatewayError as error:
+                return error_reply(request, 503, f"cannot adopt the chunks: {error}")
+            return Reply(request.number, 200, b"{}")
         if sites is not None and request.path.startswith("/sites"):
             return await sites.handle_request(request)
         if request.path == VERIFY_PATH:

@@ -1,4 +1,4 @@
-"""The request with which a gateway has its storage process move a member's chunks before a removal."""
+"""The requests with which a gateway has its storage process move a member's chunks, or adopt all chunks."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 MOVE_PATH: Final = "/objects/move"  # the body is the member's number
+ADOPT_PATH: Final = "/sites/adopt-chunks"  # the control socket forwards everything under /sites
 
 
 class MoveProgress(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,12 +13,14 @@ from typing import Final
 
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.core.errors import StorageError, StorageFull
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 from gateway.disk.free_space import check_free_space
 
 FOLDERS: Final = 256  # one per value of the digest's first byte
 # suffix of a randomly named temporary file, used until the chunk is durable
 _TEMPORARY_SUFFIX: Final = ".new"
+_OWNER: Final = "owner"  # the file that names the store to which the chunks belong
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
 
 
@@ -137,6 +139,19 @@ class ChunkFiles:
         """Delete an unused chunk. Reads that are in progress are not affected."""
         with self._translate_errors(), contextlib.suppress(FileNotFoundError):
             self._filesystem.unlink(self._path(digest))
+
+    def read_owner(self) -> bytes | None:
+        """Return the record of the chunks' owner, or None. Raises `DamagedChunkError` if it is unreadable."""
+        try:
+            return AtomicFile(self._filesystem, self.directory / _OWNER).read()
+        except StorageError as error:
+            raise DamagedChunkError(str(error)) from error
+
+    def write_owner(self, record: bytes) -> None:
+        """Replace the record of the chunks' owner durably."""
+        with self._translate_errors():
+            self._filesystem.make_directory(self.directory)
+        AtomicFile(self._filesystem, self.directory / _OWNER).write(record)
 
     def _folder(self, folder: int) -> Path:
         return self.directory / f"{folder:02x}"

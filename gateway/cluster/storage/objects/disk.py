@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from gateway.aio.environment import current_environment
@@ -33,6 +33,7 @@ class ChunkDisk:
         self.damaged_count = 0
         self.repaired_count = 0
         self.is_full = False
+        self.before_keep: Callable[[bytes], Awaitable[None]] | None = None  # gets the digest
         self.epoch = b""  # changes whenever the members must recount their copies
         self.renew_epoch()
         # New chunks that have not been accessed, oldest first, with the number of `keep` calls not undone.
@@ -48,8 +49,10 @@ class ChunkDisk:
         await self.writer.run(self.files.prepare)
 
     async def keep(self, digest: bytes, data: bytes) -> None:
-        """Store a chunk durably. Raises `StorageError`."""
+        """Store a chunk durably. Raises `GatewayError`."""
         try:
+            if self.before_keep is not None:
+                await self.before_keep(digest)
             await self.writer.run(lambda: self._keep(digest, data))
         except StorageFull:
             self.is_full = True

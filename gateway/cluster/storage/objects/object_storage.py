@@ -24,6 +24,7 @@ from gateway.cluster.storage.objects.disk import ChunkDisk
 from gateway.cluster.storage.objects.exchange import ChunkExchange
 from gateway.cluster.storage.objects.members import MemberRecord, Members
 from gateway.cluster.storage.objects.object_service import FileReader, ObjectService
+from gateway.cluster.storage.objects.ownership import Ownership
 from gateway.cluster.storage.objects.receipts import ReceiptSigner
 from gateway.cluster.storage.objects.repair import Repair
 from gateway.cluster.storage.objects.replicas import Replicas
@@ -37,7 +38,7 @@ from gateway.cluster.storage.sessions import Sessions
 from gateway.cluster.storage.shared_keys import SharedKey
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.clock import Clock
-from gateway.core.errors import GatewayError, StorageError
+from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation
 from gateway.disk.filesystem import FileSystem, RealFileSystem
 
@@ -77,10 +78,12 @@ class ObjectStorage:
         given_up: DroppedCopies | None = None,
         filesystem: FileSystem | None = None,
         probation: Probation | None = None,
+        is_first_start: bool = False,
     ) -> None:
         """Create the storage.
 
-        `directory` holds the chunks, and `member` is this member's name in the cluster.
+        `directory` holds the chunks, and `member` is this member's name in the cluster. For
+        `is_first_start`, see `Ownership`.
         """
         self._engine: Final = engine
         self._copy: Final = copy
@@ -131,8 +134,25 @@ class ObjectStorage:
         )
         self.census: Final = Census(copy, indexer, self.replicas, clock=clock)
         self.repair: Final = Repair(engine, copy, indexer, self.replicas, census=self.census, clock=clock)
+        self.ownership: Final = Ownership(
+            engine,
+            copy,
+            indexer,
+            self.replicas,
+            census=self.census,
+            clock=clock,
+            is_first_start=is_first_start,
+        )
+        self.disk.before_keep = self.ownership.register
         self.upkeep: Final = Upkeep(
-            engine, copy, indexer, self.replicas, census=self.census, retention=self.retention, clock=clock
+            engine,
+            copy,
+            indexer,
+            self.replicas,
+            census=self.census,
+            ownership=self.ownership,
+            retention=self.retention,
+            clock=clock,
         )
         self._joined: Final = asyncio.Event()
         self._has_started = False
@@ -165,6 +185,7 @@ class ObjectStorage:
         await self._register_on_join()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.upkeep.run())
+            tasks.create_task(self.ownership.run())
             tasks.create_task(self._keep_registered())
             tasks.create_task(keep_scrubbing(self.replicas))
             if self._shared is None:
@@ -198,10 +219,11 @@ class ObjectStorage:
                 folders = range(folder, folder + 1)
                 for digest in await self.disk.reader.run(partial(shared.local_files.digests, folders)):
                     try:
+                        await self.ownership.register(digest)
                         await self.disk.writer.run(partial(shared.move, digest))
                     except DamagedChunkError as error:  # another member may have moved an intact copy
                         _log.warning("damaged chunk not moved to S3", extra={"reason": str(error)})
-                    except StorageError as error:
+                    except GatewayError as error:
                         _log.warning("cannot move chunks to S3, will retry", extra={"reason": str(error)})
                         is_done = False
                         await asyncio.sleep(MOVE_RETRY_DELAY_S)
@@ -238,6 +260,7 @@ class ObjectStorage:
             count=self.census.result() if self._shared is None else CopyCount(),
             lost_keys=self.census.lost_keys(),
             repair_error=self.repair.obstacle,
+            owner_warning=self.ownership.warning,
         )
 
     async def close(self) -> None:

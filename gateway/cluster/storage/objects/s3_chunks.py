@@ -27,6 +27,7 @@ class S3Chunks:
     def __init__(self, bucket: S3Bucket, *, cluster: str, local_files: ChunkFiles, clock: Clock) -> None:
         self._bucket: Final = bucket
         self._root: Final = f"{cluster}/chunks"
+        self._owners: Final = f"{cluster}/owners/"
         self._clock: Final = clock
         self.local_files: Final = local_files
 
@@ -58,7 +59,11 @@ class S3Chunks:
 
     def digests(self, folders: range) -> set[bytes]:
         """Return the digests of the stored chunks whose first byte is in `folders`."""
-        digests = self.local_files.digests(folders)
+        return self.local_files.digests(folders) | self.shared_digests(folders)
+
+    def shared_digests(self, folders: range) -> set[bytes]:
+        """Like `digests`, but only for the chunks in the bucket."""
+        digests = set()
         for name in self._bucket.names(f"{self._root}/", after=f"{self._root}/{folders[0]:02x}/"):
             digest = _digest_of(name)
             if digest and digest[0] > folders[-1]:
@@ -108,6 +113,19 @@ class S3Chunks:
         if data is not None:
             self.keep(digest, data)
             self.local_files.remove(digest)
+
+    def read_owners(self) -> dict[str, bytes]:
+        """Return the records of the stores that use these chunks, by name."""
+        records = {name: self._bucket.get(name) for name in self._bucket.names(self._owners)}
+        return {name.removeprefix(self._owners): data for name, data in records.items() if data is not None}
+
+    def write_owner(self, name: str, record: bytes) -> None:
+        """Add or replace one of these records."""
+        self._bucket.put(self._owners + name, record)
+
+    def remove_owner(self, name: str) -> None:
+        """Delete one of these records."""
+        self._bucket.remove(self._owners + name)
 
     def _remove_older(self, digest: bytes) -> None:
         for name in self._names(digest):

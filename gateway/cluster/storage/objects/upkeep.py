@@ -15,6 +15,7 @@ from gateway.cluster.storage.entries import DETAILS, LOCKS, VERSIONS, split_vers
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.objects.census import GROUPS, Census
 from gateway.cluster.storage.objects.members import rank
+from gateway.cluster.storage.objects.ownership import Ownership
 from gateway.cluster.storage.objects.receipts import RECEIPT_LIFETIME_S
 from gateway.cluster.storage.objects.replicas import Replicas
 from gateway.cluster.storage.objects.retention import Retention
@@ -46,6 +47,7 @@ class Upkeep:
         replicas: Replicas,
         *,
         census: Census,
+        ownership: Ownership,
         retention: Retention,
         clock: Clock,
     ) -> None:
@@ -55,6 +57,7 @@ class Upkeep:
         self._indexer: Final = indexer
         self._replicas: Final = replicas
         self._census: Final = census
+        self._ownership: Final = ownership
         self._retention: Final = retention
         self._clock: Final = clock
 
@@ -143,9 +146,11 @@ class Upkeep:
     async def sweep(self) -> None:
         """Remove unused chunks and surplus copies, and recount.
 
-        A gateway that is no longer a member keeps everything, because it may have the last copies.
+        A gateway that is no longer a member keeps everything, because it may have the last copies. So does
+        one whose chunks may belong to another store.
         """
         await self.tidy()
+        await self._ownership.check()
         # a stale index would miss chunks that are in use
         await self._indexer.wait_for_revision(await self._engine.confirm())
         disk, unindexed = self._replicas.disk, self._census.unindexed_chunks()
@@ -154,8 +159,11 @@ class Upkeep:
                 return
             local_chunks = await disk.reader.run(partial(disk.files.digests, folders))
             used = await self._census.used_chunks(folders, unindexed)
-            await self._remove_unused(folders, local_chunks - used)
-            await self._remove_surplus((local_chunks & used) - disk.damaged)
+            if self._ownership.may_delete:
+                await self._remove_unused(folders, local_chunks - used)
+                await self._remove_surplus((local_chunks & used) - disk.damaged)
+            else:  # the day's delay starts again once the owner is known
+                await self._remove_unused(folders, set())
         await self._census.count_all()
 
     async def _remove_unused(self, folders: range, unused: set[bytes]) -> None:
@@ -175,8 +183,9 @@ class Upkeep:
                 if files.age_s(digest, now_ns=now_ns) > UNUSED_S:
                     files.remove(digest)
 
-        await self._replicas.disk.writer.run(remove)
-        self._replicas.disk.damaged.difference_update(digests)
+        if self._ownership.may_delete:
+            await self._replicas.disk.writer.run(remove)
+            self._replicas.disk.damaged.difference_update(digests)
 
     async def _remove_surplus(self, local_chunks: set[bytes]) -> None:
         """Remove the local copies that are not needed, unless a member is unreachable or leaving."""

@@ -104,6 +104,7 @@ class EntryIndex:
     def __init__(self, path: Path) -> None:
         self.path: Final = path
         self.skipped: Final[dict[bytes, str]] = {}  # store key → reason; `sync` rediscovers them
+        self.chunk_changes = 0  # increases when an object is added or removed
         self._database = self._open()
 
     def _open(self) -> sqlite3.Connection:
@@ -209,6 +210,12 @@ class EntryIndex:
             )
             return {digest for (digest,) in cursor}
 
+    @property
+    def has_chunks(self) -> bool:
+        """Whether any object refers to a chunk."""
+        with storage_errors(self.path):
+            return self._database.execute("SELECT 1 FROM chunks LIMIT 1").fetchone() is not None
+
     def unused_since(self, folders: range, unused: set[bytes], now_s: int) -> dict[bytes, int]:
         """Record the `unused` chunks whose first byte is in `folders`, and return when each was first seen
         unused.
@@ -295,6 +302,7 @@ class EntryIndex:
         insert_rows(self._database, "INSERT OR FAIL INTO entries", entries)
         insert_rows(self._database, "INSERT OR FAIL INTO labels", labels)
         insert_rows(self._database, "INSERT OR IGNORE INTO chunks", chunks)
+        self.chunk_changes += bool(chunks)
 
     def _remove_keys(self, keys: Sequence[bytes]) -> None:
         for condition, parameters, _ in _selections(keys):
@@ -310,6 +318,7 @@ class EntryIndex:
             if manifest := _DETAILS.decode(data).manifest:
                 chunks = ((digest, number) for digest in digests_of(manifest.chunks))
                 database.executemany("DELETE FROM chunks WHERE digest=? AND entry=?", chunks)
+                self.chunk_changes += 1
         database.execute(
             f"DELETE FROM labels WHERE entry IN (SELECT id FROM entries WHERE {condition})", parameters
         )

@@ -61,6 +61,11 @@ class Indexer:
         return self._copy.is_stale or self._copy.loads != self._loads
 
     @property
+    def chunk_changes(self) -> int:
+        """A number that changes when an object is added or removed."""
+        return 0 if self._index is None else self._index.chunk_changes
+
+    @property
     def warning(self) -> str:
         """A warning if queries may miss entries, otherwise "".
 

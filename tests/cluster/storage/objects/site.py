@@ -63,6 +63,7 @@ class Member:
             settings=settings,
             files=engine,  # type: ignore[arg-type]  # only tests with a real engine request a file
             clock=clock,
+            is_first_start=not (directory / "index.sqlite").exists(),
         )
         storage = StorageService(engine, self.copy, clock=clock, replacing=self.objects.retention)
         self.server = RpcServer(

@@ -251,7 +251,9 @@ def test_manually_deleted_object_leaves_no_internal_keys(tmp_path: Path) -> None
         await member.copy.catch_up()
         await member.objects.upkeep.tidy()
         await member.copy.catch_up()
-        remaining = [key for key, _ in member.copy.range(b"\0") if key[:6] not in {b"\0keys/", b"\0membe"}]
+        remaining = [
+            key for key, _ in member.copy.range(b"\0") if key[:6] not in {b"\0keys/", b"\0membe", b"\0objec"}
+        ]
         assert remaining == [b"\0details/c", b"\0locks/c", b"c"]
 
     with_members(tmp_path, 1, scene)

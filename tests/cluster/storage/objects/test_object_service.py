@@ -152,7 +152,7 @@ def test_commit_requires_valid_receipts_and_matching_content(tmp_path: Path) -> 
         await expect_failure(member.commit("", CONTENT, receipts), invalid, "key")
         await expect_failure(member.put([b""]), invalid, "data")
         await expect_failure(member.put([bytes(CHUNK_BYTES + 1)]), invalid, "data")
-        assert len(member.copy) == 2  # only the members' shared key and this member's record
+        assert len(member.copy) == 4  # the shared key, the identity, and this member's record and stamp
         await member.commit("a", CONTENT, receipts)
         await member.copy.catch_up()
         await member.indexer.wait_for_revision(member.copy.revision)
