@@ -13,8 +13,9 @@ from gateway.cluster.storage.applications.access_notes import AccessNotes
 from gateway.cluster.storage.applications.directory import ApplicationState, Directory
 from gateway.cluster.storage.applications.quotas import COMMIT, Quotas
 from gateway.cluster.storage.applications.rate_limited_log import RateLimitedLog
-from gateway.cluster.storage.applications.rights import READ, READ_TAGS
+from gateway.cluster.storage.applications.rights import READ, READ_TAGS, NarrowedRights, Rights
 from gateway.cluster.storage.applications.rules import CHANGING, RULES
+from gateway.cluster.storage.applications.scopes import InvalidScopeError, rights_of
 from gateway.cluster.storage.applications.tokens import InvalidTokenError, check
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import (
@@ -37,13 +38,23 @@ INVALID_TOKEN: Final = "invalid or expired token: request a new one"  # noqa: S1
 class Caller:
     """An application authenticated by a verified token. Changes to its rights take effect immediately."""
 
-    __slots__ = ("application_state", "ends_ms", "generation", "name")
+    __slots__ = ("application_state", "ends_ms", "generation", "name", "narrowed")
 
-    def __init__(self, application: ApplicationState, *, generation: int, ends_ms: int) -> None:
+    def __init__(
+        self, application: ApplicationState, *, generation: int, ends_ms: int, scope: str | None = None
+    ) -> None:
         self.application_state: Final = application
         self.name: Final = application.record.id
         self.generation: Final = generation
         self.ends_ms: Final = ends_ms
+        self.narrowed: Final = (
+            None if scope is None else NarrowedRights(rights_of(scope), lambda: application.rights)
+        )
+
+    @property
+    def rights(self) -> Rights:
+        """The application's current rights, as far as the token's scope includes them."""
+        return self.narrowed or self.application_state.rights
 
     @property
     def quota_bytes(self) -> int:
@@ -52,11 +63,11 @@ class Caller:
 
     def may_read(self, key: str) -> bool:
         """Return whether lists, queries and watches may include `key`."""
-        return self.application_state.rights.may(READ, key)
+        return self.rights.may(READ, key)
 
     def may_read_tag(self, tag: str) -> bool:
         """Return whether lists and subscriptions may include `tag`, given as DEVICE/TAG."""
-        return self.application_state.rights.may(READ_TAGS, tag)
+        return self.rights.may(READ_TAGS, tag)
 
 
 class ApplicationAuthoriser:
@@ -104,7 +115,7 @@ class ApplicationAuthoriser:
         application.calls += 1
         if application.rates.is_limited:
             self._check_rate_limit(application, request)
-        self._check_rights(method, request, application, context)
+        self._check_rights(method, request, caller, context)
         # the object service checks this, as it can recognise a retry
         if self._quotas is not None and method != COMMIT:
             self._check_quota(self._quotas, method, request, caller)
@@ -112,7 +123,7 @@ class ApplicationAuthoriser:
 
     def authorise(self, method: str, request: Any, application: Caller, context: Any) -> None:
         """Check the rights and quotas for a further request, as `CallAuthoriser.authorise` specifies."""
-        self._check_rights(method, request, application.application_state, context)
+        self._check_rights(method, request, application, context)
         if self._quotas is not None:
             self._check_quota(self._quotas, method, request, application)
 
@@ -126,9 +137,7 @@ class ApplicationAuthoriser:
 
     async def _recheck(self, quotas: Quotas, method: str, request: Any, caller: Caller) -> Caller:
         await quotas.recount(caller.application_state)
-        self._check_rights(
-            method, request, caller.application_state
-        )  # its rights may have changed in the meantime
+        self._check_rights(method, request, caller)  # its rights may have changed in the meantime
         quotas.check(caller.application_state, method, request)
         return caller
 
@@ -141,7 +150,7 @@ class ApplicationAuthoriser:
         if method not in CHANGING:
             if not _is_valid(application, self._clock.wall_ns() // 1_000_000):
                 raise _not_authenticated(INVALID_TOKEN)
-            self._check_rights(method, request, state)
+            self._check_rights(method, request, application)
         if not state.rates.is_limited:
             return 0.0
         receipt = response.receipt.size if method == _UPLOAD else 0
@@ -177,25 +186,27 @@ class ApplicationAuthoriser:
             application = self._directory.find(name)
             if application is None:
                 raise InvalidTokenError("unknown application")
-            caller = Caller(application, generation=claims.gen, ends_ms=int(claims.exp * 1000))
+            caller = Caller(
+                application, generation=claims.gen, ends_ms=int(claims.exp * 1000), scope=claims.scope
+            )
             if not _is_valid(caller, now_ms):
                 raise InvalidTokenError("application was revoked")
-        except InvalidTokenError as error:
+        except (InvalidTokenError, InvalidScopeError) as error:
             self._rejection_log.log(str(error), peer=peer)
             self._notes.add("use-token", name, peer, why_not=str(error))
             raise _not_authenticated(INVALID_TOKEN) from None
         return caller
 
-    def _check_rights(
-        self, method: str, request: Any, application: ApplicationState, context: Any = None
-    ) -> None:
+    def _check_rights(self, method: str, request: Any, caller: Caller, context: Any = None) -> None:
         """Raise `Failure` if the application lacks a right for the request.
 
         `context` is given at the start of a call.
         """
-        rule = RULES.get(method)
-        denied_action = f"call {method}" if rule is None else rule(request, application.rights)
+        rule, application = RULES.get(method), caller.application_state
+        denied_action = f"call {method}" if rule is None else rule(request, caller.rights)
         if denied_action:
+            if rule is not None and caller.narrowed and not rule(request, application.rights):
+                denied_action = f"{denied_action:.250} with the scope of this token"
             name = application.record.id
             application.denied += 1
             self._denial_log.log(

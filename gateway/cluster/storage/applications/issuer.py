@@ -12,6 +12,7 @@ from gateway.cluster.storage.applications.directory import ApplicationState, Dir
 from gateway.cluster.storage.applications.limits import Rate
 from gateway.cluster.storage.applications.rate_limited_log import RateLimitedLog
 from gateway.cluster.storage.applications.records import key_of
+from gateway.cluster.storage.applications.scopes import InvalidScopeError, check_scope
 from gateway.cluster.storage.applications.signing import SigningKeys, key_set
 from gateway.cluster.storage.applications.tokens import TOKEN_LIFETIME_S, Claims, sign
 from gateway.cluster.storage.engine import Engine
@@ -59,10 +60,11 @@ class TokenIssuer:
         self._login_log: Final = RateLimitedLog(_log, "application logged in", clock, level=logging.INFO)
         self._lookup_rate: Final = Rate(_LOOKUPS_PER_S)
 
-    async def issue(self, id_: str, secret: str, peer: str) -> IssuedToken:
-        """Check the credentials and return a token.
+    async def issue(self, id_: str, secret: str, peer: str, scope: str | None = None) -> IssuedToken:
+        """Check the credentials and return a token, which allows only what `scope` names if there is one.
 
         Raise `InvalidCredentialsError` if they are invalid, and `GatewayError` if no token can be signed now.
+        Also raises `InvalidScopeError`.
         """
         self._directory.check_loaded()
         application = self._authenticate(id_, secret)
@@ -75,6 +77,12 @@ class TokenIssuer:
             self._rejection_log.log(why_not, application=name, peer=peer)
             self._notes.add("log-in", known_name, peer, name=name, why_not=why_not)
             raise InvalidCredentialsError(INVALID_CREDENTIALS)
+        if scope is not None:
+            try:
+                check_scope(scope, application.rights)
+            except InvalidScopeError as error:
+                self._notes.add("log-in", id_, peer, why_not=str(error))
+                raise
         self._keys.discard_withdrawn(self._directory.keys().__contains__)
         key = await self._keys.current()
         now_s, record = self._clock.wall_ns() // 1_000_000_000, application.record
@@ -88,6 +96,7 @@ class TokenIssuer:
             iat=now_s,
             exp=ends_s,
             gen=record.generation,
+            scope=scope,
         )
         return IssuedToken(sign(claims, key.key, key.id), ends_s - now_s)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from gateway.core.errors import GatewayError
@@ -99,6 +99,29 @@ class Rights:
     def may_within(self, verb: str, first: str, end: str) -> bool:
         """Return whether `verb` may be allowed for some name from `first` up to but excluding `end`."""
         return any(pattern.overlaps(first, end) for pattern in self._patterns[verb])
+
+
+class NarrowedRights(Rights):
+    """What both an application's rights and the scope of its token allow."""
+
+    __slots__ = ("_granted",)
+
+    def __init__(self, scope: Iterable[str], granted: Callable[[], Rights]) -> None:
+        """`scope` has the format of `--may`. `granted` returns the application's current rights."""
+        super().__init__(scope)
+        self._granted: Final = granted
+
+    def may(self, verb: str, name: str) -> bool:
+        """As `Rights.may`."""
+        return super().may(verb, name) and self._granted().may(verb, name)
+
+    def may_any(self, verb: str) -> bool:
+        """As `Rights.may_any`."""
+        return super().may_any(verb) and self._granted().may_any(verb)
+
+    def may_within(self, verb: str, first: str, end: str) -> bool:
+        """As `Rights.may_within`."""
+        return super().may_within(verb, first, end) and self._granted().may_within(verb, first, end)
 
 
 def _parse_right(text: str) -> tuple[list[str], str]:

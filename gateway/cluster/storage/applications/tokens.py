@@ -20,6 +20,7 @@ TOKEN_LIFETIME_S: Final = 600
 TOKEN_CHARACTERS_MAX: Final = 2048
 CLOCK_SKEW_S: Final = 30  # tolerated clock skew between members
 _TYPES: Final = frozenset({"JWT", "at+jwt"})  # RFC 9068 §2.1
+_SCOPED: Final = ["scoped"]  # the critical header of a token with a scope
 
 
 class InvalidTokenError(Exception):
@@ -39,6 +40,7 @@ class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     exp: float
     nbf: float | None = None
     gen: int  # generation of the application's record
+    scope: str | None = None  # RFC 9068 §2.2.3; None for all rights of the application
 
 
 class _Header(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -46,6 +48,7 @@ class _Header(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     kid: str = ""
     typ: str = "JWT"
     crit: list[str] | None = None
+    scoped: bool = False
 
 
 _ENCODER: Final = msgspec.json.Encoder()
@@ -56,6 +59,8 @@ _CLAIMS: Final = msgspec.json.Decoder(Claims)
 def sign(claims: Claims, key: Ed25519PrivateKey, key_id: str) -> str:
     """Return a signed token with these claims."""
     header = _Header(alg=ALGORITHM, kid=key_id, typ="at+jwt")
+    if claims.scope is not None:  # a release that would ignore the scope must reject the token
+        header = msgspec.structs.replace(header, crit=_SCOPED, scoped=True)
     return encode_token(header=_ENCODER.encode(header), claims=_ENCODER.encode(claims), sign=key.sign)
 
 
@@ -101,6 +106,6 @@ def _parse_header(token: UnverifiedToken) -> _Header:
         raise InvalidTokenError("token is not signed")
     if header.alg != ALGORITHM:
         raise InvalidTokenError("unsupported signature algorithm")
-    if header.crit is not None or header.typ not in _TYPES:  # RFC 7515 §4.1.11
+    if header.crit != (_SCOPED if header.scoped else None) or header.typ not in _TYPES:  # RFC 7515 §4.1.11
         raise InvalidTokenError("unsupported token type or critical header")
     return header

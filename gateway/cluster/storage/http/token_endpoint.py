@@ -16,6 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from gateway.cluster.storage.applications.issuer import InvalidCredentialsError, TokenIssuer
+from gateway.cluster.storage.applications.scopes import InvalidScopeError
 from gateway.core.errors import GatewayError
 
 TOKEN_PATH: Final = "/oauth2/token"  # noqa: S105 - a URL path, not a secret
@@ -52,16 +53,21 @@ class TokenEndpoint:
 
     async def _token(self, request: Request) -> Response:
         try:
-            id_, secret = await _credentials_of(request)
+            fields = await _parse_form(request)
+            id_, secret = _credentials_of(request, fields)
             peer = request.client.host if request.client is not None else ""
-            issued = await self._issuer.issue(id_, secret, peer)
+            issued = await self._issuer.issue(id_, secret, peer, fields.get("scope"))
         except _OAuthError as rejection:
             return _error_response(rejection, request)
         except InvalidCredentialsError as error:
             return _error_response(_OAuthError("invalid_client", str(error), 401), request)
+        except InvalidScopeError as error:
+            return _error_response(_OAuthError("invalid_scope", str(error)), request)
         except GatewayError as error:
             return _error_response(_OAuthError("temporarily_unavailable", str(error), 503), request)
         body = {"access_token": issued.token, "token_type": "Bearer", "expires_in": issued.expires_in_s}
+        if "scope" in fields:
+            body["scope"] = fields["scope"]
         return _json(body, 200, _NO_CACHE_HEADERS)
 
     async def _keys(self, _request: Request) -> Response:
@@ -69,20 +75,14 @@ class TokenEndpoint:
         return Response(self._issuer.key_set(), 200, headers, "application/json")
 
 
-async def _credentials_of(request: Request) -> tuple[str, str]:
+def _credentials_of(request: Request, fields: Mapping[str, str]) -> tuple[str, str]:
     """Return the client ID and secret from the Authorization header or the form (RFC 6749 §2.3.1)."""
-    fields = await _parse_form(request)
     grant = fields.get("grant_type", "")
     if not grant:
         raise _OAuthError("invalid_request", "grant_type: found nothing, expected client_credentials")
     if grant != "client_credentials":
         description = f"grant_type: found {grant!r:.50}, expected client_credentials"
         raise _OAuthError("unsupported_grant_type", description)
-    if "scope" in fields:
-        raise _OAuthError(
-            "invalid_scope",
-            "scope: not supported; an application's permissions come from its record, so omit this parameter",
-        )
     scheme, _, basic = request.headers.get("authorization", "").partition(" ")
     if not scheme:
         return fields.get("client_id", ""), fields.get("client_secret", "")

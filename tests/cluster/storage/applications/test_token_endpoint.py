@@ -43,6 +43,11 @@ async def test_third_party_client_gets_a_token() -> None:
             result = await request_token("mes", secret, auth_method)
             assert (result["token_type"], result["expires_in"]) == ("bearer", 600)
             assert member.caller(str(result["access_token"])).name == "mes"
+        result = await request_token("mes", secret, "basic", "read:recipes/* read:line%201")
+        assert result["scope"] == "read:recipes/* read:line%201"
+        may_read = member.caller(str(result["access_token"])).may_read
+        assert [may_read(key) for key in ("recipes/7", "line 1", "orders/7")] == [True, True, False]
+        assert (await request_token("mes", secret, "basic", "write"))["error"] == "invalid_scope"
         assert (await request_token("mes", "wrong", "post"))["error"] == "invalid_client"
         assert (await request_token("mes", "wrong", "basic"))["error"] == "OAUTH_WWW_AUTHENTICATE_CHALLENGE"
     finally:
