@@ -45,8 +45,8 @@ ACTIONS = {
     "addresses": "accept pin",
     "app": "change remove revoke",
     "can": "replay",
-    "cluster": "adopt-chunks delete dismiss drain give-back init join put recover remove replace-authority resolve "
-    "restore take-over transfer",
+    "cluster": "adopt-chunks delete dismiss drain give-back init join put recover remove replace-authority "
+    "resolve restore take-over transfer",
     "console": "code expose",
     "documents": "catch-up delete dismiss forget hold release replay retry skip",
     "fleet": "add admit approve copy deploy extend go-back group hand-in import init install join leave "

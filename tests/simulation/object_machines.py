@@ -24,11 +24,12 @@ from gateway.api.management.wire import ObjectState
 from gateway.cluster.storage.api.removal import MoveProgress
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.generated.object_service_pb2 import (
+    ChunkReceipt,
     CommitRequest,
     DownloadRequest,
     PutChunksRequest,
 )
-from gateway.cluster.storage.objects import census, object_storage, ownership, repair
+from gateway.cluster.storage.objects import census, object_storage, ownership, repair, space
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError, digest_of
 from gateway.cluster.storage.objects.members import MemberRecord
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
@@ -66,7 +67,15 @@ class MemoryChunks(ChunkFiles):
     def __init__(self) -> None:
         self.chunks: dict[bytes, bytes] = {}
         self.is_full = False
+        self.is_short = False
         self.owner: bytes | None = None
+        self.on_remove: Callable[[bytes], None] = lambda _content: None
+
+    def measure(self, folder: int) -> None:
+        """Do nothing: `usage` needs no sizes."""
+
+    def usage(self) -> tuple[int, int]:
+        return 1, 0 if self.is_short else 100
 
     def read_owner(self) -> bytes | None:
         return self.owner
@@ -97,7 +106,8 @@ class MemoryChunks(ChunkFiles):
     touch = has
 
     def remove(self, digest: bytes) -> None:
-        self.chunks.pop(digest, None)
+        if digest in self.chunks:
+            self.on_remove(self.chunks.pop(digest))
 
 
 class SlowStore(StoreEngine):
@@ -127,7 +137,7 @@ class Machine:
 
     def start(self) -> None:
         copy = StoreCopy(self._store)
-        self._indexer = Indexer(Path("/nonexistent/labels.sqlite"), copy)
+        self._indexer = Indexer(Path(f"/nonexistent/{self.number}.sqlite"), copy)
         with patch.object(object_storage, "ChunkFiles", lambda *_: self.disk):
             self.objects = ObjectStorage(
                 self._store,
@@ -169,13 +179,19 @@ class Machine:
     async def move_chunks(self, member: int) -> MoveProgress:
         return await self.call(self.objects.repair.move_from(str(member)))
 
-    async def upload(self, key: str, content: bytes) -> None:
+    async def put(self, content: bytes) -> list[ChunkReceipt]:
         async def requests() -> Any:
             yield PutChunksRequest(data=content)
 
-        service = self.objects.service
-        receipts = [response.receipt async for response in service.PutChunks(requests(), CALL)]
-        await service.Commit(CommitRequest(key=key, chunks=receipts, sha256=digest_of(content)), CALL)
+        return [response.receipt async for response in self.objects.service.PutChunks(requests(), CALL)]
+
+    async def commit(self, key: str, content: bytes, receipts: list[ChunkReceipt]) -> None:
+        await self.objects.service.Commit(
+            CommitRequest(key=key, chunks=receipts, sha256=digest_of(content)), CALL
+        )
+
+    async def upload(self, key: str, content: bytes) -> None:
+        await self.commit(key, content, await self.put(content))
 
     async def download(self, key: str) -> bytes:
         request = DownloadRequest(address={"key": key})
@@ -208,22 +224,31 @@ class Line:
         return call
 
 
-def _memory_database(_path: Path, tables: str, **_options: object) -> sqlite3.Connection:
-    database = sqlite3.connect(":memory:", isolation_level=None)
-    database.executescript(tables)
-    return database
+class _IndexFile(sqlite3.Connection):
+    def close(self) -> None:
+        """Stay open, so that the content outlives the process."""
 
 
 @contextmanager
 def simulated_surroundings(machines: dict[int, Machine], chance: Random) -> Iterator[None]:
     """Replace the threads, the index files and the gRPC channels. Two groups of chunks make a seed cheap."""
+    files: dict[Path, _IndexFile] = {}
+
+    def open_index(path: Path, tables: str, **_options: object) -> sqlite3.Connection:
+        if path not in files:
+            files[path] = sqlite3.connect(":memory:", isolation_level=None, factory=_IndexFile)
+            stack.callback(sqlite3.Connection.close, files[path])
+        files[path].executescript(tables)
+        return files[path]
+
     with ExitStack() as stack:
         stack.enter_context(SeededEnvironment(chance).as_current())
         stack.enter_context(patch.object(Worker, "run", _run_inline))
         stack.enter_context(patch.object(census, "_FOLDERS_AT_ONCE", 128))
-        for module in (census, ownership, repair):
+        for module in (census, ownership, repair, space):
             stack.enter_context(patch.object(module, "GROUPS", (range(128), range(128, 256))))
-        stack.enter_context(patch.object(index, "open_database", _memory_database))
+        stack.enter_context(patch.object(index, "open_database", open_index))
+        stack.enter_context(patch.object(space, "FOLDERS", 1))
         stack.enter_context(
             patch.object(grpc.aio, "insecure_channel", lambda to, **_: Line(machines[int(to)], chance))
         )

@@ -3,6 +3,8 @@
 The law: whatever was acknowledged stays readable after as many failures as the status promised at that
 moment. Every half second, the promise of every member is compared with the disks. The schedule
 also destroys as many machines as a status allows, and in the end every object must be downloaded intact.
+
+Meanwhile objects are deleted from disks that are short of space; see `object_deletions.py`.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from gateway.cluster.storage.process import REPORT_INTERVAL_S
 from gateway.cluster.storage.process_settings import copy_counts
 from gateway.core.errors import GatewayError
 from gateway.pipeline.views.source import ClusterView, MemberView
+from tests.simulation.object_deletions import Deletions
 from tests.simulation.object_machines import Machine, SlowStore, simulated_surroundings
 from tests.support.virtual_time import now_ns, run
 
@@ -53,6 +56,7 @@ class Schedule:
         self.stored: dict[str, Stored] = {}
         self.events: Counter[str] = Counter()
         self.pause_s = 1.0  # mean time between two uploads
+        self.deletions = Deletions(self)
 
     # The gateways
 
@@ -88,6 +92,7 @@ class Schedule:
     def add(self) -> None:
         number = len(self.machines) + 1
         self.machines[number] = Machine(number, self.store)
+        self.deletions.watch(self.machines[number].disk)
         self.members.append(number)
         self.start(self.machines[number])
 
@@ -107,6 +112,7 @@ class Schedule:
                 )
             for machine in self.running():
                 lost = [key for key in machine.report.lost_keys if key in self.stored]
+                assert not machine.report.owner_warning, machine.report.owner_warning
                 assert not lost, f"member {machine.number} wrongly reports {lost} as lost"
 
     def may_lose(self, numbers: Collection[int]) -> bool:
@@ -137,7 +143,7 @@ class Schedule:
 
         await self.until(is_repaired, "every object has all its copies")
         await self.until(lambda: all(map(is_clean, self.running())), "health is clean")
-        for key, stored in self.stored.items():
+        for key, stored in list(self.stored.items()):
             assert await self.chance.choice(self.running()).download(key) == stored.content
 
     # The program
@@ -146,7 +152,10 @@ class Schedule:
         content, machine = self.chance.randbytes(16), self.chance.choice(self.running())
         with suppress(GatewayError, ConnectionError):  # not acknowledged
             await machine.call(machine.upload(key, content))
-            self.stored[key] = Stored(content, digest_of(content), now_ns() + int(LAG_S * 1e9))
+            self.acknowledge(key, content)
+
+    def acknowledge(self, key: str, content: bytes) -> None:
+        self.stored[key] = Stored(content, digest_of(content), now_ns() + int(LAG_S * 1e9))
 
     async def keep_uploading(self) -> None:
         async with asyncio.TaskGroup() as uploads:
@@ -208,10 +217,11 @@ class Schedule:
         """Damage a copy that is not the only one, and let the scrub reach it."""
         keys = [key for key, stored in self.stored.items() if len(self.holders(stored)) > 1]
         if keys:
-            stored = self.stored[key := self.chance.choice(keys)]
+            stored = self.stored[self.chance.choice(keys)]
             machine = self.machines[self.chance.choice(sorted(self.holders(stored)))]
             machine.disk.chunks[stored.digest] = b"damaged"
-            self.stored[key] = stored._replace(counted_ns=now_ns() + int(2 * LAG_S * 1e9))
+            for key in [key for key, other in self.stored.items() if other.digest == stored.digest]:
+                self.stored[key] = stored._replace(counted_ns=now_ns() + int(2 * LAG_S * 1e9))
             with suppress(GatewayError):  # the disk is full
                 await machine.objects.replicas.check_copy(stored.digest)
             self.events["damaged"] += 1
@@ -222,6 +232,7 @@ class Schedule:
             self.add()
         steps = [self.grow, self.restart, self.fill_disk, self.damage_copy, *[self.replace, self.destroy] * 3]
         background = [asyncio.create_task(self.check_promises()), asyncio.create_task(self.keep_uploading())]
+        background.append(asyncio.create_task(self.deletions.run()))
         try:
             await asyncio.sleep(10)
             self.pause_s = 3.0
@@ -231,7 +242,9 @@ class Schedule:
                 await asyncio.sleep(chance.choice((0.5, 3, 8)))
                 await chance.choice(steps)()
             background[1].cancel()
+            background[2].cancel()
             await self.check_end()
+            await self.deletions.check_end()
         finally:
             for task in background:
                 task.cancel()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from contextlib import nullcontext
 
 import pytest
 
@@ -12,7 +13,9 @@ from gateway.cluster.settings.storage import StorageSection
 from gateway.cluster.storage.api.removal import MoveProgress
 from gateway.cluster.storage.components import object_warnings
 from gateway.cluster.storage.objects.census import REFRESH_S
-from gateway.cluster.storage.objects.members import Members
+from gateway.cluster.storage.objects.disk import ChunkDisk
+from gateway.cluster.storage.objects.members import ChunkHolder, Members
+from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.objects.repair import Repair
 from tests.simulation.object_machines import simulated_surroundings
 from tests.simulation.object_schedule import LAG_S, Schedule, simulate, try_seed
@@ -26,7 +29,8 @@ def test_acknowledged_objects_survive_as_many_failures_as_the_status_promised(se
     events = sum(map(simulate, seeds), Counter())
     assert events["replaced"], events
     assert events["destroyed"], events
-    assert events["stored"] > 10 * len(seeds), events
+    assert events["freed"], events
+    assert events["stored"] + events["deleted"] > 10 * len(seeds), events
 
 
 def test_a_request_that_times_out_after_a_restart_does_not_hide_the_member():
@@ -43,6 +47,14 @@ def test_a_commit_that_a_removal_overtakes_leaves_no_object_without_chunks():
 
 def test_a_damaged_copy_on_a_full_disk_is_not_counted_after_a_restart():
     assert try_seed(202_946_076) is None
+
+
+def test_a_member_that_has_just_joined_is_asked_before_a_chunk_is_freed():
+    assert try_seed(5057) is None
+
+
+def test_a_commit_at_a_member_that_was_just_removed_keeps_its_chunk():
+    assert try_seed(5355) is None
 
 
 def on_an_idle_cluster(story):
@@ -117,7 +129,15 @@ async def do_nothing(*_arguments, **_options):
     return MoveProgress(is_done=True)
 
 
+async def nothing_needed(*_arguments):
+    return set()
+
+
 MUTANTS = {
+    "other members are not asked": (ChunkHolder, "needs", nothing_needed, "was freed"),
+    "receipts promise nothing": (ChunkNeeds, "promise", lambda *_: None, "an upload needs"),
+    "calls hold nothing": (ChunkNeeds, "holding", lambda *_: nullcontext(), "was freed"),
+    "nothing is freed": (ChunkDisk, "free", do_nothing, "not freed"),
     "the status counts only votes": (object_copies, "with_object_copies", lambda view, _: view, "promises"),
     "nothing is repaired": (Repair, "repair", do_nothing, "all its copies"),
     "a removal moves nothing": (Repair, "move_from", do_nothing, "lost"),

@@ -275,6 +275,22 @@ class CopyCount(msgspec.Struct, frozen=True, array_like=True):
     is_late: bool = False  # the count waits for a member or a disk, so it may lack new objects
 
 
+SPACE_SHORT_PERCENT: Final = 80
+
+
+class ObjectSpace(msgspec.Struct, frozen=True, array_like=True):
+    """The space for object chunks on this member's disk."""
+
+    used_bytes: int
+    free_bytes: int  # without the reserve for measured values
+
+    @property
+    def is_short(self) -> bool:
+        """Whether the chunks use `SPACE_SHORT_PERCENT` of the space that they can have."""
+        total = self.used_bytes + self.free_bytes
+        return total > 0 and 100 * self.used_bytes >= SPACE_SHORT_PERCENT * total
+
+
 class ObjectState(msgspec.Struct, frozen=True, array_like=True):
     """Statistics of the object chunks on this member's disk, with counters since the process started."""
 
@@ -291,6 +307,8 @@ class ObjectState(msgspec.Struct, frozen=True, array_like=True):
     lost_keys: tuple[str, ...] = ()  # the first objects with a lost chunk
     repair_error: str = ""
     owner_warning: str = ""  # why unused chunks are not deleted
+    space: ObjectSpace | None = None  # None with an S3 store, and until it is measured
+    freeing_obstacle: str = ""  # why deleted objects are not freed although space is short
 
 
 LATENCY_BOUNDS_S: Final[tuple[float, ...]] = (0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30)

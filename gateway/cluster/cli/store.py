@@ -87,6 +87,9 @@ def _object_lines(view: ClusterView) -> list[str]:
     if objects.lost_chunks:
         lost = format_count(objects.lost_chunks, "chunk")
         lines.append(f"lost: {lost} of {', '.join(objects.lost)}; `gateway cluster verify` lists all objects")
+    if objects.used_bytes is not None and objects.free_bytes is not None:
+        used, free = objects.used_bytes / 1e6, objects.free_bytes / 1e6
+        lines.append(f"disk space for objects on this gateway: {used:,.1f} MB used, {free:,.1f} MB free")
     return lines
 
 

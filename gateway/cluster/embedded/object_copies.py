@@ -53,6 +53,8 @@ def with_object_copies(view: ClusterView, state: ObjectState) -> ClusterView:
             lost_chunks=state.lost,
             lost=state.lost_keys,
             trouble=state.repair_error if count.missing else "",
+            used_bytes=None if state.space is None else state.space.used_bytes,
+            free_bytes=None if state.space is None else state.space.free_bytes,
         ),
     )
 

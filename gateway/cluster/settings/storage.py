@@ -105,7 +105,7 @@ class S3Section(Model):
         description="Address of the store: `https://s3.plant.example:3900`."
     )
     bucket: Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$")] = Field(
-        description="An existing bucket. Several clusters can share one."
+        description="An existing bucket. Clusters with different names can share one."
     )
     region: Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")] = Field(
         "us-east-1", description="The region configured in the store; `garage` for Garage."

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.api.management.wire import ObjectState, SitesState, SiteState, StorageState
+from gateway.api.management.wire import SPACE_SHORT_PERCENT, ObjectState, SitesState, SiteState, StorageState
 from gateway.core.clock import NS_PER_S
 from gateway.core.formatting import first_few
 from gateway.core.health.components import Component, ComponentKind, ComponentState, component_id
@@ -17,6 +17,9 @@ SITE_DOWN_AFTER_S: Final = 60.0  # a site that is unreachable for a shorter time
 SITE_STALL_NS: Final = 300 * NS_PER_S  # lines between sites may be slow
 NAMES_MAX: Final = 5  # lost objects in a warning
 OBJECTS_FULL: Final = "no disk space left for objects"
+OBJECTS_NEARLY_FULL: Final = (
+    f"objects use {SPACE_SHORT_PERCENT} % or more of their disk space: delete some, or enlarge the disk"
+)
 
 
 def member_unreachable_warning(member: str) -> str:
@@ -39,6 +42,10 @@ def object_warnings(objects: ObjectState) -> Iterator[str]:
         yield f"copies of object chunks are missing: {progress}{error}"
     if objects.is_full:
         yield OBJECTS_FULL
+    elif objects.space is not None and objects.space.is_short:
+        yield OBJECTS_NEARLY_FULL
+    if objects.freeing_obstacle:
+        yield f"the disk space of deleted objects is not freed yet: {objects.freeing_obstacle}"
     if objects.owner_warning:
         yield objects.owner_warning
 

@@ -46,6 +46,7 @@ from gateway.core.clock import Clock
 from gateway.core.clock_grace import ClockGrace
 from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation
+from gateway.disk.backup_lock import is_locked_for_backup
 from gateway.disk.filesystem import RealFileSystem
 
 if TYPE_CHECKING:
@@ -119,6 +120,7 @@ def create_services(platform: Platform) -> OfferedServices:
         given_up=copies,
         probation=platform.probation,
         is_first_start=not index_file.exists(),
+        is_backup_running=partial(is_locked_for_backup, platform.files),
     )
     for name, part in (("index of labels", indexer), ("objects", objects)):
         platform.supervisor.spawn(name, part.run)

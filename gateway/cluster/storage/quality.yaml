@@ -29,6 +29,10 @@ objects:
   chunk files that vanish from an idle member are counted and replaced: {status: done, how: "by a recount every minute, or after 200 times its duration if that is longer", proof: [tests/simulation/test_replaced_members.py]}
   a member without `storage` counts the copies of objects: {status: todo, kind: not-planned, why: "its status says that objects are not included, and names a member that counts them; as the leader, it asks for a transfer before it removes a running member with objects"}
   corrupt bytes are detected, repaired and counted; missing chunks are fetched, unused ones deleted: {status: done, proof: *members}
+  an empty, older or foreign store, and a restored copy with the same bucket, delete no chunks: {status: done, proof: [tests/cluster/storage/objects/test_ownership.py, tests/cluster/storage/objects/test_adopting_chunks.py]}
+  every restore is noticed before chunks are deleted: {status: todo, kind: defect, why: "objects that were committed in the 10 s before the store was lost may be newer than the last stamp. A cluster with 0.5.0 leaves no stamp, so it is protected only if it had chunks in the bucket before the other cluster stored any"}
+  a deletion frees a disk that is short of space, but no chunk that is needed: {status: done, proof: [tests/cluster/storage/objects/test_space.py, tests/simulation/test_replaced_members.py]}
+  every deletion frees a disk that is short of space: {status: todo, kind: defect, why: "the usual delay applies in S3, to chunks that were uploaded or exchanged with another site in the last day without a commit at the same gateway, and after a rebuild of the index"}
   1 GB over a connection that breaks ten times, with a member killed: {status: done, proof: [tests/cluster/storage/objects/test_object_processes.py]}
   a lock that is set concurrently aborts either branch of a transaction: {status: done, proof: *service}
   a gateway backup optionally includes objects, and restores them: {status: done, proof: [tests/features/backup/test_objects.py]}
@@ -65,6 +69,7 @@ applications:
   a quota counts keys, labels, older versions and pending uploads: {status: done, proof: [tests/cluster/storage/objects/test_quotas_and_retries.py]}
   a quota limits all chunks: {status: todo, kind: defect, why: "chunks of deleted objects, of abandoned uploads in S3, and of uploads from before a restart are kept for a day"}
   paged ListVersions: {status: todo, kind: defect, why: "with `versions` above 55 and labels of the maximum size, the response does not fit in one message and is rejected"}
+  a token with a scope has fewer permissions, never more: {status: done, proof: [tests/cluster/storage/applications/test_scopes.py, tests/cluster/storage/applications/test_token_endpoint.py]}
   each permission and each call in the schema: {status: done, proof: [tests/cluster/storage/applications/test_each_right.py]}
   lists, watches and queries return only readable keys; leases belong to the application that acquired them; quotas: {status: done, proof: &rights [tests/cluster/storage/applications/test_rights_in_the_store.py]}
   revocation during a call or a stream denies access within 2 s on all gateways: {status: done, proof: [tests/cluster/storage/applications/test_authorized_calls.py, tests/cluster/storage/applications/test_all_members.py]}

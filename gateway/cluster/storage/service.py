@@ -22,6 +22,7 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.management.service import STORAGE_USER, WARN_BEFORE_MS, describe_expiry
 from gateway.api.management.wire import (
     AccessEvent,
+    ObjectSpace,
     ObjectState,
     Reply,
     SiteLag,
@@ -85,6 +86,8 @@ class ObjectView(msgspec.Struct, frozen=True, kw_only=True):
     damaged: int  # chunks found corrupt on disk
     mended: int
     lost: int  # chunks that no member has
+    used_bytes: int | None = None  # null with an S3 store, and until it is measured
+    free_bytes: int | None = None  # for more chunks, without the reserve for measured values
 
 
 class StorageView(msgspec.Struct, frozen=True, kw_only=True):
@@ -312,6 +315,7 @@ class StorageAccess(Service[StorageSetup]):
     def status(self) -> object:
         """Return the status of the storage process, or None if none is connected."""
         for state in self._processes.values():
+            space = state.objects.space
             return StorageView(
                 address=state.address,
                 keys=state.keys,
@@ -324,6 +328,8 @@ class StorageAccess(Service[StorageSetup]):
                     damaged=state.objects.damaged,
                     mended=state.objects.mended,
                     lost=state.objects.lost,
+                    used_bytes=None if space is None else space.used_bytes,
+                    free_bytes=None if space is None else space.free_bytes,
                 ),
             )
         return None
@@ -345,6 +351,7 @@ class StorageAccess(Service[StorageSetup]):
                 _family(
                     "mended_chunks_total", "counter", "Chunks replaced by an intact copy", objects.mended
                 ),
+                *_space_metrics(objects.space),
                 *application_metrics(state.applications),
                 *_site_metrics(state.sites),
             )
@@ -407,6 +414,14 @@ def _family(name: str, kind: Literal["counter", "gauge"], help_text: str, value:
     return MetricFamily(
         name=f"gateway_storage_{name}", help=f"{help_text}.", kind=kind, samples=(MetricSample(value),)
     )
+
+
+def _space_metrics(space: ObjectSpace | None) -> Iterable[MetricFamily]:
+    if space is not None:
+        yield _family(
+            "used_bytes", "gauge", "Size of the object chunks on this member's disk", space.used_bytes
+        )
+        yield _family("free_bytes", "gauge", "Disk space that is left for object chunks", space.free_bytes)
 
 
 def _site_metrics(state: SitesState) -> Iterable[MetricFamily]:

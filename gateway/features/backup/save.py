@@ -9,6 +9,7 @@ import fcntl
 import os
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +17,7 @@ import msgspec
 
 from gateway.config.secrets.inventory import Inventory, read_inventory
 from gateway.core.errors import ConfigError
+from gateway.disk.backup_lock import locked_for_backup
 from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
@@ -91,7 +93,10 @@ def save(
         ) from error
     partial = file.with_name(file.name + PARTIAL)
     collected = Collected(reads)
+    locks = ExitStack()
     try:
+        if with_objects:  # before the store is read, so that its objects keep their chunks
+            locks.enter_context(locked_for_backup(storage_dir(state)))
         created_ns = wall_ns()
         epoch = max(NumberFile(_journal(state, inventory) / "epoch", filesystem=RealFileSystem()).read())
         allow_many_files()
@@ -140,6 +145,7 @@ def save(
         failed_path = error.filename or file
         raise BackupError(f"{failed_path}: {error.strerror or error}: no backup was made") from error
     finally:
+        locks.close()
         collected.close()
 
 

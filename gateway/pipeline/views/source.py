@@ -295,6 +295,8 @@ class ObjectCopiesView(msgspec.Struct, frozen=True, kw_only=True):
     lost_chunks: int = 0
     lost: tuple[str, ...] = ()  # keys of the first objects with a lost chunk
     trouble: str = ""  # why there is no count, or why repair has failed
+    used_bytes: int | None = None  # of the chunks on this gateway's disk; null if unknown
+    free_bytes: int | None = None  # for more chunks on this gateway's disk
 
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True):

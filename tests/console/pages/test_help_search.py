@@ -35,6 +35,7 @@ TASKS = {
     "log data to a sql database": "databases.html(#postgresql|$)|mariadb.html$",
     "bill tenants for electricity": "tutorials/meters|#bill-a",
     "high availability": "gateways/redundancy.html$|redundant-pair",
+    "oauth client credentials": "storage.html#oauth-client-credentials",
     "add a user": "console.html#users",
     "store a file on the cluster": "cluster.html#(files|keep-files)",
 }

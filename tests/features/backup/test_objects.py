@@ -5,12 +5,16 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
+from gateway.disk.backup_lock import is_locked_for_backup
+from gateway.features.backup import save
 from gateway.features.backup.archive import ArchiveWriter, BackupError, BackupMetadata
 from gateway.features.backup.objects import FILES_MAX
 from tests.cluster.members import Members
@@ -57,6 +61,22 @@ def test_chunks_are_restored_to_their_paths_and_damaged_ones_are_counted(box: Bo
     existing = put_chunk(other, b"mine")
     other.restore(tmp_path / "gw.backup", force=True)
     assert (other.state / existing).read_bytes() == b"mine"
+
+
+def test_a_backup_with_objects_locks_them_from_before_it_reads_the_store(
+    box: Box, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put_chunk(box, b"chunk")
+    directory, seen = box.state / "storage-files", []
+
+    def observed(step: Callable[..., object], *arguments: object, **options: object) -> object:
+        seen.append(is_locked_for_backup(directory))
+        return step(*arguments, **options)
+
+    for name in ("collect_state", "copy_objects"):
+        monkeypatch.setattr(save, name, partial(observed, getattr(save, name)))
+    box.save(tmp_path / "gw.backup", with_objects=True)
+    assert [*seen, is_locked_for_backup(directory)] == [True, True, False]
 
 
 def test_omitted_objects_are_reported_with_their_size(box: Box, tmp_path: Path) -> None:

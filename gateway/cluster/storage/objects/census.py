@@ -138,6 +138,8 @@ class Census:
             used = await self.used_chunks(group, unindexed)
             local = await disk.reader.run(partial(disk.files.digests, group))
             survey = await self.survey(used, local=local - disk.damaged)
+            if any(len(holders) < self._replicas.copies for holders in survey.holders.values()):
+                await self._drop_deleted(survey, [group])
             lost = [digest for digest, holders in survey.holders.items() if not holders][:LOST_NAMES_MAX]
             keys = await self._indexer.call(partial(_keys_using, lost)) if lost else []
             self._tallies[group] = _Tally(
@@ -168,6 +170,8 @@ class Census:
                                 digests.update(digests_of(manifest.chunks))
             if digests:
                 survey = await self.survey(digests)
+                if not all(survey.holders.values()):
+                    await self._drop_deleted(survey, GROUPS)
                 for digest, holders in survey.holders.items():
                     tally = self._tallies[GROUPS[digest[0] // _FOLDERS_AT_ONCE]]
                     tally.placements[holders] += 1
@@ -178,6 +182,17 @@ class Census:
                         self._recount_s, self._recount_ns = RECOUNT_S, 0
             self._revision, self._counted_ns = revision, self._clock.monotonic_ns()
             return True
+
+    async def _drop_deleted(self, survey: Survey, groups: Iterable[range]) -> None:
+        """Remove the chunks of objects that were deleted, and perhaps freed, during a survey."""
+        await self._indexer.wait_for_revision(self._copy.revision)
+        unindexed = self.unindexed_chunks()
+        for group in groups:
+            if surveyed := {digest for digest in survey.holders if digest[0] in group}:
+                for digest in surveyed - await self.used_chunks(group, unindexed):
+                    del survey.holders[digest]
+        if lost := [digest for digest, holders in survey.holders.items() if not holders]:
+            survey.holders.update((await self.survey(lost)).holders)  # it may have been uploaded again
 
     # Finding copies
 

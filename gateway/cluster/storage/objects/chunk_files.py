@@ -15,7 +15,7 @@ from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
-from gateway.disk.free_space import check_free_space
+from gateway.disk.free_space import FREE_BYTES_MIN, check_free_space
 
 FOLDERS: Final = 256  # one per value of the digest's first byte
 # suffix of a randomly named temporary file, used until the chunk is durable
@@ -27,6 +27,13 @@ _NAME: Final = re.compile(r"[0-9a-f]{64}")
 def digest_of(data: bytes) -> bytes:
     """Return the SHA-256 digest that identifies a chunk."""
     return hashlib.sha256(data).digest()
+
+
+def _size_of(path: Path) -> int:
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:
+        return 0
 
 
 class DamagedChunkError(StorageError):
@@ -42,6 +49,7 @@ class ChunkFiles:
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:
         self.directory: Final = directory
         self._filesystem: Final = filesystem
+        self._sizes: Final = [0] * FOLDERS  # bytes in each folder; only the writing thread changes them
 
     def prepare(self) -> None:
         """Remove temporary files left by an earlier run, and sync the directories so that its chunks are
@@ -78,7 +86,9 @@ class ChunkFiles:
                 raise
             finally:
                 file.close()
+            replaced = _size_of(path)
             self._filesystem.rename(new, path)
+            self._sizes[digest[0]] += len(data) - replaced
             self._filesystem.sync_directory(directory)
 
     def _is_intact(self, digest: bytes, data: bytes) -> bool:
@@ -138,7 +148,21 @@ class ChunkFiles:
     def remove(self, digest: bytes) -> None:
         """Delete an unused chunk. Reads that are in progress are not affected."""
         with self._translate_errors(), contextlib.suppress(FileNotFoundError):
+            size = _size_of(self._path(digest))
             self._filesystem.unlink(self._path(digest))
+            self._sizes[digest[0]] -= size
+
+    def measure(self, folder: int) -> None:
+        """Add up the sizes of a folder's chunks for `usage`. Call it on the thread that writes them."""
+        with self._translate_errors():
+            directory = self._folder(folder)
+            self._sizes[folder] = sum(_size_of(directory / name) for name in self._names(directory))
+
+    def usage(self) -> tuple[int, int]:
+        """Return the bytes that the chunks use, and the bytes that more chunks may use."""
+        with self._translate_errors():
+            existing = next(path for path in (self.directory, *self.directory.parents) if path.exists())
+            return max(0, sum(self._sizes)), max(0, self._filesystem.free_bytes(existing) - FREE_BYTES_MIN)
 
     def read_owner(self) -> bytes | None:
         """Return the record of the chunks' owner, or None. Raises `DamagedChunkError` if it is unreadable."""

@@ -85,7 +85,10 @@ class Commits:
                 await provisional.recheck()
             staying = self._replicas.members.staying_conditions()
             await self._check_content(request, application)
-            if staying != (latest := self._replicas.members.staying_conditions()):
+            members = self._replicas.members
+            # The others stop asking a removed member what it needs, so its claim must be fresh.
+            is_outside = not members.is_member or members.own in members.leaving()
+            if staying != (latest := members.staying_conditions()) or is_outside:
                 staying = latest
                 await self._claim(request.chunks)
             return await self._write(key, request, details, identity, staying=staying)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
-from collections.abc import Awaitable, Callable, Sequence
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 from gateway.aio.environment import current_environment
@@ -14,6 +17,8 @@ from gateway.core.errors import StorageFull
 
 # maximum number of new chunks tracked for `discard`; older ones are left to the sweep
 DISCARDABLE_MAX: Final = 32_768
+# A claim outlasts the write that follows it, because a removed member is not asked for its needs.
+CLAIMED_S: Final = 10.0
 
 
 class ChunkDisk:
@@ -39,6 +44,8 @@ class ChunkDisk:
         # New chunks that have not been accessed, oldest first, with the number of `keep` calls not undone.
         self._discardable: Final[dict[bytes, int]] = {}
         self._discarding: Final = threading.Lock()
+        self._untouched: set[bytes] = set()  # see `watching`
+        self._claims: Final = deque[tuple[float, Sequence[bytes]]]()  # the recent ones, with their loop time
 
     def renew_epoch(self) -> None:
         """Make all members recount. They compare `epoch` at each ping."""
@@ -63,6 +70,7 @@ class ChunkDisk:
             self.repaired_count += 1
 
     def _keep(self, digest: bytes, data: bytes) -> None:
+        self._untouched.discard(digest)
         with self._discarding:
             if digest in self._discardable:
                 self._discardable[digest] += 1
@@ -119,9 +127,41 @@ class ChunkDisk:
         """Return the digests of those chunks that are stored here, and protect them from
         removal for a day.
         """
-        touch = self.files.touch
-        present = await self.writer.run(lambda: {digest for digest in digests if touch(self._pin(digest))})
-        return present - self.damaged
+
+        def claim() -> set[bytes]:
+            self._untouched.difference_update(digests)
+            return {digest for digest in digests if self.files.touch(self._pin(digest))}
+
+        self._recent_claims().append((asyncio.get_running_loop().time(), digests))
+        return await self.writer.run(claim) - self.damaged
+
+    def _recent_claims(self) -> deque[tuple[float, Sequence[bytes]]]:
+        since_s = asyncio.get_running_loop().time() - CLAIMED_S
+        while self._claims and self._claims[0][0] <= since_s:
+            self._claims.popleft()
+        return self._claims
+
+    @contextmanager
+    def watching(self, digests: Iterable[bytes]) -> Iterator[None]:
+        """Allow `free` for these chunks, unless they were just claimed, until they are stored or claimed."""
+        self._untouched = set(digests).difference(*(claimed for _, claimed in self._recent_claims()))
+        try:
+            yield
+        finally:
+            self._untouched = set()
+
+    async def free(self, digests: set[bytes]) -> None:
+        """Remove those of these chunks that `watching` still allows. Raises `StorageError`."""
+
+        def free() -> set[bytes]:
+            removed = digests & self._untouched
+            for digest in sorted(removed):
+                self.files.remove(self._pin(digest))
+            return removed
+
+        if digests and (removed := await self.writer.run(free)):
+            self.damaged.difference_update(removed)
+            self.is_full = False
 
     def close(self) -> None:
         """Wait for the jobs in progress and stop the threads."""

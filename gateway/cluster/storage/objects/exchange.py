@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 import logging
 from collections.abc import Awaitable, Callable, Sequence
@@ -14,10 +15,13 @@ from gateway.cluster.storage.entries import DIGEST_BYTES, digests_of
 from gateway.cluster.storage.objects.chunk_files import digest_of
 from gateway.cluster.storage.objects.disk import ChunkDisk
 from gateway.cluster.storage.objects.members import PROOF, SERVICE, proof
+from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.shared_keys import SharedKey
-from gateway.core.errors import GatewayError, StorageFull
+from gateway.core.errors import GatewayError, StorageError, StorageFull
 
 _log = logging.getLogger("gateway.storage")
+
+NEEDS_TIMEOUT_S: Final = 5.0  # shorter than the caller's, which would count this member as unreachable
 
 
 class ChunkExchange:
@@ -26,10 +30,11 @@ class ChunkExchange:
     Each request is authenticated as a member's.
     """
 
-    def __init__(self, disk: ChunkDisk, key: SharedKey) -> None:
+    def __init__(self, disk: ChunkDisk, key: SharedKey, needs: ChunkNeeds) -> None:
         """Create the service. `key` is the secret shared by the site's members."""
         self._disk: Final = disk
         self._key: Final = key
+        self._needs: Final = needs
         self._last_error = ""
 
     def handler(self) -> Any:
@@ -40,6 +45,7 @@ class ChunkExchange:
             "Has": self._has,
             "Claim": self._claim,
             "Discard": self._discard,
+            "Needs": self._needed,
         }
         handlers = {
             name: grpc.unary_unary_rpc_method_handler(partial(self._handle, method))
@@ -87,6 +93,14 @@ class ChunkExchange:
     async def _claim(self, request: bytes, context: Any) -> bytes:
         await self._authenticate("Claim", request, context)
         return await _presence_response(request, self._disk.claim)
+
+    async def _needed(self, request: bytes, context: Any) -> bytes:
+        await self._authenticate("Needs", request, context)
+        try:
+            async with asyncio.timeout(NEEDS_TIMEOUT_S):
+                return await _presence_response(request, self._needs.among)
+        except (TimeoutError, StorageError):  # health reports the index's failure
+            return b""
 
     async def _authenticate(self, method: str, request: bytes, context: Any) -> bytes:
         """Authenticate a request and return its digest."""

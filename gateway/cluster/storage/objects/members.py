@@ -102,6 +102,21 @@ class ChunkHolder:
         """Return the digests of those chunks that the member has. Raises `MemberUnavailableError`."""
         return await self._query_presence("Has", digests)
 
+    async def needs(self, digests: Sequence[bytes]) -> set[bytes] | None:
+        """Return those chunks that the member's process needs, or None if it does not say."""
+        needed: set[bytes] = set()
+        for at in range(0, len(digests), DIGESTS_MAX):
+            batch = digests[at : at + DIGESTS_MAX]
+            request = b"".join(batch)
+            try:
+                flags = await self._request("Needs", digest_of(request), request)
+            except (MemberUnavailableError, StorageFull):
+                return None
+            if len(flags) != len(batch):
+                return None
+            needed.update(digest for digest, is_needed in zip(batch, flags, strict=True) if is_needed)
+        return needed
+
     async def ping(self) -> None:
         """Check whether the member responds, and update `away_since_ns` and `epoch`."""
         with suppress(MemberUnavailableError):
@@ -125,8 +140,8 @@ class ChunkHolder:
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED:
                 raise StorageFull(f"member {self.name}: {error.details()}") from None
-            if method == "Discard" and error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                return b""  # an older release: its sweep removes the chunk
+            if method in {"Discard", "Needs"} and error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                return b""  # an older release: the sweep removes the chunks
             # A request from before a restart can time out long after the member has returned.
             if began_ns >= self._responded_ns:
                 self._record_failure(error.details())

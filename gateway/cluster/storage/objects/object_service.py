@@ -12,6 +12,7 @@ from gateway.cluster.keyvalue.rejections import WriteDeniedError
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
+from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import CHUNK_BYTES, DIGEST_BYTES, Details, Manifest
 from gateway.cluster.storage.entry_messages import build_entry, encode_key
 from gateway.cluster.storage.errors import Failure, invalid
@@ -19,6 +20,7 @@ from gateway.cluster.storage.generated import object_service_pb2 as messages
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL, REASON_NOT_FOUND, REASON_UNAVAILABLE
 from gateway.cluster.storage.new_rules import wait_for_guards
 from gateway.cluster.storage.objects.commits import Commits
+from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.objects.pending_chunks import PendingChunks
 from gateway.cluster.storage.objects.receipts import ReceiptSigner
 from gateway.cluster.storage.objects.replicas import Replicas
@@ -61,6 +63,7 @@ class ObjectService:
         retention: Retention,
         signer: ReceiptSigner,
         hashes: RunningHashes,
+        needs: ChunkNeeds,
         sessions: Sessions,
         files: FileReader,
         clock: Clock,
@@ -73,6 +76,7 @@ class ObjectService:
         self._retention: Final = retention
         self._signer: Final = signer
         self._hashes: Final = hashes
+        self._needs: Final = needs
         self._sessions: Final = sessions
         self._files: Final = files
         self._clock: Final = clock
@@ -86,6 +90,7 @@ class ObjectService:
         self, requests: AsyncIterator[messages.PutChunksRequest], call: Call
     ) -> AsyncIterator[messages.PutChunksResponse]:
         """Store the uploaded chunks and yield a receipt for each."""
+        await self._needs.wait_until_announced()
         if self.guards is not None:
             for header, key in call.context.invocation_metadata() or ():
                 if header == _KEY_HEADER:
@@ -96,9 +101,11 @@ class ObjectService:
                 if not 0 < len(data) <= CHUNK_BYTES:
                     raise invalid("data", f"{len(data)} bytes", f"1 to {CHUNK_BYTES}")
                 digest = await self._replicas.disk.reader.run(partial(running.add, data))
-                await self._pending.keep(upload, digest, data, quota_bytes=call.application.quota_bytes)
+                with self._needs.holding(digest):
+                    await self._pending.keep(upload, digest, data, quota_bytes=call.application.quota_bytes)
                 now_s = self._clock.wall_ns() // 1_000_000_000
                 receipt = self._signer.sign(call.application.name, digest, len(data), now_s=now_s)
+                self._needs.promise(receipt)
                 yield messages.PutChunksResponse(receipt=receipt)
 
     @contextmanager
@@ -116,6 +123,7 @@ class ObjectService:
 
     async def Commit(self, request: messages.CommitRequest, call: Call) -> messages.CommitResponse:  # noqa: N802
         """Create an object from uploaded chunks and return its entry."""
+        await self._needs.wait_until_announced()
         name = call.application.name
         identity = (
             await self._sessions.identity(request.identity, name) if request.HasField("identity") else None
@@ -129,10 +137,17 @@ class ObjectService:
                 await self._pending.discard(name, [chunk.sha256 for chunk in request.chunks])
                 raise
             await wait_for_guards(self.guards, self._copy, [Put(key, b"")])
-        item, details = await self._commits.commit(
-            request, call.application, identity, check_quota=partial(call.authorise, _COMMIT, request)
-        )
-        self._pending.mark_committed(name, [chunk.sha256 for chunk in request.chunks])
+        digests = [chunk.sha256 for chunk in request.chunks]
+        with self._needs.holding(b"".join(digests)):
+            try:
+                item, details = await self._commits.commit(
+                    request, call.application, identity, check_quota=partial(call.authorise, _COMMIT, request)
+                )
+            except (NoAnswer, asyncio.CancelledError):  # the write may still arrive; receipts stay promised
+                self._needs.reserve(chunk.sha256 for chunk in request.chunks if not chunk.signature)
+                raise
+        self._needs.redeem(request.chunks)
+        self._pending.mark_committed(name, digests)
         return messages.CommitResponse(entry=build_entry(request.key, item, details))
 
     async def Download(  # noqa: N802
@@ -142,6 +157,7 @@ class ObjectService:
 
         Plain values and files can be downloaded in the same way.
         """
+        await self._needs.wait_until_announced()
         with self._stream():
             address = request.address
             revision = address.revision if address.HasField("revision") else None
@@ -157,9 +173,10 @@ class ObjectService:
             end = min(size, request.offset + request.length) if request.HasField("length") else size
             if self.on_download is not None:
                 self.on_download(address.key.encode(), end - request.offset)
-            yield messages.DownloadResponse(entry=entry)
-            async for data in self._content(item, details, request.offset, end):
-                yield messages.DownloadResponse(data=data)
+            with self._needs.holding(details.manifest.chunks if details and details.manifest else b""):
+                yield messages.DownloadResponse(entry=entry)
+                async for data in self._content(item, details, request.offset, end):
+                    yield messages.DownloadResponse(data=data)
 
     async def _restore_if_evicted(self, key: bytes) -> None:
         if self._evicted is not None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -23,6 +23,7 @@ from gateway.cluster.storage.objects.commits import Commits
 from gateway.cluster.storage.objects.disk import ChunkDisk
 from gateway.cluster.storage.objects.exchange import ChunkExchange
 from gateway.cluster.storage.objects.members import MemberRecord, Members
+from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.objects.object_service import FileReader, ObjectService
 from gateway.cluster.storage.objects.ownership import Ownership
 from gateway.cluster.storage.objects.receipts import ReceiptSigner
@@ -32,6 +33,7 @@ from gateway.cluster.storage.objects.retention import Retention
 from gateway.cluster.storage.objects.running_hashes import RunningHashes
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.cluster.storage.objects.s3_chunks import S3Chunks
+from gateway.cluster.storage.objects.space import Space
 from gateway.cluster.storage.objects.upkeep import Upkeep
 from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.sessions import Sessions
@@ -79,6 +81,7 @@ class ObjectStorage:
         filesystem: FileSystem | None = None,
         probation: Probation | None = None,
         is_first_start: bool = False,
+        is_backup_running: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create the storage.
 
@@ -109,6 +112,7 @@ class ObjectStorage:
         self.retention: Final = Retention(
             copy, clock=clock, versions_max=settings.versions, probation=probation
         )
+        self.needs: Final = ChunkNeeds(indexer, clock)
         signer, hashes = ReceiptSigner(self._key), RunningHashes()
         self._commits: Final = Commits(
             engine,
@@ -127,6 +131,7 @@ class ObjectStorage:
             retention=self.retention,
             signer=signer,
             hashes=hashes,
+            needs=self.needs,
             sessions=Sessions(engine, copy),
             files=files,
             evicted=given_up,
@@ -144,6 +149,16 @@ class ObjectStorage:
             is_first_start=is_first_start,
         )
         self.disk.before_keep = self.ownership.register
+        self.space: Final = Space(
+            files_here,
+            copy,
+            indexer,
+            self.replicas,
+            census=self.census,
+            ownership=self.ownership,
+            needs=self.needs,
+            is_backup_running=is_backup_running,
+        )
         self.upkeep: Final = Upkeep(
             engine,
             copy,
@@ -151,13 +166,14 @@ class ObjectStorage:
             self.replicas,
             census=self.census,
             ownership=self.ownership,
+            needs=self.needs,
             retention=self.retention,
             clock=clock,
         )
         self._joined: Final = asyncio.Event()
         self._has_started = False
         self._record: MemberRecord | None = None
-        self.handler: Final[Any] = ChunkExchange(self.disk, self._key).handler()
+        self.handler: Final[Any] = ChunkExchange(self.disk, self._key, self.needs).handler()
 
     def write_through(self, engine: Engine) -> None:
         """Commit and expire objects through `engine`, which applies the rules of the sites."""
@@ -191,6 +207,7 @@ class ObjectStorage:
             if self._shared is None:
                 tasks.create_task(self.census.run())
                 tasks.create_task(self.repair.run())
+                tasks.create_task(self.space.run())
             else:  # the sweep's count is enough: the S3 store keeps its own copies
                 tasks.create_task(self._move_to_s3(self._shared))
 
@@ -202,6 +219,7 @@ class ObjectStorage:
             try:
                 await self._key.load(self._engine)
                 await self._register()
+                self.needs.is_announced.set()
                 return
             except GatewayError:  # the store copy already reports why the store is unavailable
                 await asyncio.sleep(RETRY_DELAY_S)
@@ -261,6 +279,8 @@ class ObjectStorage:
             lost_keys=self.census.lost_keys(),
             repair_error=self.repair.obstacle,
             owner_warning=self.ownership.warning,
+            space=self.space.state,
+            freeing_obstacle=self.space.obstacle,
         )
 
     async def close(self) -> None:

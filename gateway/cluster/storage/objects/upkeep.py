@@ -15,10 +15,12 @@ from gateway.cluster.storage.entries import DETAILS, LOCKS, VERSIONS, split_vers
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.objects.census import GROUPS, Census
 from gateway.cluster.storage.objects.members import rank
+from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.objects.ownership import Ownership
 from gateway.cluster.storage.objects.receipts import RECEIPT_LIFETIME_S
 from gateway.cluster.storage.objects.replicas import Replicas
 from gateway.cluster.storage.objects.retention import Retention
+from gateway.cluster.storage.search.index import EntryIndex
 from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
@@ -28,6 +30,7 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.storage")
 
 PING_EVERY_S: Final = 2.0  # interval for pinging the other members
+SAVE_EVERY_S: Final = 2.0  # interval for saving the promises to unfinished uploads
 EXPIRE_EVERY_S: Final = 30.0  # interval for deleting expired objects and repairing damaged chunks
 SWEEP_EVERY_S: Final = 3600.0  # interval for finding unused and missing chunks
 UNUSED_S: Final = RECEIPT_LIFETIME_S + 3600  # includes a margin for clock skew between members
@@ -48,6 +51,7 @@ class Upkeep:
         *,
         census: Census,
         ownership: Ownership,
+        needs: ChunkNeeds,
         retention: Retention,
         clock: Clock,
     ) -> None:
@@ -58,6 +62,7 @@ class Upkeep:
         self._replicas: Final = replicas
         self._census: Final = census
         self._ownership: Final = ownership
+        self._needs: Final = needs
         self._retention: Final = retention
         self._clock: Final = clock
 
@@ -66,6 +71,7 @@ class Upkeep:
         ping = self._replicas.members.ping_all
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._repeat(ping, PING_EVERY_S), name="objects: members")
+            tasks.create_task(self._repeat(self._needs.save, SAVE_EVERY_S), name="objects: promises")
             tasks.create_task(self._repeat(self.expire_objects, EXPIRE_EVERY_S), name="objects: expiry")
             tasks.create_task(self._repeat(self.sweep, SWEEP_EVERY_S), name="objects: sweep")
 
@@ -157,7 +163,9 @@ class Upkeep:
         for folders in GROUPS:
             if not self._replicas.members.is_member:
                 return
+            deleted = await self._indexer.call(partial(EntryIndex.deleted_chunks, folders=folders))
             local_chunks = await disk.reader.run(partial(disk.files.digests, folders))
+            await self._indexer.call(partial(EntryIndex.forget_deleted, digests=deleted - local_chunks))
             used = await self._census.used_chunks(folders, unindexed)
             if self._ownership.may_delete:
                 await self._remove_unused(folders, local_chunks - used)

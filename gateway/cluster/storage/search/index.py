@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 import sqlite3
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -23,6 +23,7 @@ from gateway.cluster.storage.entries import (
     VERSIONS,
     Details,
     LabelValue,
+    Manifest,
     Time,
     Version,
     digests_of,
@@ -33,6 +34,7 @@ from gateway.cluster.storage.entries import (
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.files import FileReference
 from gateway.cluster.wire.watch import Update
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.poison import failure_reason
 from gateway.disk.database import open_database, storage_errors, transaction
 from gateway.disk.sql_batches import BATCH_ROWS, batches, insert_rows, pad_values, placeholders
@@ -87,6 +89,15 @@ CREATE TABLE IF NOT EXISTS chunks (
     digest BLOB NOT NULL, entry INTEGER NOT NULL, PRIMARY KEY (digest, entry)
 ) WITHOUT ROWID;
 """
+# Additions to format 4, which earlier releases ignore. The store does not have their content: after a
+# rebuild, the chunks of objects that were deleted before it wait for the sweep.
+_ADDED_TABLES: Final = """
+CREATE TABLE IF NOT EXISTS deleted (digest BLOB PRIMARY KEY) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS promises (
+    digest BLOB NOT NULL, until_s INTEGER NOT NULL, count INTEGER NOT NULL, PRIMARY KEY (digest, until_s)
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS promises_by_end ON promises (until_s);
+"""
 _ALL: Final = "SELECT id, is_old, key, revision, created, lease, value, details FROM entries"
 _DETAILS: Final = msgspec.msgpack.Decoder(Details)
 _VERSION: Final = msgspec.msgpack.Decoder(Version)
@@ -115,10 +126,11 @@ class EntryIndex:
                 (version,) = database.execute("PRAGMA user_version").fetchone()
                 (verdict,) = database.execute("PRAGMA quick_check(1)").fetchone()
                 if version == _FORMAT and verdict == "ok":
+                    database.executescript(_ADDED_TABLES)
                     unfit.pop_all()
                     return database
             _unlink(self.path)
-            database = open_database(self.path, _TABLES, survives_power_cuts=False)
+            database = open_database(self.path, _TABLES + _ADDED_TABLES, survives_power_cuts=False)
             database.execute("INSERT INTO state VALUES (0)")
             database.execute(f"PRAGMA user_version={_FORMAT}")
             return database
@@ -179,14 +191,20 @@ class EntryIndex:
         """Apply `updates`, which must be complete revisions in order."""
         revision = 0
         rows: dict[bytes, _Row | None] = {}  # only the last write to each key counts
+        unseen: list[bytes] = []  # the details of objects that came and went within these updates
         for update in updates:
             revision = update.revision
             items = {key_change.key: key_change.item for key_change in update.changes}
             for key, item in items.items():
                 if _is_indexed(key):
                     self.skipped.pop(key, None)
+                    if (row := rows.get(key)) is not None and b"manifest" in row.details:
+                        unseen.append(row.details)
                     rows[key] = None if item is None else self._row_of(key, item, items)
         with storage_errors(self.path), transaction(self._database) as database:
+            for details in unseen:
+                with suppress(*DECODE_ERRORS):  # its chunks are left to the sweep
+                    self._record_deletion(_DETAILS.decode(details).manifest)
             for keys in batches(rows):
                 self._remove_keys(keys)
             for batch in _row_batches(rows.values()):
@@ -238,6 +256,45 @@ class EntryIndex:
                         "INSERT INTO unused VALUES (?, ?)", [(digest, now_s) for digest in new]
                     )
             return {digest: recorded.get(digest, now_s) for digest in unused}
+
+    def deleted_chunks(self, folders: range = range(256)) -> set[bytes]:
+        """Return the chunks that the index has seen lose their last object."""
+        if self.skipped:  # as in `unused_since`
+            return set()
+        with storage_errors(self.path):
+            cursor = self._database.execute(
+                "SELECT digest FROM deleted WHERE digest>=? AND digest<?"
+                " AND NOT EXISTS (SELECT 1 FROM chunks WHERE chunks.digest=deleted.digest)",
+                _bounds(folders),
+            )
+            return {digest for (digest,) in cursor}
+
+    def forget_deleted(self, digests: Collection[bytes]) -> None:
+        """Drop the record of these chunks' deletion, because they are not stored here."""
+        if digests:
+            with storage_errors(self.path), transaction(self._database) as database:
+                database.executemany("DELETE FROM deleted WHERE digest=?", [(digest,) for digest in digests])
+
+    def change_promises(self, changes: Mapping[tuple[bytes, int], int], now_s: int) -> None:
+        """Add to the number of promises for each digest and expiry, and drop those that have ended."""
+        with storage_errors(self.path), transaction(self._database) as database:
+            database.executemany(
+                "INSERT INTO promises VALUES (?, ?, ?)"
+                " ON CONFLICT (digest, until_s) DO UPDATE SET count=count + excluded.count",
+                [(*promise, count) for promise, count in changes.items()],
+            )
+            database.executemany("DELETE FROM promises WHERE digest=? AND until_s=? AND count<=0", changes)
+            database.execute("DELETE FROM promises WHERE until_s<?", (now_s,))
+
+    def needed_chunks(self, digests: Iterable[bytes], now_s: int) -> set[bytes]:
+        """Return those of these chunks that an object uses, or that are promised."""
+        statement = (
+            "SELECT 1 FROM chunks WHERE digest=:digest"
+            " UNION ALL SELECT 1 FROM promises WHERE digest=:digest AND until_s>=:now LIMIT 1"
+        )
+        with storage_errors(self.path):
+            execute = self._database.execute
+            return {one for one in digests if execute(statement, {"digest": one, "now": now_s}).fetchone()}
 
     def keys_using_chunk(self, digest: bytes) -> list[str]:
         """Return the keys of the objects that use the chunk `digest`, in their current or an
@@ -304,6 +361,12 @@ class EntryIndex:
         insert_rows(self._database, "INSERT OR IGNORE INTO chunks", chunks)
         self.chunk_changes += bool(chunks)
 
+    def _record_deletion(self, manifest: Manifest | None) -> None:
+        if manifest is not None:
+            digests = ((digest,) for digest in digests_of(manifest.chunks))
+            self._database.executemany("INSERT OR IGNORE INTO deleted VALUES (?)", digests)
+            self.chunk_changes += 1
+
     def _remove_keys(self, keys: Sequence[bytes]) -> None:
         for condition, parameters, _ in _selections(keys):
             self._remove(condition, parameters)
@@ -318,7 +381,7 @@ class EntryIndex:
             if manifest := _DETAILS.decode(data).manifest:
                 chunks = ((digest, number) for digest in digests_of(manifest.chunks))
                 database.executemany("DELETE FROM chunks WHERE digest=? AND entry=?", chunks)
-                self.chunk_changes += 1
+                self._record_deletion(manifest)
         database.execute(
             f"DELETE FROM labels WHERE entry IN (SELECT id FROM entries WHERE {condition})", parameters
         )

@@ -49,6 +49,7 @@ def build_parts(
         rules,
         clock=clock,
         chunks=ports.objects.replicas,
+        needs=ports.objects.needs,
         files=ports.files,
         send_policy=policies,
     )

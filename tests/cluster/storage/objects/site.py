@@ -7,6 +7,7 @@ import hashlib
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,7 @@ from gateway.cluster.storage.rpc.query_service import QueryService
 from gateway.cluster.storage.rpc.storage_service import StorageService
 from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.server import RpcServer
+from gateway.disk.backup_lock import is_locked_for_backup
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
 from tests.support.grpc_stubs.object_service_pb2_grpc import ObjectServiceStub
@@ -63,6 +65,7 @@ class Member:
             settings=settings,
             files=engine,  # type: ignore[arg-type]  # only tests with a real engine request a file
             clock=clock,
+            is_backup_running=partial(is_locked_for_backup, directory),
             is_first_start=not (directory / "index.sqlite").exists(),
         )
         storage = StorageService(engine, self.copy, clock=clock, replacing=self.objects.retention)

@@ -40,7 +40,7 @@ def test_chunk_is_sent_only_to_a_member_with_the_recorded_certificate(tmp_path: 
     async def main() -> None:
         disk = ChunkDisk(ChunkFiles(tmp_path / "chunks", RealFileSystem()))
         server = grpc.aio.server()
-        server.add_generic_rpc_handlers((ChunkExchange(disk, Key()).handler(),))
+        server.add_generic_rpc_handlers((ChunkExchange(disk, Key(), None).handler(),))
         port = server.add_secure_port("127.0.0.1:0", ServerCertificate(info).credentials)
         await server.start()
         for trust, is_welcome in trusts.items():

@@ -59,7 +59,9 @@ PROBE_S: Final = 10.0  # time allowed for a key to replicate over healthy links
 def make_agent_parts(site: PlantSite, section: SitesSection) -> Sequence[Part]:
     """Return all parts of an agent with that configuration."""
     assert site.store is not None
-    objects: Any = SimpleNamespace(replicas=site.contents)  # the only part of `ObjectStorage` that agents use
+    objects: Any = SimpleNamespace(
+        replicas=site.contents, needs=None
+    )  # the parts of `ObjectStorage` that agents use
     return build_parts(AgentPorts(section, site, site.store, site.clock, objects, files=site.contents))
 
 

@@ -68,7 +68,7 @@ class MonitoredPlant(LinkedSites):
             )
             disk = self.disks[site.local_site]
             parts = build_parts(
-                AgentPorts(section, site, site.store, site.clock, SimpleNamespace(replicas=disk))
+                AgentPorts(section, site, site.store, site.clock, SimpleNamespace(replicas=disk, needs=None))
             )
             return (*parts, *monitoring_parts(parts, section, site, site.copy, ContentCheck(disk, disk)))
 

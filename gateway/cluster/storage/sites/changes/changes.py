@@ -8,6 +8,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final
 
+from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.changes import conflicts
 from gateway.cluster.storage.sites.changes.chunks import ChunkExchange, ChunkStore, Keep, Lacks
@@ -54,6 +55,7 @@ class Changes:
         *,
         clock: Clock,
         chunks: ChunkStore | None = None,
+        needs: ChunkNeeds | None = None,
         files: FileStore | None = None,
         send_policy: SendPolicy | None = None,
         run: str = "",
@@ -82,7 +84,7 @@ class Changes:
             store, lines, self._keeper, self._rules, clock=clock, on_peer_changed=self._restart_handshake
         )
         self._senders: Final[dict[str, SiteSender]] = {}
-        self._chunks: Final = None if chunks is None else ChunkExchange(chunks, lines, files)
+        self._chunks: Final = None if chunks is None else ChunkExchange(chunks, lines, files, needs)
         self.stream: Final = ChangeStream(
             self._keeper, self._receiver, self._rules, self._senders, chunks=self._chunks
         )

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from typing import ClassVar, Final, Protocol
 
 import msgspec
 
 from gateway.cluster.storage.entries import Details, decode_details, digests_of
 from gateway.cluster.storage.objects.chunk_files import digest_of
+from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.sites.changes.files import FileStore, FileTransfer, file_of
 from gateway.cluster.storage.sites.changes.records import Content, has_content
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteRequest, Urgency
@@ -63,7 +65,14 @@ class Keep(SiteRequest, frozen=True, array_like=True):
 class ChunkExchange:
     """Transfers chunks and files between this site and others."""
 
-    def __init__(self, chunks: ChunkStore, lines: SiteLines, files: FileStore | None = None) -> None:
+    def __init__(
+        self,
+        chunks: ChunkStore,
+        lines: SiteLines,
+        files: FileStore | None = None,
+        needs: ChunkNeeds | None = None,
+    ) -> None:
+        self._needs: Final = needs
         self._chunks: Final = chunks
         self._lines: Final = lines
         self.files: Final = FileTransfer(files, lines)
@@ -82,12 +91,14 @@ class ChunkExchange:
         `count` is called with the size of each piece sent. `has_files` says whether the site's release can
         receive files. Raises `GatewayError`; data that has already arrived stays there.
         """
-        for digest in await self._missing_chunks(site, contents, urgency):
-            data = await self._chunks.read(digest)
-            if data is None:
-                raise LostChunkError(f"chunk {digest.hex()} is not on any reachable member")
-            await self._lines.request(site, Keep(data), urgency=urgency, within_s=CHUNK_TIMEOUT_S)
-            count(len(data))
+        chunks = b"".join(digest for content in contents for digest in chunks_of(content))
+        with nullcontext() if self._needs is None else self._needs.holding(chunks):
+            for digest in await self._missing_chunks(site, contents, urgency):
+                data = await self._chunks.read(digest)
+                if data is None:
+                    raise LostChunkError(f"chunk {digest.hex()} is not on any reachable member")
+                await self._lines.request(site, Keep(data), urgency=urgency, within_s=CHUNK_TIMEOUT_S)
+                count(len(data))
         for file in filter(None, map(file_of, contents)):
             if not has_files:
                 raise GatewayError(
@@ -131,9 +142,14 @@ class ChunkExchange:
             keys += [key for (key, _), is_there in zip(batch, results, strict=True) if not is_there]
         return keys
 
-    async def is_here(self, contents: Collection[Content]) -> bool:
-        """Return whether this site has all chunks and files of `contents`. Raises `GatewayError`."""
+    async def is_here(self, contents: Collection[Content], *, are_stored: bool = False) -> bool:
+        """Return whether this site has all chunks and files of `contents`. Raises `GatewayError`.
+
+        `are_stored` says that their keys are in the store already, so that nothing has to be reserved.
+        """
         digests = [digest for content in contents for digest in chunks_of(content)]
+        if not are_stored:
+            self._reserve(digests)
         for at in range(0, len(digests), DIGESTS_MAX):
             if await self._chunks.claim(digests[at : at + DIGESTS_MAX]):
                 return False
@@ -142,13 +158,19 @@ class ChunkExchange:
     async def handle_lacks(self, _site: str, request: Lacks) -> MissingChunks:
         """Handle a `Lacks` request."""
         digests = list(digests_of(request.digests))
+        self._reserve(digests)
         missing = await self._chunks.claim(digests)
         return MissingChunks(b"".join(digest for digest in digests if digest in missing))
 
     async def handle_keep(self, _site: str, request: Keep) -> ChunkStored:
         """Handle a `Keep` request."""
-        await self._chunks.keep(digest_of(request.data), request.data)
+        self._reserve([digest := digest_of(request.data)])
+        await self._chunks.keep(digest, request.data)
         return ChunkStored()
+
+    def _reserve(self, digests: Sequence[bytes]) -> None:
+        if self._needs is not None:
+            self._needs.reserve(digests)
 
 
 class LostChunkError(GatewayError):

@@ -82,7 +82,7 @@ class Upkeep:
             return
         contents = [entry.content for _, entry in self._keeper.table.items()]
         for at in range(0, len(contents), STEP):
-            if not await self._chunks.is_here(contents[at : at + STEP]):
+            if not await self._chunks.is_here(contents[at : at + STEP], are_stored=True):
                 _log.warning("content of objects or files is missing: asking the other sites for it")
                 await self._keeper.record_restore()
                 for sender in self._senders.values():

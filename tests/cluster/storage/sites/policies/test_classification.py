@@ -57,7 +57,7 @@ class Sites(LinkedSites):
         return make_sites_section(name, NAMES, [{**self.rule, "classify": self.classify}])
 
     def _parts(self, site):
-        section, objects = self._section(site.local_site), SimpleNamespace(replicas=site.contents)
+        section, objects = self._section(site.local_site), SimpleNamespace(replicas=site.contents, needs=None)
         return build_parts(
             AgentPorts(
                 section, site, site.store, site.clock, objects, files=site.contents, classifier=self._analyst
