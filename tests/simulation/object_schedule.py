@@ -142,6 +142,7 @@ class Schedule:
             return is_honest and not warnings and not report.members_away
 
         await self.until(is_repaired, "every object has all its copies")
+        await asyncio.sleep(REPORT_INTERVAL_S)  # older reports may predate the last step
         await self.until(lambda: all(map(is_clean, self.running())), "health is clean")
         for key, stored in list(self.stored.items()):
             assert await self.chance.choice(self.running()).download(key) == stored.content
