@@ -87,6 +87,8 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.kit.mqtt.wire.publisher.Publisher.refusals": "messages in flight, emptied by the uplink",
     "gateway.kit.mqtt.wire.session.ClientSession.refusals": "the same queue",
     "gateway.features.records.acknowledgement_guard.AcknowledgementGuard._written": "a ring of recent values",
+    "gateway.features.records.trigger_address.TriggerAddress._misses": "the misses of the last 3 s",
+    "gateway.api.management.router.Router._warned": "a ring of the warnings that were logged",
     "gateway.features.records.message_recorder.MessageRecorder._waiting": (
         "WAITING_MAX, then the oldest is stored and counted as incomplete"
     ),

@@ -23,6 +23,7 @@ LIBRARY = [
     "\"expected ',' or '}'\" in problem",
     "\"expected ':'\" in problem",
     "'Received message larger' in reason",
+    "'auth method' not in str(error)",
     "'baud' in str(error)",
     "'host bits' in str(error)",
     "'host bits' in str(error)",
