@@ -220,7 +220,7 @@ class Attempt:
 
         A write without a response counts as sent only after this. The caller limits the time.
         """
-        import asyncio  # the DICOM process uses this module, and saves the memory
+        import asyncio  # a child process without an event loop saves its memory
 
         poll_s = _POLL_S
         while True:
