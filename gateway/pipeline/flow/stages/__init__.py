@@ -1,1 +1,4 @@
-"""The stages through which the hub passes a batch. `gateway.pipeline.flow.hub` lists them in order."""
+"""The stages through which the hub passes a batch.
+
+Start with `routes`. The hub lists the stages in order.
+"""
