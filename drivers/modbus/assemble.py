@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.modbus import planner, transport
+from drivers.modbus import planner, read_write_checks, transport
 from drivers.modbus.link import AUTO, NETWORK, SERIAL_FRAMING, ModbusLink
 from drivers.modbus.polling.adaptive_timeout import AdaptiveTimeout
 from drivers.modbus.polling.device_scan import Device, Scan
@@ -18,6 +18,7 @@ from drivers.modbus.polling.heartbeat import Heartbeat, WatchdogCounter
 from drivers.modbus.polling.identify import IdentityInquiry
 from drivers.modbus.polling.parallel import build_probe_reads
 from drivers.modbus.polling.scan_parts import ScanCompiler, ScanParts, device_model, tag_model
+from drivers.modbus.polling.scratch import ScratchWrite
 from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
@@ -109,7 +110,9 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
         problems += _command_address_problems(device)
         problems += _watch_problems(device)
         problems += _broadcast_problems(link, device)
+        problems += read_write_checks.write_problems(device, is_broadcast=_is_broadcast(_link(link), device))
         compiled += compiler.compile(device, problems)
+    problems += read_write_checks.scratch_problems(devices)
     tls, tls_problems = open_tls(link, _link(link))
     return LinkParts(link, tuple(compiled), (*problems, *tls_problems), tls)
 
@@ -189,8 +192,10 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
 def _parallel_reads(parts: LinkParts) -> Sequence[bytes]:
     """Return the reads used to probe for support of parallel requests.
 
-    The result is empty if the link has more than one unit or no block is long enough.
+    The result is empty if the link has more than one unit, reads with function 23, or has no long block.
     """
+    if any(device_model(part.device).scratch is not None for part in parts.scans):
+        return ()
     if len({device_model(part.device).unit for part in parts.scans}) != 1:
         return ()
     blocks = [block for part in parts.scans for block in part.plan.blocks if not block.table.has_bits]
@@ -260,6 +265,7 @@ class _Devices:
         device = self._cache.get(spec.name)
         if device is None:
             model = device_model(spec)
+            scratch = model.scratch
             device = Device(
                 name=spec.name,
                 unit=model.unit,
@@ -269,6 +275,7 @@ class _Devices:
                 adaptive_timeout=_adaptive_timeout(self._link),
                 counter=_counter(spec),
                 line=self._line,
+                scratch=None if scratch is None else ScratchWrite(scratch.at.offset, scratch.value),
             )
             self._cache[spec.name] = device
         return device
@@ -300,6 +307,7 @@ def _heartbeats(devices: Iterable[DeviceSpec]) -> Iterable[Heartbeat]:
                 every_ns=heartbeat.every_ns,
                 first=heartbeat.first,
                 last=heartbeat.last,
+                uses_read_write=model.write_function == "read_write",
             )
 
 

@@ -38,6 +38,7 @@ _WRITES: Final = frozenset(
         FunctionCode.WRITE_MULTIPLE_COILS,
         FunctionCode.WRITE_MULTIPLE_REGISTERS,
         FunctionCode.MASK_WRITE_REGISTER,
+        FunctionCode.READ_WRITE_MULTIPLE_REGISTERS,
     }
 )
 

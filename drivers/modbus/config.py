@@ -89,6 +89,13 @@ class Beat(Model):
             yield Problem(("first",), f"first {self.first} and last {self.last}", "first less than last")
 
 
+class Scratch(Model):
+    """A holding register without another use, to which each read with function 23 writes a constant."""
+
+    at: At = Field(description="The holding register. The device's `shift` does not apply.")
+    value: int = Field(ge=0, le=0xFFFF, description="The constant that is written.")
+
+
 class Expect(ExpectedValues):
     """Registers with fixed contents, which show that a map fits the device."""
 
@@ -116,6 +123,8 @@ class ModbusDevice(Device):
         for name, entry in self.expect.items():
             if entry is not None and entry.at.table.has_bits:
                 yield Problem(("expect", name, "at"), str(entry.at), "a holding or input register")
+        if self.scratch is not None and self.scratch.at.table is not Table.HOLDING_REGISTERS:
+            yield Problem(("scratch", "at"), str(self.scratch.at), "a holding register")
         if self.heartbeat is not None:
             for problem in self.heartbeat.problems():
                 yield Problem(("heartbeat", *problem.path), problem.found, problem.expected)
@@ -166,10 +175,15 @@ class ModbusDevice(Device):
         description="A register or coil that the gateway changes periodically, so that the device can tell "
         "that the gateway is alive.",
     )
-    write_function: Literal["auto", "single", "multiple"] = Field(
+    write_function: Literal["auto", "single", "multiple", "read_write"] = Field(
         "auto",
         description="auto: FC 5 and 6 for one item, 15 and 16 for more; single: only 5 and 6; "
-        "multiple: only 15 and 16.",
+        "multiple: only 15 and 16; read_write: FC 23 for registers.",
+    )
+    scratch: Scratch | None = Field(
+        None,
+        description="Read holding registers with FC 23 instead of 3. Every such read writes this constant "
+        "to this register.",
     )
     bit_write: Literal["refuse", "mask", "rmw"] = Field(
         "refuse",

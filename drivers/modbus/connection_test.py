@@ -26,6 +26,7 @@ from gateway.core.errors import Problem
 _NO_SUCH_UNIT: Final = frozenset(
     {pdu.ExceptionCode.GATEWAY_PATH_UNAVAILABLE, pdu.ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND}
 )
+_NO_FUNCTION_3: Final = (pdu.Table.HOLDING_REGISTERS, pdu.ExceptionCode.ILLEGAL_FUNCTION)
 _NO_SUCH_REGISTER: Final = frozenset(
     {
         pdu.ExceptionCode.ILLEGAL_FUNCTION,
@@ -89,6 +90,8 @@ async def _test_device(test: ConnectionTest, client: OneShotClient, device: Devi
         )
     elif event.code in _NO_SUCH_UNIT:
         steps.failed(f"{unit} was not reached: {pdu.describe_exception(event.code)}; check the unit id")
+    elif model.scratch is not None and (table, event.code) == _NO_FUNCTION_3:
+        steps.passed(f"{unit} responds, but rejects function 3; a test never sends function 23, which writes")
     elif block is None and event.code in _NO_SUCH_REGISTER:  # the address was only a guess
         steps.passed(
             f"{unit} responds, although it rejects a trial read of {what} with exception {event.code}"

@@ -100,7 +100,7 @@ def server_hints(keys: Mapping[str, Collection[str]]) -> FormHints:
 DEVICE: Final = FormHints(
     initial={"unit": 1},
     groups={
-        "Addressing and writing": ("shift", "forbid", "write_function", "bit_write"),
+        "Addressing and writing": ("shift", "forbid", "write_function", "bit_write", "scratch"),
         MONITORING: ("enabled", "identify", "watch", "heartbeat", "expect"),
         LINK_OVERRIDES: tuple(_REQUEST_SIZES),
     },
@@ -111,6 +111,7 @@ DEVICE: Final = FormHints(
         "shift": "Address offset",
         "forbid": "Never read",
         "bit_write": "Writing single bits",
+        "scratch": "Read with function 23",
         "identify": "Read identification",
         "watch": "Watch a life counter",
         "heartbeat": "Write a heartbeat",

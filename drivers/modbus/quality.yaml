@@ -32,9 +32,9 @@ functions:
   write single (5, 6): {status: done, proof: [tests/drivers/modbus/polling/test_write.py, tests/drivers/modbus/polling/test_driver_interop.py]}
   write multiple (15, 16): {status: done, proof: [tests/drivers/modbus/polling/test_write.py, tests/drivers/modbus/polling/test_driver_interop.py]}
   mask write (22): {status: done, proof: [tests/drivers/modbus/polling/test_write.py, tests/drivers/modbus/polling/test_driver_interop.py]}
+  read and write (23): {status: done, proof: [tests/drivers/modbus/test_function_23.py, tests/drivers/modbus/polling/test_driver_interop.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
   # "wire": wire/ implements the function for client and server, and `gateway probe` can send it; tags do not use it.
-  read and write (23): {status: done, how: wire, proof: &functions [tests/drivers/modbus/wire/test_wire_pdu.py, tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
-  files (20, 21): {status: done, how: wire, proof: *functions}
+  files (20, 21): {status: done, how: wire, proof: &functions [tests/drivers/modbus/wire/test_wire_pdu.py, tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
   fifo (24): {status: done, how: wire, proof: *functions}
   serial line diagnostics (7, 8, 11, 12): {status: done, how: wire, proof: *functions}
   custom codes: {status: done, how: wire, proof: [tests/drivers/modbus/wire/test_wire_pdu.py, tests/drivers/modbus/wire/test_wire_respond.py]}

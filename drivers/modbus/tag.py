@@ -38,7 +38,7 @@ class ModbusWrite(PulsedWrite):
         "verify: none, or the output in write.at and its feedback in the tag's at"
     )
 
-    function: Literal["auto", "single", "multiple"] | None = Field(
+    function: Literal["auto", "single", "multiple", "read_write"] | None = Field(
         None, description="Function codes for this tag. Default: the device's write_function."
     )
     attempts: int = Field(

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from drivers.modbus.polling.output import Failure, Output, OutputWriter, Step
 from drivers.modbus.polling.request_queue import ConnectionPhase, RequestQueue
 from drivers.modbus.polling.requests import URGENT_MAX, Reply
+from drivers.modbus.polling.scratch import ScratchWrite
 from drivers.modbus.polling.write import Steps
 from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.wire.client import Lost
@@ -34,8 +35,10 @@ class Commands:
         offline_reason: Callable[[str], str],
         peer: str,
         read_tags: Callable[[str, Iterable[str]], None],
+        scratches: Mapping[int, ScratchWrite],
     ) -> None:
         self._link: Final = link
+        self._scratches: Final = scratches  # by unit
         self._targets: Final = targets
         self._queue: Final = queue
         self._endpoint: Final = endpoint
@@ -153,7 +156,12 @@ class Commands:
             return Lost(None, was_sent=False)
         with Attempt(self._queue.timeout_ns / 1e9, may_be_kept=step.may_arrive_late) as attempt:
             reply = self._queue.urgent.add(
-                step.unit, step.pdu, step.deadline_ns, step.is_withdrawn, attempt if step.is_write else None
+                step.unit,
+                step.pdu,
+                step.deadline_ns,
+                step.is_withdrawn,
+                attempt if step.is_write else None,
+                self._scratches.get(step.unit),
             )
             self._queue.fill(self._clock.monotonic_ns())
             self._endpoint.flush()

@@ -16,6 +16,7 @@ from drivers.modbus.polling.heartbeat import WatchdogCounter
 from drivers.modbus.polling.long_scan import LongScan
 from drivers.modbus.polling.rejections import describe_read_rejection
 from drivers.modbus.polling.scan import Assembly, BlockRead
+from drivers.modbus.polling.scratch import ScratchWrite
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Event, ExceptionResponse, Lost, Mismatched, Response, TimedOut
 from drivers.modbus.wire.pdu import ExceptionCode
@@ -80,6 +81,7 @@ class Device:
         adaptive_timeout: AdaptiveTimeout | None = None,
         counter: WatchdogCounter | None = None,
         line: SharedLinkState | None = None,
+        scratch: ScratchWrite | None = None,
     ) -> None:
         """Initialise the device.
 
@@ -92,6 +94,7 @@ class Device:
         self.unit: Final = unit
         self.adaptive_timeout: Final = adaptive_timeout
         self.counter: Final = counter
+        self.scratch: Final = scratch
         self._timeout_ns: Final = timeout_ns
         self.attempts: Final = attempts
         self.scans: list[Scan] = []
@@ -325,8 +328,12 @@ class Scan:
         for block, reason in self._block_errors.items():
             return f"{block.span}: {reason}"
         for column in sorted(self._plan.dead_columns.difference(self.write_only)):
-            return f"{self.layout.points[column].name}: address does not exist on the device"
+            return self._describe_missing(column)
         return ""
+
+    def _describe_missing(self, column: int) -> str:
+        subject = "address" if self.device.scratch is None else "its address or the scratch register"
+        return f"{self.layout.points[column].name}: {subject} does not exist on the device"
 
     def apply_guards(self, batch: Batch) -> Batch:
         """Correct the batch of a finished run according to the scan's guards; see `GuardedScan`."""
@@ -359,7 +366,8 @@ class Scan:
         if code == ExceptionCode.ILLEGAL_DATA_VALUE and self._plan.is_learning:
             # rejected on its own: read it separately from now on
             self._learn(self._plan.after_success(job.block.block))
-        self._record_block_error(job, describe_read_rejection(code, job.block.block.table), now_ns)
+        reason = describe_read_rejection(code, job.block.block.table, has_scratch=device.scratch is not None)
+        self._record_block_error(job, reason, now_ns)
         return self.skip(job, q.BAD | (q.CONFIG_FAULT if code in _MAP_FAULT else q.DEVICE_FAILURE))
 
     def _bisect(self, job: ReadJob, now_ns: int) -> NextStep:
@@ -432,7 +440,7 @@ class Scan:
 
     def _log_missing_address(self, column: int) -> None:
         point = self.layout.points[column]
-        self.device.health.reason = f"{point.name}: address does not exist on the device"
+        self.device.health.reason = self._describe_missing(column)
         _log.warning(
             "device rejected an address; its tag is set to bad quality and excluded from reads",
             extra={"device": self.device.name, "tag": point.tag},

@@ -100,6 +100,7 @@ class ModbusDriver:
             changed=self._set_timer,
             dropped=self._drop,
             renew=self._renew,
+            is_read_only=self._guard.is_read_only,
             start_attempt=endpoint.start_attempt,
         )
         line = "the connection" if is_network else "the serial line"
@@ -136,6 +137,7 @@ class ModbusDriver:
             offline_reason=self.offline_reason,
             peer=peer,
             read_tags=self.read_tags,
+            scratches={device.unit: device.scratch for device in self.units.values() if device.scratch},
         )
         self.peer: Final = peer
         self.writer: Final = commands.writer

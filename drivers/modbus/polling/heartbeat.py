@@ -84,7 +84,16 @@ class Heartbeat:
     """A counting register or toggling coil that shows the device that the gateway is alive."""
 
     def __init__(
-        self, *, device: str, unit: int, table: Table, start: int, every_ns: int, first: int, last: int
+        self,
+        *,
+        device: str,
+        unit: int,
+        table: Table,
+        start: int,
+        every_ns: int,
+        first: int,
+        last: int,
+        uses_read_write: bool = False,
     ) -> None:
         """`first` and `last` are the inclusive range of the register's values; they are
         ignored for a coil.
@@ -97,6 +106,7 @@ class Heartbeat:
         self._start: Final = start
         self._first: Final = first
         self._last: Final = last
+        self._uses_read_write: Final = uses_read_write
         self._value = last
         self._is_failing = False
 
@@ -106,6 +116,11 @@ class Heartbeat:
             self._value = not self._value
             return pdu.write_single_coil(self._start, on=bool(self._value))
         self._value = self._first if self._value >= self._last else self._value + 1
+        if self._uses_read_write:
+            data = self._value.to_bytes(2, "big")
+            return pdu.read_write_multiple_registers(
+                read_start=self._start, read_count=1, write_start=self._start, data=data
+            )
         return pdu.write_single_register(self._start, self._value)
 
     def record_result(self, error: str) -> None:

@@ -48,6 +48,7 @@ class WriteFunction(enum.Enum):
     AUTO = "auto"  # 6 for one register, 16 for more
     SINGLE = "single"  # 6 only
     MULTIPLE = "multiple"  # 16 (15 for coils), even for a single item
+    READ_WRITE = "read_write"  # 23; coils as with `AUTO`
 
 
 class BitWrite(enum.Enum):
@@ -95,6 +96,7 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
     function: WriteFunction = WriteFunction.AUTO
     bit_write: BitWrite = BitWrite.REFUSE
     within_ns: int = 0  # the time that the device may need to apply a write
+    read_start: int | None = None  # the registers that function 23 reads; None: those that it writes
 
     def __str__(self) -> str:
         bits = f" mask {self.mask:#06x}" if self.mask else ""
@@ -128,6 +130,11 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
         if self.mask and self.bit_write is BitWrite.MASK:
             bits = int.from_bytes(data, "big")
             return pdu.mask_write_register(self.start, and_mask=_ALL_BITS & ~self.mask, or_mask=bits)
+        if self.function is WriteFunction.READ_WRITE:
+            read_start = self.start if self.read_start is None else self.read_start
+            return pdu.read_write_multiple_registers(
+                read_start=read_start, read_count=self.count, write_start=self.start, data=data
+            )
         if is_single:
             return pdu.write_single_register(self.start, int.from_bytes(data, "big"))
         return pdu.write_multiple_registers(self.start, data)

@@ -17,20 +17,30 @@ _TABLE_HINTS: Final[Mapping[Table, str]] = MappingProxyType(
         Table.DISCRETE_INPUTS: "use co: in the tag's at to read coils (function 1)",
     }
 )
+_SCRATCH_HINTS: Final[Mapping[int, str]] = MappingProxyType(
+    {
+        ExceptionCode.ILLEGAL_FUNCTION: "with scratch, reads use function 23, and function 3 on a standby",
+        ExceptionCode.ILLEGAL_DATA_VALUE: "the device may reject scratch.value",
+    }
+)
 _WRITE_HINTS: Final[Mapping[int, str]] = MappingProxyType(
     {
         FunctionCode.WRITE_SINGLE_COIL: "set write_function: multiple on the device to use function 15",
         FunctionCode.WRITE_SINGLE_REGISTER: "set write_function: multiple on the device to use function 16",
         FunctionCode.WRITE_MULTIPLE_COILS: "set write_function: auto on the device to use function 5",
         FunctionCode.WRITE_MULTIPLE_REGISTERS: "set write_function: auto on the device to use function 6",
+        FunctionCode.READ_WRITE_MULTIPLE_REGISTERS: "set write_function: auto on the device to use functions "
+        "6 and 16",
         FunctionCode.MASK_WRITE_REGISTER: "set bit_write: rmw on the device to read and write the whole "
         "register",
     }
 )
 
 
-def describe_read_rejection(code: int, table: Table) -> str:
+def describe_read_rejection(code: int, table: Table, *, has_scratch: bool = False) -> str:
     """Describe a rejected read. For "illegal function", suggest the alternative table."""
+    if has_scratch and table is Table.HOLDING_REGISTERS:
+        return _with_hint(code, _SCRATCH_HINTS.get(code, ""))
     hint = _TABLE_HINTS.get(table, "") if code == ExceptionCode.ILLEGAL_FUNCTION else ""
     return _with_hint(code, hint)
 

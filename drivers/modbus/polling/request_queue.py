@@ -11,6 +11,7 @@ from drivers.modbus.polling.connection import ConnectionHistory
 from drivers.modbus.polling.device_scan import Device, ReadJob
 from drivers.modbus.polling.identify import IdentityInquiry
 from drivers.modbus.polling.requests import IN_FLIGHT, READS, CommandRequests
+from drivers.modbus.polling.scratch import ScratchWrite
 from drivers.modbus.transport import AnySession
 from gateway.aio.transport.device_socket import Attempt
 from gateway.core.bounded import QueueLevel
@@ -46,6 +47,7 @@ class RequestQueue:
         changed: Callable[[], None],
         dropped: Callable[[ReadJob], None],
         renew: Callable[[str], None],
+        is_read_only: Callable[[], bool],
         start_attempt: Callable[[Attempt], None],
     ) -> None:
         """Initialise the queue.
@@ -72,6 +74,7 @@ class RequestQueue:
         self._changed: Final = changed
         self._dropped: Final = dropped
         self._renew: Final = renew
+        self._is_read_only: Final = is_read_only
         self._start_attempt: Final = start_attempt
 
     def __bool__(self) -> bool:
@@ -159,8 +162,9 @@ class RequestQueue:
                     capacity -= 1
                     if request.attempt is not None:
                         self._start_attempt(request.attempt)
+                    pdu = self._with_scratch(request.pdu, request.scratch)
                     session.request(
-                        request.unit, request.pdu, token=request, timeout_ns=self.timeout_ns, now_ns=now_ns
+                        request.unit, pdu, token=request, timeout_ns=self.timeout_ns, now_ns=now_ns
                     )
             elif self.probe_device is not None:
                 device, self.probe_device = self.probe_device, None
@@ -182,14 +186,20 @@ class RequestQueue:
                     continue
                 device, job.sent_ns = job.scan.device, now_ns
                 capacity -= 1
-                session.request(
-                    device.unit, job.block.pdu, token=job, timeout_ns=device.timeout_ns, now_ns=now_ns
-                )
+                pdu = job.block.pdu
+                if device.scratch is not None:
+                    pdu = self._with_scratch(pdu, device.scratch)
+                session.request(device.unit, pdu, token=job, timeout_ns=device.timeout_ns, now_ns=now_ns)
             else:
                 return
 
     def _send_request(self, device: Device, pdu: bytes, token: object, now_ns: int) -> None:
+        pdu = self._with_scratch(pdu, device.scratch)
         self._session.request(device.unit, pdu, token=token, timeout_ns=device.timeout_ns, now_ns=now_ns)
+
+    def _with_scratch(self, pdu: bytes, scratch: ScratchWrite | None) -> bytes:
+        """Return the request to send now. A gateway that may not write reads with function 3."""
+        return pdu if scratch is None or self._is_read_only() else scratch.combined_with(pdu)
 
     def _is_about_to_close(self) -> bool:
         """Return whether the peer is about to close the connection, and renew it if it is idle.

@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
+from drivers.modbus.polling.scratch import ScratchWrite
 from drivers.modbus.wire.client import Event, Lost
 from gateway.aio.transport.device_socket import Attempt
 from gateway.core.bounded import QueueLevel, QueueLimit
@@ -23,7 +24,17 @@ Reply: TypeAlias = Event | None
 class Request:
     """One request of a command. It is sent before any queued read."""
 
-    __slots__ = ("attempt", "deadline_ns", "is_withdrawn", "pdu", "reply", "sent_ns", "unit", "was_cut")
+    __slots__ = (
+        "attempt",
+        "deadline_ns",
+        "is_withdrawn",
+        "pdu",
+        "reply",
+        "scratch",
+        "sent_ns",
+        "unit",
+        "was_cut",
+    )
 
     def __init__(self, *, unit: int, pdu: bytes, deadline_ns: int, reply: asyncio.Future[Reply]) -> None:
         self.unit = unit
@@ -32,6 +43,7 @@ class Request:
         self.reply = reply
         self.is_withdrawn: Callable[[], bool] | None = None
         self.attempt: Attempt | None = None  # of a write, which must not arrive after it was given up
+        self.scratch: ScratchWrite | None = None  # set if a read may be sent as function 23
         self.sent_ns = 0
         self.was_cut = False  # the peer closed the connection instead of responding to this request
 
@@ -61,11 +73,12 @@ class CommandRequests:
         deadline_ns: int,
         is_withdrawn: Callable[[], bool] | None = None,
         attempt: Attempt | None = None,
+        scratch: ScratchWrite | None = None,
     ) -> asyncio.Future[Reply]:
         """Queue a request and return a future for its reply. `is_withdrawn` is called at its turn."""
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         request = Request(unit=unit, pdu=pdu, deadline_ns=deadline_ns, reply=future)
-        request.is_withdrawn, request.attempt = is_withdrawn, attempt
+        request.is_withdrawn, request.attempt, request.scratch = is_withdrawn, attempt, scratch
         self._pending.add(request)
         future.add_done_callback(lambda _future: self._pending.discard(request))
         self.waiting.append(request)

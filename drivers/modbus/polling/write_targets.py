@@ -115,6 +115,9 @@ def _outputs(
 ) -> tuple[Output, ...]:
     if write.at is not None and value_field.type is field.DataType.BOOL:
         value_field = msgspec.structs.replace(value_field, bit=write.bit)
+    function = _FUNCTIONS[write.function or model.write_function]
+    # A device may reject reads of a command address.
+    reads_tag = function is WriteFunction.READ_WRITE and tag.at.table is Table.HOLDING_REGISTERS
     return tuple(
         Output(
             unit=model.unit,
@@ -122,9 +125,10 @@ def _outputs(
             start=address.offset + model.shift,
             count=value_field.count,
             mask=encode.wire_mask(value_field),
-            function=_FUNCTIONS[write.function or model.write_function],
+            function=function,
             bit_write=_BIT_WRITES[model.bit_write],
             within_ns=write.within_ns,
+            read_start=value_field.start if reads_tag else None,
         )
         for address in write.addresses.values() or (tag.at,)
     )

@@ -66,6 +66,11 @@ class Served(msgspec.Struct, frozen=True, kw_only=True):
         return self.conversion is not None and self.conversion.point.command_kind is PointKind.STEP
 
     @property
+    def shows_writes(self) -> bool:
+        """Whether a reading can show what was written, which it cannot after a pulse or a step."""
+        return self.conversion is None or self.conversion.point.is_repeatable
+
+    @property
     def start(self) -> int:
         """The address of the point's first register or bit."""
         return self.field.start
@@ -175,6 +180,17 @@ class RegisterMap:
     def points(self) -> list[Served]:
         """Return the served points in address order."""
         return [item.served for item in self._items]
+
+    def tags_in(self, addresses: range) -> set[tuple[str, str]]:
+        """Return the tags whose values a read of `addresses` shows."""
+        pages = range(addresses.start >> _PAGE_SHIFT, (addresses.stop - 1 >> _PAGE_SHIFT) + 1)
+        return {
+            item.served.tag
+            for page in pages
+            for group in self._pages.get(page, ())
+            for item in group.items
+            if item.served.start < addresses.stop and addresses.start < item.served.end
+        }
 
     def watch(self, get_snapshot: SnapshotGetter | None) -> None:
         """Follow the values of points with `holds` between requests. None stops that."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
@@ -66,8 +66,18 @@ class ServedUnit:
 class ConnectionHost(Protocol):
     """The connection interface through which a `PointModel` executes writes."""
 
-    def execute(self, writes: list[Write]) -> ExceptionCode | DeferredWrite | None:
+    def execute(
+        self, writes: list[Write], read_tags: Container[tuple[str, str]] = ()
+    ) -> ExceptionCode | DeferredWrite | None:
         """Start the command and return a token for its deferred result, or None if nothing changes."""
+        ...
+
+    def is_awaited(self, served: Served) -> bool:
+        """Return whether a point's reading lacks its last write; see `ServerWrites.is_awaited`."""
+        ...
+
+    def await_readings(self, points: list[Served]) -> DeferredWrite:
+        """Start a wait for new readings; see `ServerWrites.wait_briefly`."""
         ...
 
     def modify(
@@ -105,6 +115,8 @@ class PointModel:
         self._host: Final = host
         # by unit and point: the register as this client last read it, if that lacked a write to the point
         self._early_reads: Final[dict[tuple[int, Served], bytes]] = {}
+        # by tag: the points that this client has written and not read since
+        self._unread: Final[dict[tuple[str, str], Served]] = {}
 
     def has_unit(self, unit: int) -> bool:
         """Return whether the server serves `unit`."""
@@ -167,6 +179,25 @@ class PointModel:
         """Convert a holding register write to commands."""
         return self._write(unit, Table.HOLDING_REGISTERS, start, data)
 
+    def write_before_read(
+        self, unit: int, start: int, data: bytes, read: range
+    ) -> ExceptionCode | DeferredWrite | None:
+        """Convert the write of function 23 to commands; see `LateWrites`."""
+        read_tags = self._units[unit].maps[Table.HOLDING_REGISTERS].tags_in(read)
+        return self._write(unit, Table.HOLDING_REGISTERS, start, data, read_tags)
+
+    def delay_read(self, unit: int, table: Table, start: int, count: int) -> DeferredWrite | None:
+        """Delay a client's first read of a point that it has just written; see `LateWrites`."""
+        if not self._unread:
+            return None
+        for tag in [tag for tag, served in self._unread.items() if not self._host.is_awaited(served)]:
+            del self._unread[tag]
+        if not self._unread or (register_map := self._units[unit].maps.get(table)) is None:
+            return None
+        tags = register_map.tags_in(range(start, start + count))
+        points = [self._unread.pop(tag) for tag in list(self._unread) if tag in tags]
+        return self._host.await_readings(points) if points else None
+
     def write_masked(
         self, unit: int, address: int, mask: int, bits: int
     ) -> ExceptionCode | DeferredWrite | None:
@@ -189,13 +220,18 @@ class PointModel:
         return self._host.modify(partial, compose) if partial else self._host.execute(writes)
 
     def _write(
-        self, unit: int, table: Table, start: int, data: bytes
+        self, unit: int, table: Table, start: int, data: bytes, read_tags: Container[tuple[str, str]] = ()
     ) -> ExceptionCode | DeferredWrite | None:
         writes = self._point_writes(unit, table, start, data)
         if isinstance(writes, ExceptionCode):
             return writes
         write_back = self._find_write_back(unit, start, data, writes)
-        return self._host.execute(writes) if write_back is None else self._host.reject_write_back(write_back)
+        if write_back is not None:
+            return self._host.reject_write_back(write_back)
+        for write in writes:
+            if write.served.shows_writes and not write.is_shared:  # there, the write's response waits
+                self._unread[write.served.tag] = write.served
+        return self._host.execute(writes, read_tags)
 
     def _point_writes(
         self, unit: int, table: Table, start: int, data: bytes, *, named: int = 0xFFFF
@@ -232,7 +268,9 @@ class Client:
         self.name: Final = name
         self._issuer: Final = f"{server.name}:{name}"
         model = PointModel(server.units, server.get_snapshot, permission, self, now_ns=server.now_ns)
-        responder = Responder(model, identity=server.identity, write_masked=model.write_masked)
+        responder = Responder(
+            model, identity=server.identity, write_masked=model.write_masked, late_writes=model
+        )
         self.session: Final[AnySession] = server.make_session(responder)
 
     def connect(self, wake: Callable[[], None]) -> None:
@@ -261,12 +299,24 @@ class Client:
     def link_down(self, reason: str) -> None:
         """Do nothing: commands that were already accepted continue."""
 
-    def execute(self, writes: list[Write]) -> ExceptionCode | DeferredWrite | None:
+    def execute(
+        self, writes: list[Write], read_tags: Container[tuple[str, str]] = ()
+    ) -> ExceptionCode | DeferredWrite | None:
         """Run the writes of one request as one command, whose result the response reports."""
         writes = self._server.writes.needed(writes)
         if len(writes) > WRITES_MAX:
             return ExceptionCode.ILLEGAL_DATA_VALUE
-        return self._defer(self._server.writes.submit(writes, self._issuer)) if writes else None
+        if not writes:
+            return None
+        return self._defer(self._server.writes.submit(writes, self._issuer, read_tags=read_tags))
+
+    def is_awaited(self, served: Served) -> bool:
+        """Return whether a point's reading lacks its last write; see `ServerWrites.is_awaited`."""
+        return self._server.writes.is_awaited(served)
+
+    def await_readings(self, points: list[Served]) -> DeferredWrite:
+        """Start a wait for new readings; see `ServerWrites.wait_briefly`."""
+        return self._defer(self._server.writes.wait_briefly(points))
 
     def modify(
         self, partial: list[Write], compose: Callable[[], list[Write] | ExceptionCode]

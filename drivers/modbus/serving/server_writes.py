@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter, defaultdict
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Container, Coroutine, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.modbus.serving.register_map import Served, Write
@@ -54,10 +54,13 @@ class ServerWrites:
         changes = [write for write in writes if not self._is_unchanged(write)]
         return [write for write in changes if not self._is_repeated(write)] or changes
 
-    def submit(self, writes: Sequence[Write], issuer: str) -> Coroutine[Any, Any, ExceptionCode | None]:
+    def submit(
+        self, writes: Sequence[Write], issuer: str, *, read_tags: Container[tuple[str, str]] = ()
+    ) -> Coroutine[Any, Any, ExceptionCode | None]:
         """Return a coroutine that executes one request as one command, and returns None if it is confirmed.
 
         The points count as written from this call on, as the next request may be in the same TCP segment.
+        For `read_tags`, which the same request reads, it also waits for the new reading, at most `within`.
         """
         tags = [write.served.tag for write in writes]
         self._in_progress.update(tags)
@@ -69,13 +72,24 @@ class ServerWrites:
             finally:
                 self._in_progress.subtract(tags)
             # A client that reads the register next, to change another bit, would write the old bits back.
-            if code is None and (shared := [write for write in writes if write.is_shared]):
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_SHOWN_WAIT_S):
-                        await self._wait_shown(shared)
+            if code is None and (shared := [write.served for write in writes if write.is_shared]):
+                await self.wait_briefly(shared)
+            if code is None and read_tags:
+                points = [write.served for write in writes if write.served.shows_writes]
+                await self._wait_shown([served for served in points if served.tag in read_tags])
             return code
 
         return run()
+
+    async def wait_briefly(self, points: Sequence[Served]) -> None:
+        """Wait until the readings show the last writes, but not so long that a client times out."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_SHOWN_WAIT_S):
+                await self._wait_shown(points)
+
+    def is_awaited(self, served: Served) -> bool:
+        """Return whether a device has confirmed a write that the point's reading does not show yet."""
+        return self.written is not None and self.written.pending_value(*served.tag) is not None
 
     async def modify(
         self, partial: Sequence[Write], compose: Callable[[], list[Write] | ExceptionCode], issuer: str
@@ -85,7 +99,7 @@ class ServerWrites:
         `compose()` applies the masks to the current readings.
         """
         async with self._mask_locks[partial[0].served]:
-            await self._wait_shown(partial)
+            await self._wait_shown([write.served for write in partial])
             writes = compose()
             if isinstance(writes, ExceptionCode):
                 await self._reject_mask(partial[0].served, issuer, RejectionCause.DEVICE)
@@ -148,10 +162,10 @@ class ServerWrites:
         is_tracked = self.written is not None and self.written.is_outdated(*served.tag)
         return is_tracked or self._in_progress[served.tag] > 0
 
-    async def _wait_shown(self, writes: Sequence[Write]) -> None:
+    async def _wait_shown(self, points: Sequence[Served]) -> None:
         if self.written is not None:
-            for write in writes:
-                await self.written.wait_shown(*write.served.tag)
+            for served in points:
+                await self.written.wait_shown(*served.tag)
 
 
 def _converted(write: Write) -> Value:

@@ -30,7 +30,7 @@ from drivers.modbus.wire.client import (
 )
 from drivers.modbus.wire.describe import describe_for_frame_log
 from drivers.modbus.wire.line import BROADCAST, Echo, Framer, Mode, Timing, framer
-from drivers.modbus.wire.pdu import EXCEPTION_FLAG, response_head
+from drivers.modbus.wire.pdu import EXCEPTION_FLAG, FunctionCode, response_head
 from drivers.modbus.wire.rtu import Frame, FrameKinds
 from drivers.modbus.wire.unanswered import UnansweredRequests
 from gateway.core.errors import LocalProtocolError
@@ -358,13 +358,20 @@ class LineClientSession:
         if outstanding is not None and now_ns < outstanding.until_ns and not _fits(pending.expected, pdu):
             self._record_late(unit, pdu, now_ns)
             return None
-        surplus = 0
+        surplus, is_certain = 0, True
         if unit in self.unanswered.by_unit and _fits(pending.expected, pdu):
             surplus = self.unanswered.count_like(pending.expected)
-            if not self.unanswered.accept(pending.expected):
+            is_certain = self.unanswered.accept(pending.expected)
+            if not is_certain and pending.expected.request[0] != FunctionCode.READ_WRITE_MULTIPLE_REGISTERS:
                 self._repeat(pending, pdu, now_ns)
                 return None
         event = pending.expected.validate(pending.token, unit, pdu, now_ns, self.counters)
+        if not is_certain:  # only the caller knows whether the write of function 23 may be repeated
+            event = Mismatched(
+                pending.token, "what may be a late response", "the response to this request", now_ns
+            )
+            until_ns = pending.sent_ns + 2 * pending.timeout_ns
+            self._outstanding[unit] = _OutstandingResponse(pending.expected, until_ns)
         self._pending = None
         self.counters.end_busy_period(now_ns)
         if self.frames.until_ns:

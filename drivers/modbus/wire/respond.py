@@ -88,6 +88,20 @@ class RequestHandler(Protocol):
         ...
 
 
+class LateWrites(Protocol):
+    """The part of a data model whose reads show a write only some time after it was confirmed."""
+
+    def write_before_read(
+        self, unit: int, start: int, data: bytes, read: range
+    ) -> ExceptionCode | DeferredWrite | None:
+        """Like `write_registers`, but complete only when the holding registers in `read` show the write."""
+        ...
+
+    def delay_read(self, unit: int, table: Table, start: int, count: int) -> DeferredWrite | None:
+        """Return a token if a read has to wait for an earlier write of its client."""
+        ...
+
+
 class Responder:
     """Handles requests for all units of one data model. Any number of connections can share it.
 
@@ -105,6 +119,7 @@ class Responder:
         exception_status: Callable[[int], int | ExceptionCode] | None = None,
         custom: Mapping[int, Custom] | None = None,
         write_masked: Callable[[int, int, int, int], ExceptionCode | DeferredWrite | None] | None = None,
+        late_writes: LateWrites | None = None,
     ) -> None:
         """`exception_status(unit)` returns the eight outputs as 0..255.
 
@@ -112,6 +127,7 @@ class Responder:
         `mask` for function 22; without it, the model's register is read and written.
         """
         self._write_masked: Final = write_masked or self._read_and_write
+        self._late_writes: Final = late_writes
         self.model: Final = model
         self._handlers: Final[dict[int, _Handler]] = {
             FunctionCode.READ_COILS: self._read_bits,
@@ -156,7 +172,7 @@ class Responder:
 
     # Reads
 
-    def _read_bits(self, unit: int, pdu: bytes) -> bytes:
+    def _read_bits(self, unit: int, pdu: bytes) -> Reply:
         if len(pdu) != 5:
             return exception_response(pdu[0], _VALUE)
         function, start, count = ADDRESS_AND_WORD.unpack(pdu)
@@ -164,10 +180,16 @@ class Responder:
             return exception_response(function, _VALUE)
         if start + count > ADDRESS_COUNT:
             return exception_response(function, _ADDRESS)
+        late = self._late_writes
+        if late is not None and (delay := late.delay_read(unit, _TABLES[function], start, count)):
+            return DeferredResponse(delay.token, partial(self._bits_response, unit, function, start, count))
+        return self._bits_response(unit, function, start, count)
+
+    def _bits_response(self, unit: int, function: int, start: int, count: int, _code: object = None) -> bytes:
         data = self.model.read_bits(unit, _TABLES[function], start, count)
         return _byte_count_response(function, data, (count + 7) >> 3)
 
-    def _read_registers(self, unit: int, pdu: bytes) -> bytes:
+    def _read_registers(self, unit: int, pdu: bytes) -> Reply:
         if len(pdu) != 5:
             return exception_response(pdu[0], _VALUE)
         function, start, count = ADDRESS_AND_WORD.unpack(pdu)
@@ -175,6 +197,16 @@ class Responder:
             return exception_response(function, _VALUE)
         if start + count > ADDRESS_COUNT:
             return exception_response(function, _ADDRESS)
+        late = self._late_writes
+        if late is not None and (delay := late.delay_read(unit, _TABLES[function], start, count)):
+            return DeferredResponse(
+                delay.token, partial(self._registers_response, unit, function, start, count)
+            )
+        return self._registers_response(unit, function, start, count)
+
+    def _registers_response(
+        self, unit: int, function: int, start: int, count: int, _code: object = None
+    ) -> bytes:
         return _byte_count_response(
             function, self.model.read_registers(unit, _TABLES[function], start, count), 2 * count
         )
@@ -253,7 +285,13 @@ class Responder:
         content = self.model.read_registers(unit, Table.HOLDING_REGISTERS, start, count)
         if isinstance(content, ExceptionCode):
             return exception_response(function, content)
-        written = self.model.write_registers(unit, write_start, pdu[READ_WRITE.size :])
+        data = pdu[READ_WRITE.size :]
+        if self._late_writes is None:
+            written = self.model.write_registers(unit, write_start, data)
+        else:
+            written = self._late_writes.write_before_read(
+                unit, write_start, data, range(start, start + count)
+            )
         read = partial(self._read_written, unit, start, count)
         return read(None) if written is None else _pending(function, written, read)
 

@@ -9,7 +9,7 @@ from drivers.modbus.wire.client import ExpectedResponse
 
 _REMEMBERED: Final = 3  # requests of each unit, and so the most repetitions of one read
 _RECENT_NS: Final = 600_000_000_000
-_READS: Final = frozenset({1, 2, 3, 4})
+_READS: Final = frozenset({1, 2, 3, 4, 23})  # their responses repeat no address
 
 
 class UnansweredRequests:

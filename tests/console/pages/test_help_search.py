@@ -25,6 +25,7 @@ TASKS = {
     "connect to aws": "#aws-iot-core",
     "wrong values from modbus": "#a-value-is-wrong",
     "values are swapped": "#a-value-is-wrong",
+    "function 23": "modbus/index.html#function-23",
     "add another meter": "meters.html#with-real-meters",
     "change the polling interval": "#polling-interval",
     "disk is full": "#losses-on-a-full-disk|#when-things-break",

@@ -151,7 +151,7 @@ def test_reads_every_type_and_order_from_pymodbus() -> None:
     driven(script)
 
 
-@pytest.mark.parametrize("function", ["auto", "multiple"])
+@pytest.mark.parametrize("function", ["auto", "multiple", "read_write"])
 def test_writes_every_type_and_order_to_pymodbus(function: str) -> None:
     _tags, truth, _registers = layout()
     new: dict[str, Value] = {"name": "VALVE", "scaled": -1.5, "coil": False, "bit3": False, "bit4": True}
@@ -174,12 +174,14 @@ def test_writes_every_type_and_order_to_pymodbus(function: str) -> None:
                 assert stored[at : at + len(expected)] == expected, (name, order)
                 at += len(expected)
         assert stored[at : at + 3] == [0x1234, 0x1234, 0x5678]  # its neighbours are untouched
+        assert stored[199] == (5 if function == "read_write" else 0)
         assert stored[at + 3 : at + 8] == [0x5641, 0x4C56, 0x4500, 0b10000, 0x10000 - 15]
         assert list(await server.async_getValues(UNIT, 1, 8, 3)) == [False, False, False]
         assert driver.session.counters.exceptions == {2: driver.session.counters.exceptions[2]}
 
     bit_write = "mask" if function == "auto" else "rmw"
-    driven(script, options=f"    write_function: {function}\n    bit_write: {bit_write}\n")
+    scratch = "    scratch: {at: 'hr:199', value: 5}\n" if function == "read_write" else ""
+    driven(script, options=f"    write_function: {function}\n    bit_write: {bit_write}\n{scratch}")
 
 
 def test_reconnects_after_server_restart() -> None:

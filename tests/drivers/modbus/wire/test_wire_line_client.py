@@ -385,6 +385,23 @@ def test_a_very_late_response_does_not_count_for_another_read(line: Line, attemp
     assert line.respond(b"\3\4true") == [], "a repeated read may have another response"
 
 
+def test_a_very_late_response_to_function_23_confirms_no_other_write_and_repeats_none(line: Line) -> None:
+    poll, command = (
+        pdu.read_write_multiple_registers(read_start=0, read_count=2, write_start=address, data=b"\0\1")
+        for address in (99, 4)
+    )
+    line.send_request(1, poll)
+    line.wait(5 * TIMEOUT)
+    line.send_request(1, command)
+    line.wait(50 * MS)
+    assert [type(event) for event in line.respond(b"\x17\4late")] == [Mismatched]
+    line.wait(5 * TIMEOUT)
+    assert len(line.sent) == 2
+    line.send_request(1, command)
+    line.wait(50 * MS)
+    assert line.respond(b"\x17\4true") == [Response(command, b"true", line.now)]
+
+
 @pytest.mark.parametrize(("delay_ns", "is_reported"), [(TIMEOUT * 3 // 2, False), (3 * TIMEOUT, True)])
 def test_a_very_late_response_is_reported(line: Line, delay_ns: int, is_reported: bool) -> None:
     line.send_request(1, READ)
