@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from drivers.opcua import structures
 from drivers.opcua.events.event import BASE, Event
-from drivers.opcua.events.where_clause import IsSubtype, Operand, WhereClause, field
+from drivers.opcua.events.where_clause import IsSubtype, Operand, WhereClause, event_type_of, field
 from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.items import MonitoredItem
 from drivers.opcua.wire.binary import write_array
@@ -34,7 +34,7 @@ class EventFilter:
         self.result: Final = structures.EventFilterResult(
             select_clause_results=[
                 StatusCode.Good
-                if is_subtype(clause.type_definition_id, BASE)
+                if is_subtype(event_type_of(clause), BASE)
                 else StatusCode.BadTypeDefinitionInvalid
                 for clause in event_filter.select_clauses
             ]

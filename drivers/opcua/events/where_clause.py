@@ -8,11 +8,11 @@ from typing import Any, Final, TypeAlias
 
 from drivers.opcua import structures
 from drivers.opcua.events.conversion import convert_value, to_common_type
-from drivers.opcua.events.event import Event
+from drivers.opcua.events.event import BASE, Event
 from drivers.opcua.events.like import like
 from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
-from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
+from drivers.opcua.wire.values import NULL_NODE_ID, BuiltInType, NodeId, Variant
 
 ELEMENTS_MAX: Final = 100
 OPERANDS_MAX: Final = 1000
@@ -30,6 +30,11 @@ Operator = structures.FilterOperator
 ANY: Final = -1  # operand count of InList: a value and any number of candidates
 
 
+def event_type_of(operand: structures.SimpleAttributeOperand) -> NodeId:
+    """Return the type whose field an operand selects. Some clients send null for BaseEventType."""
+    return BASE if operand.type_definition_id == NULL_NODE_ID else operand.type_definition_id
+
+
 def field(operand: structures.SimpleAttributeOperand, is_subtype: IsSubtype) -> Operand:
     """Return an operand that reads a field of an event.
 
@@ -38,7 +43,7 @@ def field(operand: structures.SimpleAttributeOperand, is_subtype: IsSubtype) -> 
     The NodeId of a condition is selected by an empty path (Part 9, 5.5.2).
     """
     path = "/".join(name.name or "" for name in operand.browse_path)
-    kind, is_value = operand.type_definition_id, operand.attribute_id == VALUE
+    kind, is_value = event_type_of(operand), operand.attribute_id == VALUE
     if not path and operand.attribute_id == NODE_ID:
         return lambda event: (
             None if event.condition is None else Variant(BuiltInType.NODE_ID, event.condition)

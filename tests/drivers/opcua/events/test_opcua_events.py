@@ -9,7 +9,7 @@ import pytest
 
 from drivers.opcua import structures
 from drivers.opcua.events.event import BASE, DEVICE_FAILURE, QUEUE_OVERFLOW, SYSTEM
-from drivers.opcua.events.event_items import event_queue_size
+from drivers.opcua.events.event_items import EventFilter, event_queue_size
 from drivers.opcua.events.like import like
 from drivers.opcua.events.where_clause import WhereClause
 from drivers.opcua.nodes.node import AttributeId
@@ -102,6 +102,17 @@ def test_invalid_where_clause_is_rejected(status, elements):
     with pytest.raises(SubscriptionError) as raised:
         WhereClause(clause(*elements), lambda *_: True)
     assert raised.value.status is status
+
+
+def test_a_null_type_definition_is_the_base_event_type(site):
+    severity = field("Severity", kind=NodeId(0, 0))
+    request = structures.EventFilter(
+        select_clauses=[severity], where_clause=clause((Operator.GREATER_THAN, severity, number(500)))
+    )
+    event_filter = EventFilter(request, site.server._point_services.space.is_subtype)
+    assert event_filter.result.select_clause_results == [StatusCode.Good]
+    assert event_filter.matches(FAILURE)
+    assert [variant.value for variant in event_filter.fields(FAILURE)] == [900]
 
 
 def test_each_element_is_evaluated_once(site):
