@@ -12,7 +12,7 @@ from gateway.pipeline.delivery.budgets import Budgets
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.network_link_monitor import NetworkLinkMonitor, NetworkLinkMonitors
 from gateway.pipeline.delivery.network_link_state import NetworkLinkState
-from gateway.pipeline.delivery.throttling import ThrottlingLevel, apply_throttling
+from gateway.pipeline.delivery.throttling import ThrottlingLevel, apply_throttling, has_slow_line_rule
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.uplink import UplinkReport
 
@@ -85,7 +85,10 @@ class SendingPolicy:
         if self._applied.get(name) != desired:
             self._applied[name] = desired
             apply_throttling(self._deliveries.for_consumer(name), *desired, self._hub)
-        self._reasons[name] = _reason(by_line, by_budget, closed, line.state.value)
+        has_rule = desired[0] is not ThrottlingLevel.NOTHING and has_slow_line_rule(
+            self._deliveries.for_consumer(name)
+        )
+        self._reasons[name] = _reason(by_line, by_budget, closed, line.state.value, has_rule=has_rule)
         if line.state is NetworkLinkState.GOOD and _has_spare_capacity(report) and not self.budgets.has(name):
             self._steady_until_ns[name] = self._clock.monotonic_ns() + STEADY_NS
         else:
@@ -101,9 +104,20 @@ def _has_spare_capacity(report: UplinkReport) -> bool:
     return report.is_up and not report.is_carries_exact
 
 
-def _reason(by_line: ThrottlingLevel, by_budget: ThrottlingLevel, closed: Collection[str], state: str) -> str:
+def _reason(
+    by_line: ThrottlingLevel,
+    by_budget: ThrottlingLevel,
+    closed: Collection[str],
+    state: str,
+    *,
+    has_rule: bool,
+) -> str:
     if by_budget is ThrottlingLevel.ALL_BUT_ALARMS:
         return "only alarms are sent: the data budget is used up"
+    if by_line is not ThrottlingLevel.NOTHING and not has_rule:
+        return f"the line is {state}: values wait in the buffer until it can carry them"
+    if by_budget is not ThrottlingLevel.NOTHING and not has_rule:
+        return "the data budget would run out early, and no rule has on_slow_line to send less"
     if by_line is not ThrottlingLevel.NOTHING:
         return f"throttled according to on_slow_line: the line is {state}"
     if by_budget is not ThrottlingLevel.NOTHING:

@@ -26,6 +26,12 @@ class ThrottlingLevel(enum.IntEnum):
     ALL_BUT_ALARMS = 2  # the budget is used up
 
 
+def has_slow_line_rule(deliveries: Iterable[Delivery]) -> bool:
+    """Return whether any of an uplink's rules sends less while it is throttled."""
+    rules = (delivery.kept.rule for delivery in deliveries if delivery.lane is not Priority.ALARM)
+    return any(rule is not None and rule.model.on_slow_line is not None for rule in rules)
+
+
 def apply_throttling(
     deliveries: Iterable[Delivery], sparing: ThrottlingLevel, closed: Iterable[str], hub: Hub
 ) -> None:

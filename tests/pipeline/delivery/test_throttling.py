@@ -5,10 +5,17 @@ not throttled.
 from __future__ import annotations
 
 from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
 
 from gateway.config.keys.publish import Publish
+from gateway.core.driver import LinkState
 from gateway.core.point import Priority
+from gateway.pipeline.delivery.network_link_state import NetworkLinkState
+from gateway.pipeline.delivery.sending_policy import SendingPolicy
 from gateway.pipeline.delivery.throttling import ThrottlingLevel, apply_throttling
+from gateway.pipeline.flow.uplink import UplinkReport
 from tests.pipeline.flow.hub_rig import Rig, S, layout, stream
 
 
@@ -67,3 +74,24 @@ def test_each_rule_is_throttled_as_configured_and_alarms_are_not():
     assert [item.outbox.is_paused for item in deliveries] == [False, False, True, False]
     apply_throttling(deliveries, ThrottlingLevel.ALL_BUT_ALARMS, (), rig.hub)
     assert [item.outbox.is_paused for item in deliveries] == [True, False, True, True]
+
+
+@pytest.mark.parametrize(
+    ("keys", "reason"),
+    [
+        ({}, "the line is bad: values wait in the buffer until it can carry them"),
+        ({"on_slow_line": "wait"}, "throttled according to on_slow_line: the line is bad"),
+    ],
+)
+def test_a_saturated_line_names_on_slow_line_only_if_a_rule_has_it(monkeypatch, keys, reason):
+    rule = stream("all", LAYOUT)
+    rig, budgets, deliveries = Rig(rule, layouts=(LAYOUT,)), MagicMock(), MagicMock()
+    budgets.update.return_value = ThrottlingLevel.NOTHING, ()
+    deliveries.lanes_of.return_value = [[]]
+    deliveries.for_consumer.return_value = [delivery(rule, Priority.NORMAL, **keys)]
+    policy = SendingPolicy(clock=rig.clock, hub=rig.hub, deliveries=deliveries, budgets=budgets)
+    monkeypatch.setattr(
+        policy._link_monitors, "for_uplink", lambda _name: MagicMock(state=NetworkLinkState.BAD)
+    )
+    policy.update("u", UplinkReport(state=LinkState.UP, address=""))
+    assert policy.reason("u") == reason
