@@ -18,6 +18,8 @@ from gateway.core.point import ValueType
 class MemoryLink(Link):
     """Tags without a device. The gateway stores the values that are written to them."""
 
+    form_hints: ClassVar[FormHints] = FormHints(title="Memory tags")
+
     def peer(self) -> str:
         return "this gateway"
 

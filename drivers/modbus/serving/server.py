@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
@@ -67,7 +67,7 @@ class ConnectionHost(Protocol):
     """The connection interface through which a `PointModel` executes writes."""
 
     def execute(
-        self, writes: list[Write], read_tags: Container[tuple[str, str]] = ()
+        self, writes: list[Write], read_tags: Collection[tuple[str, str]] = ()
     ) -> ExceptionCode | DeferredWrite | None:
         """Start the command and return a token for its deferred result, or None if nothing changes."""
         ...
@@ -220,7 +220,7 @@ class PointModel:
         return self._host.modify(partial, compose) if partial else self._host.execute(writes)
 
     def _write(
-        self, unit: int, table: Table, start: int, data: bytes, read_tags: Container[tuple[str, str]] = ()
+        self, unit: int, table: Table, start: int, data: bytes, read_tags: Collection[tuple[str, str]] = ()
     ) -> ExceptionCode | DeferredWrite | None:
         writes = self._point_writes(unit, table, start, data)
         if isinstance(writes, ExceptionCode):
@@ -300,7 +300,7 @@ class Client:
         """Do nothing: commands that were already accepted continue."""
 
     def execute(
-        self, writes: list[Write], read_tags: Container[tuple[str, str]] = ()
+        self, writes: list[Write], read_tags: Collection[tuple[str, str]] = ()
     ) -> ExceptionCode | DeferredWrite | None:
         """Run the writes of one request as one command, whose result the response reports."""
         writes = self._server.writes.needed(writes)

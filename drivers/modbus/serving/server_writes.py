@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter, defaultdict
-from collections.abc import Callable, Container, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.modbus.serving.register_map import Served, Write
@@ -55,7 +55,7 @@ class ServerWrites:
         return [write for write in changes if not self._is_repeated(write)] or changes
 
     def submit(
-        self, writes: Sequence[Write], issuer: str, *, read_tags: Container[tuple[str, str]] = ()
+        self, writes: Sequence[Write], issuer: str, *, read_tags: Collection[tuple[str, str]] = ()
     ) -> Coroutine[Any, Any, ExceptionCode | None]:
         """Return a coroutine that executes one request as one command, and returns None if it is confirmed.
 

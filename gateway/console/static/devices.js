@@ -59,6 +59,15 @@ async function onSaved({ detail: { kind, savedPath } }) {
   }
 }
 
+/** Closes the menu More. If the focus was in it, a dialog later returns the focus to the menu's button. */
+function closeMenu() {
+  const menu = document.querySelector(".more[open]");
+  if (menu?.contains(document.activeElement)) menu.querySelector("summary").focus();
+  menu?.removeAttribute("open");
+}
+
+document.addEventListener("click", ({ target }) => target.closest(".more > summary") || closeMenu());
+document.addEventListener("keydown", ({ key }) => key === "Escape" && closeMenu());
 document.addEventListener("click", ({ target }) => ACTIONS[target.closest("[data-action]")?.dataset.action]?.(target.dataset));
 document.addEventListener("change", onTick);
 if (document.querySelector("[data-action=edit-devices-selected]")) keepSelection();

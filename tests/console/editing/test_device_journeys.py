@@ -62,6 +62,7 @@ def test_twenty_meters_from_one_in_three_screens(open_page, console, erik):
     page.expose_function("countScreen", lambda title: screens.append(title))  # noqa: PLW0108 - not a builtin
     page.add_init_script(COUNT_SCREENS)
     page.reload()
+    page.click("#device-actions summary")
     page.click("[data-action=duplicate]")
     page.fill("[name='device.unit']", "300")
     page.click("#copy-dialog button.main")
@@ -87,6 +88,8 @@ def test_disable_and_enable(open_page, console, erik):
         ("disable", "disabled", "bad/comm-lost+blocked"),
         ("enable", "good", "good"),
     ):
+        if action == "disable":
+            page.click("#device-actions summary")
         page.click(f"[data-action={action}]")
         agree(page)
         page.click("#draft-review")
@@ -103,6 +106,7 @@ def test_disable_and_enable(open_page, console, erik):
 
 def test_a_device_becomes_a_template_that_forms_edit(open_page, erik):
     page = open_page("erik", "devices/meter-01", bypass_csp=True)
+    page.click("#device-actions summary")
     page.click("[data-action=save-template]")
     page.wait_for_selector("#question input")
     check_accessibility(page)

@@ -323,6 +323,7 @@ def test_a_password_becomes_a_secret_and_rules_follow_their_uplink(open_page, er
     save(page, {"name": "sky"})
     assert erik("GET", "config/draft").json["secrets"] == draft.json["secrets"]
     assert drafted(erik, "publish") == [{"uplink": "sky", "topic": "{gateway}/{device}/{tag}"}]
+    assert "/" in page.inner_text("[data-kind=publish] tbody th"), "a rule is named by its topic"
     page.click("[data-kind=publish] td button")
     save(page, {"match": "oven/sp, p1/*"})
     assert drafted(erik, "publish", 0, "match") == ["oven/sp", "p1/*"]

@@ -163,6 +163,7 @@ def test_a_rate_is_proposed_for_a_slow_line(open_page, erik, tmp_path):
     page.wait_for_selector("#scan-advice:empty", state="attached")
     save(page, {"defaults.scan": ""})
     page.wait_for_url("**/devices/sdm-01")
+    page.click("#device-actions summary")
     page.click("[data-action=duplicate]")
     page.fill("#copy-count", "19")
     page.wait_for_selector("#scan-advice :text('697 % busy')")
@@ -190,6 +191,7 @@ def test_a_device_at_a_known_address_is_offered_its_link(open_page, erik):
 
 def test_copies_get_their_own_descriptions(open_page, erik):
     page = open_page("erik", "devices/meter-01")
+    page.click("#device-actions summary")
     page.click("[data-action=duplicate]")
     page.fill("#copy-count", "2")
     page.fill("[name='device.unit']", "50")
