@@ -193,14 +193,14 @@ class DocumentRoute(Model):
     result_category: Literal["laboratory", "vital-signs", "imaging", "procedure", "exam", "survey"] | None = (
         Field(
             None,
-            description="The category that the included maps to FHIR give a result if neither its code nor "
-            "`OBR-24` states one.",
+            description="The category that the included maps give a result if neither its code nor "
+            "its order states one.",
         )
     )
     ucum_units: bool = Field(
         default=False,
-        description="Makes the included maps to FHIR write the MDC units of vital signs as UCUM, which R4's "
-        "profiles require. The numbers stay the same.",
+        description="Makes the included maps write the MDC units of vital signs as UCUM, which the "
+        "standard profiles require. The numbers stay the same.",
     )
 
     @property

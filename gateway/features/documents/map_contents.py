@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from gateway.pipeline.translate.documents.document_spec import DocumentSpec
@@ -12,7 +12,8 @@ _WORD: Final = re.compile(r"\b[A-Z0-9]+\b")
 _NAME: Final = re.compile(r"[\w-]+")
 _ESCAPE: Final = re.compile(r"\\.")
 _RESOURCE_TYPE: Final = re.compile(r"'resourceType': '(\w+)'")
-_LEFT_OUT: Final = "left-out"  # a map's table of message types → the segments that it reads only in others
+# a map's table of message types → the segments that it reads only in others; `by` is the field with the type
+_LEFT_OUT: Final = "left-out"
 
 
 class MapContent(NamedTuple):
@@ -42,15 +43,22 @@ class MapContents:
             )
         return self._of_destinations[destination]
 
-    def segments_read(self, destination: str, message_type: str) -> frozenset[str]:
-        """Return the words of a destination's maps, without the segments that each skips in this type."""
-        names = (name for target, name in self._routes if target == destination)
-        return frozenset[str]().union(*(self.segments_read_by(name, message_type) for name in names))
+    def segments_read(self, destination: str, field: Callable[[str], str]) -> frozenset[str]:
+        """Return the words of a destination's maps, without the segments that each skips in a document.
 
-    def segments_read_by(self, name: str, message_type: str) -> frozenset[str]:
+        `field` returns the document's text at a field path.
+        """
+        names = (name for target, name in self._routes if target == destination)
+        return frozenset[str]().union(*(self.segments_read_by(name, field) for name in names))
+
+    def segments_read_by(self, name: str, field: Callable[[str], str]) -> frozenset[str]:
         """As `segments_read`, for one map."""
         table = self._specs[name].tables.get(_LEFT_OUT)
-        skipped = str(table.get(message_type, "")).split() if isinstance(table, Mapping) else []
+        skipped = (
+            str(table.get(field(str(table["by"])), "")).split()
+            if isinstance(table, Mapping) and "by" in table
+            else []
+        )
         return self.of_map(name).words.difference(skipped)
 
     def of_map(self, name: str) -> MapContent:

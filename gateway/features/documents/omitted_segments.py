@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from functools import cache, partial
 from typing import Final
 
+from gateway.core.documents.document import DocumentKind
 from gateway.core.documents.document_values import SegmentListingKind
 from gateway.features.documents.map_contents import MapContents
 from gateway.pipeline.translate.documents.document import DocumentTranslator
@@ -26,14 +28,14 @@ class OmittedSegments:
         kind: object = translator.kind
         if not isinstance(kind, SegmentListingKind):
             return
-        message_type = _message_type(translator, data)
-        carried = contents.segments_read_by(name, message_type)
+        field = cache(partial(_field, translator.kind, data))
+        carried = contents.segments_read_by(name, field)
         if not (segments := [segment for segment in kind.segment_names(data) if segment not in carried]):
             return
         omitted = Counter(f"{segment} segments left out by map {name}" for segment in segments)
         carriers, read = (
             translator.spec.tables.get(_CARRIERS, {}),
-            contents.segments_read(destination, message_type),
+            contents.segments_read(destination, field),
         )
         omitted.update(
             f"{segment} segments that map {carriers[segment]} would carry"
@@ -53,8 +55,5 @@ class OmittedSegments:
         return self._counts.get(destination, {})
 
 
-def _message_type(translator: DocumentTranslator, data: bytes) -> str:
-    """Return the type of an HL7 v2 message, such as `ADT`. Other documents have none."""
-    kind = translator.kind
-    parts = kind.parts(data, "") if translator.spec.type == "hl7v2" else ()
-    return next((str(kind.select("MSH-9.1")(part)) for part in parts), "")
+def _field(kind: DocumentKind, data: bytes, path: str) -> str:
+    return next((str(kind.select(path)(part)) for part in kind.parts(data, "")), "")

@@ -3,22 +3,17 @@
 from __future__ import annotations
 
 import json
-import socket
 from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
-from tests.drivers.fhir.rest.fhir_servers import BASE
 from tests.drivers.fhir.validation.map_rig import errors_in
 from tests.drivers.fhir.verdict_cases import US_CORE
 from tests.support.outside_data import SHARED, require_data
-from tests.support.timeouts import scaled_timeout
+from tests.system.hospital.feed_replay import replay
 from tests.system.hospital.hapi import hapi_server
-from tests.system.process import Gateway, no_tracebacks
-from tests.system.waiting import LOOPBACK, until
 
 MESSAGES = SHARED / "corpora" / "medical" / "simulated-hospital" / "messages.txt"
 
@@ -40,45 +35,6 @@ def count_in(messages: list[str]) -> dict[str, int]:
         "Observation": names[False, "OBX"],
         "DocumentReference": names[True, "TXA"],
     }
-
-
-def replay(
-    folder: Path, messages: list[str], server_port: int, declared: tuple[str, ...] = ("complete_lists",)
-) -> None:
-    """Send the messages through a new gateway, and wait until it has delivered all of them."""
-    port = free_port()
-    documents = {
-        "sources": {"his": {"driver": "hl7", "listen": f"{LOOPBACK}:{port}", "time_zone": "Europe/London"}},
-        "destinations": {
-            "ehr": {"driver": "fhir", "url": f"http://{LOOPBACK}:{server_port}{BASE}", "timeout": "60s"}
-        },
-        "routes": [{"to": "ehr", "map": "hl7-to-fhir", **dict.fromkeys(declared, True)}],
-    }
-    config = {"version": 1, "gateway": {"name": "gw"}, "http": {"listen": f"{LOOPBACK}:0"}}
-    gateway = Gateway(folder, {**config, "documents": documents})
-
-    def listens() -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex((LOOPBACK, port)) == 0
-
-    def queue() -> dict[str, int]:
-        return gateway.status()["services"]["documents"]["destinations"][0]
-
-    try:
-        gateway.start()
-        until(listens, "the HL7 source listens")
-        with socket.create_connection((LOOPBACK, port), timeout=scaled_timeout(20)) as sender:
-            for message in messages:
-                sender.sendall(b"\x0b" + message.encode() + b"\x1c\r")
-                ack = b""
-                while not ack.endswith(b"\x1c\r") and (data := sender.recv(4096)):
-                    ack += data
-                assert b"MSA|AA|" in ack or b"MSA|CA|" in ack, ack
-        until(lambda: not queue()["waiting"], lambda: f"an empty queue: {queue()}", within_s=400)
-        assert (queue()["delivered_total"], queue()["refused"]) == (len(messages), 0), queue()
-    finally:
-        gateway.kill()
-    no_tracebacks([gateway])
 
 
 @pytest.mark.interop

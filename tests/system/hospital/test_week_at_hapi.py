@@ -12,8 +12,8 @@ from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
 from tests.drivers.fhir.validation.map_rig import errors_in
 from tests.drivers.fhir.verdict_cases import US_CORE
 from tests.support.outside_data import require_data
+from tests.system.hospital.feed_replay import replay
 from tests.system.hospital.hapi import hapi_server
-from tests.system.hospital.test_simulated_day import replay
 from tests.system.hospital.week import DECLARED, QUESTIONS, WEEK
 
 

@@ -6,9 +6,11 @@ from itertools import permutations
 
 import pytest
 
+from drivers.fhir.updates.beds import BEDS_MAX, with_beds
 from tests.drivers.fhir.updates.feed_messages import feed, sent_twice
 from tests.drivers.fhir.updates.identity_messages import History, pv1
 from tests.drivers.fhir.updates.update_rig import segment
+from tests.support.declared_limits import reaches
 from tests.system.hospital.list_model import read_chart
 
 pytestmark = pytest.mark.slow
@@ -98,6 +100,20 @@ def test_a_cancelled_transfer_and_discharge_leave_no_trace() -> None:
 def test_the_bed_of_a_cancelled_admission_is_not_occupied() -> None:
     history = sent_twice(move("A01", "W0", 0, f44="202002020800"), move("A11", "W0", 1))
     assert beds(history) == ["W0 None 00-"]
+
+
+@reaches("drivers.fhir.updates.beds.BEDS_MAX")
+def test_the_oldest_beds_of_an_endless_stay_are_left_out() -> None:
+    earlier = [{"location": {"display": str(number)}, "status": "completed"} for number in range(BEDS_MAX)]
+    stored = {
+        "status": "in-progress",
+        "location": [*earlier, {"location": {"display": "A"}, "status": "active"}],
+    }
+    sent = {"status": "in-progress", "location": [{"location": {"display": "B"}, "status": "active"}]}
+    names = [
+        item["location"]["display"] for item in with_beds(stored, sent, sent, {"beds": ["move"]})["location"]
+    ]
+    assert names == ["B", *map(str, range(1, BEDS_MAX)), "A"]
 
 
 def test_a_return_to_a_bed_is_a_stay_of_its_own() -> None:
