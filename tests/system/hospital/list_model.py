@@ -122,6 +122,8 @@ def expected_chart(events: Sequence[Listing | Merge], *, is_complete: bool) -> l
     """Return the chart after these events. `is_complete` is what the route declares about its lists."""
     owners = {patient: patient for patient in PATIENTS}
     lists: dict[tuple[str, str, str, str], dict[str, str]] = {}
+    mentions: set[tuple[str, str, str]] = set()  # sender, patient and allergen that came only with an order
+    listed: set[tuple[str, str, str]] = set()  # the same, once a complete list has covered it
     for event in sorted(events, key=lambda event: event.minute):
         if isinstance(event, Merge):
             owners = {
@@ -141,6 +143,16 @@ def expected_chart(events: Sequence[Listing | Merge], *, is_complete: bool) -> l
             statuses |= {code: "inactive" for code, status in statuses.items() if status == "active"}
         ended = "entered-in-error" if event.visit else "inactive"
         statuses |= dict.fromkeys(event.codes, ended if event.form == "delete" else "active")
+        if not event.visit:
+            stated = {(event.sender, patient, code) for code in event.codes}
+            mentions = mentions | stated if event.form == "order" else mentions - stated
+            removed = set(event.codes) if event.form == "delete" else set()
+            if event.form == "list" and is_complete:
+                listed |= {(event.sender, patient, code) for code in statuses}
+                removed = statuses.keys() - event.codes
+            for sender, number, code in mentions - listed:
+                if number == patient and code in removed:
+                    lists[ALLERGY, sender, number, ""][code] = "inactive"
     return sorted(
         Fact(type_, owners[patient], visit, code, LISTED if visit and status == "active" else status)
         for (type_, _, patient, visit), statuses in lists.items()
