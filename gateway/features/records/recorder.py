@@ -91,6 +91,7 @@ class Recorder:
         self._settled = -1  # the version that needs no step, unless a reading shows that the tags differ
         self._writes = AcknowledgementWrites()  # for the current version
         self._last_record: Sequence[Sample | None] = ()  # the last one that is on disk
+        self._is_count_recorded = False  # that record is of the counter's present value
         self._failures = 0  # successive failures
         self._guard: Final = AcknowledgementGuard(is_on_rise=plan.spec.is_on_rise)
         self._wake: Final = asyncio.Event()
@@ -158,6 +159,7 @@ class Recorder:
         if self._address.has_moved():
             if self._due is not None:
                 self._due, self.level = None, self._level_before_due
+            self._is_count_recorded = False
             self._interrupt("")
         if self._due is None:
             self._level_before_due = self.level
@@ -165,6 +167,7 @@ class Recorder:
         level = bool(sample.value) if spec.is_on_rise else sample.value
         if was_observed and level == before:
             return
+        self._is_count_recorded &= level == before
         self.level, self._is_observed, self.progress.interruption = level, True, ""
         self._advance()
         self._guard.expect_earlier_writes(level)
@@ -330,6 +333,7 @@ class Recorder:
     async def _suspend(self) -> None:
         """Wait briefly without serving the trigger. The handshake resumes by comparing the two tags."""
         self._due, self._writable, self._settled = None, -1, -1
+        self._is_count_recorded = False
         self._writes.allow_more()
         self.progress.counts.step, self.progress.obstacle = "idle", ""
         self._is_between_steps.set()
@@ -359,10 +363,14 @@ class Recorder:
             progress.lose("a record is incomplete", result.failure)
         self._due, progress.obstacle = None, ""
         samples = result.samples[: len(plan.fields)]
-        if not (writes.may_have_arrived and _values(samples) == _values(self._last_record)):
+        may_repeat = writes.may_have_arrived or self._is_count_recorded
+        if not (may_repeat and _values(samples) == _values(self._last_record)):
+            level = self.level
             if not await self._store(samples):
                 return
             self._last_record, writes.is_counted = samples, False
+            # After an outage, a set bit or a count of 1 can also be the first cycle of a restarted device.
+            self._is_count_recorded = self._has_handshake and level == self.level != 1
         self._stored = self._writable = version
 
     async def _store(self, samples: Sequence[Sample]) -> bool:

@@ -304,6 +304,29 @@ async def test_an_outage_is_reported_and_a_trigger_from_it_is_served(rig):
     assert (len(rig.records), rig.status.interruptions_total, rig.status.problem) == (1, 2, "")
 
 
+@pytest.mark.parametrize(
+    ("count", "meanwhile", "serials"),
+    [
+        (41, {}, [7]),
+        (41, {"serial": 8}, [7, 8]),
+        (41, {"count": 42}, [7, 7]),
+        (1, {}, [7, 7]),  # a device that has restarted counts from 1 again
+    ],
+)
+@with_rig(**ECHO)
+async def test_a_counted_cycle_is_stored_once_if_a_cut_loses_its_acknowledgement(
+    rig, count, meanwhile, serials
+):
+    rig.plc.loses_writes = True
+    await rig.set(serial=7, count=count)
+    rig.plc.is_online = False
+    await rig.set(5, **meanwhile)
+    rig.plc.is_online, rig.plc.loses_writes = True, False
+    await rig.set(5)
+    assert [serial for serial, _ in rig.records] == serials
+    assert rig.plc.writes == [("echo", meanwhile.get("count", count), len(serials))]
+
+
 @with_rig(**ACK)
 async def test_a_rejected_acknowledgement_is_retried_without_a_second_record(rig):
     rig.plc.rejects = True
