@@ -15,9 +15,16 @@ READ, WRITE_ONE, WRITE_MANY = 3, 6, 16
 
 
 async def read_frame(reader: asyncio.StreamReader) -> tuple[int, bytes]:
-    """Return the transaction number and the PDU of the next frame."""
-    transaction, size = struct.unpack(">H2xHx", await reader.readexactly(7))
-    return transaction, await reader.readexactly(size - 1)
+    """Return the transaction number and the PDU of the next frame.
+
+    A read that arrives after its sender has closed the connection is skipped: the laws take a response to be
+    a value that the gateway has received.
+    """
+    while True:
+        transaction, size = struct.unpack(">H2xHx", await reader.readexactly(7))
+        pdu, sender = await reader.readexactly(size - 1), getattr(reader._transport, "peer", None)
+        if pdu[0] > READ or sender is None or not sender.is_closing():
+            return transaction, pdu
 
 
 def frame(transaction: int, pdu: bytes) -> bytes:
