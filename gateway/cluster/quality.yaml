@@ -108,6 +108,20 @@ a redundant pair:
     when: "Around a takeover, a delayed message can replace a newer retained value until its sender has reconnected. Triggered records that have waited are retained too."
     remedy: "Have subscribers compare the timestamps."
     proof: [tests/features/redundancy/test_pair_backlog.py::test_the_late_messages_of_a_dead_gateway_replace_no_retained_value]
+  a new standby fills the gap of an active gateway whose disk is full:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "If the active gateway freezes and its disk fills up before a new partner has caught up, a few scans that only the partner has read can be lost."
+    remedy: "Check the active gateway's free disk space before you replace its partner."
+    proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]
+  a standby's total is right after its disk was full:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "After a takeover because of a full disk, the former active gateway can publish one good total that is too high once it has space again. The next total is right."
+    remedy: "Use the counter's own value to check a total that falls again."
+    proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]
   a pair keeps unsent command responses across a reconnection to a broker: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair keeps unsent command responses when a cloud session moves:
     status: todo

@@ -27,6 +27,7 @@ from drivers.modbus.wire.client import ClientSession, Event, Lost, Response, Tim
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.link_report import link_report
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.contracts.gated_driver import WriteGuard
@@ -382,9 +383,11 @@ class ModbusDriver:
             ):
                 continue
             if self._queue.urgent.has_capacity():
+                attempt = Attempt(self._queue.timeout_ns / 1e9, may_be_kept=False)
                 future = self._queue.urgent.add(
-                    heartbeat.unit, heartbeat.request(), heartbeat.due_ns, self._guard.is_read_only
+                    heartbeat.unit, heartbeat.request(), heartbeat.due_ns, self._guard.is_read_only, attempt
                 )
+                future.add_done_callback(partial(_end_attempt, attempt))
                 future.add_done_callback(partial(_report_heartbeat_result, heartbeat))
             else:
                 heartbeat.record_result(f"the link's queue is full ({URGENT_MAX} requests)")
@@ -484,6 +487,10 @@ class ModbusDriver:
         if unit is not None and unit.health.is_demoted:
             return unit.health.reason or "the device is not responding"
         return ""
+
+
+def _end_attempt(attempt: Attempt, _reply: object) -> None:
+    attempt.end()
 
 
 def _report_heartbeat_result(heartbeat: Heartbeat, future: asyncio.Future[Reply]) -> None:

@@ -51,6 +51,13 @@ def test_a_lost_write_does_not_overrule_the_partner(ending):
     assert {note.data.machine for note in trace.noted("departure")} == {1, 2}
 
 
+def test_a_lost_heartbeat_does_not_arrive_late():
+    steps = ("wait 0.8", "pair cut 1 actuator out 3", "wait 9")
+    trace, violations = run(Story(0, {"pair": {"heartbeat": True}}, steps))
+    assert violations == []
+    assert any(note.data.age_s for note in trace.noted("departure")), "the cut lost no heartbeat"
+
+
 def test_the_oracle_notices_a_late_write():
     trace, _ = run(cut_during("sp0=7", "wait 7"))
     lost, *_, newer = trace.noted("departure")

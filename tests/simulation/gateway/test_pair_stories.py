@@ -43,6 +43,30 @@ def test_no_id_runs_twice_across_a_forced_period(steps):
     assert sum(note.data.is_forced for note in trace.noted("request")) == 2
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the active gateway's disk fills up")
+@pytest.mark.parametrize(
+    ("seed", "options", "steps"),
+    [
+        (
+            9010,
+            {"bridge": True, "drift1": 200, "leader": 1},
+            "pair replace 2 0.5; wait 4; pair pause active 8; wait 0.85; pair fill_disk active 9.2",
+        ),
+        (
+            9129,
+            {"drift1": 20_000, "scan": 2},
+            (
+                "pair pause leader 3; wait 4; pair cut active members both 15; wait 19.2; "
+                "pair fill_disk active 28; wait 9; pair cut 1 plc both 48"
+            ),
+        ),
+    ],
+    ids=["gap", "total"],
+)
+def test_a_full_disk_amid_other_faults_loses_and_repeats_nothing(seed, options, steps):
+    assert run(Story(seed, {"pair": options | {"figures": True}}, tuple(steps.split("; "))))[1] == []
+
+
 def test_the_oracle_notices_a_falsified_trace():
     steps = ("operator send broker 2 0.1", "wait 1", "operator inhibit standby valve", "wait 12")
     trace, violations = run(Story(0, {"pair": {"drift1": 20_000}}, steps))
