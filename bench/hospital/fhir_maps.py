@@ -16,7 +16,10 @@ from typing import Final
 from bench.harness.rig import ROOT, RigError
 from bench.harness.rows import Figures, Plan
 from bench.operation.released import unpack_release
+from drivers.fhir.definitions.resource import read_json, write_json
+from drivers.fhir.rest.resources import version_of
 from drivers.fhir.server.client_connection import ClientConnection
+from drivers.fhir.server.formats import JSON
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.tools.simulation import SimulatedServer
 from gateway.aio.clock import SystemClock
@@ -28,7 +31,10 @@ PATIENTS_PER_S: Final = 3  # in one turn, for each second of the window
 
 
 class _CountingServer(SimulatedServer):
-    """A server that counts its requests. It keeps little, because its searches read everything."""
+    """A server that counts its requests. Like a real one, it offers batches and reports versions.
+
+    It keeps little, because its searches read everything.
+    """
 
     def __init__(self) -> None:
         super().__init__(status=None, delay_s=0, print_line=lambda _line: None, kept_max=RESOURCES_KEPT)
@@ -36,7 +42,24 @@ class _CountingServer(SimulatedServer):
 
     async def handle(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
         self.requests += 1
-        return await super().handle(request, host, bound)
+        if request.target.endswith("/metadata"):
+            return _response("CapabilityStatement", rest=[{"interaction": [{"code": "batch"}]}])
+        if request.method == "GET":
+            return await super().handle(request, host, bound)
+        bundle = read_json(request.body)
+        if bundle["type"] == "batch":
+            pages = [self._handle_read(*entry["request"]["url"].split("?")) for entry in bundle["entry"]]
+            entries = [{"resource": read_json(page.body), "response": {"status": "200"}} for page in pages]
+        else:
+            entries = read_json((await super().handle(request, host, bound)).body)["entry"]
+            for response in (entry["response"] for entry in entries):
+                response["location"] += f"/_history/{version_of(self.kept[response['location']])}"
+        return _response("Bundle", type=f"{bundle['type']}-response", entry=entries)
+
+
+def _response(type_: str, **elements: object) -> Response:
+    body = write_json({"resourceType": type_, **elements})
+    return Response(status=200, body=body, headers=[("Content-Type", JSON)])
 
 
 def measure_maps(folder: Path, plan: Plan, baseline: str) -> Figures:

@@ -33,6 +33,10 @@ class SegmentGroups:
 
     def __init__(self, message: Message) -> None:
         self.message: Final = message
+        delimiters = message.delimiters
+        self.has_plain_delimiters: Final = not any(
+            map(str.isalnum, delimiters.component + delimiters.subcomponent)
+        )
         self._positions: Final[dict[str, list[int]]] = {}
         self._first: Final[dict[tuple[str, int], int | None]] = {}
         self._patients: Final[list[int]] = []

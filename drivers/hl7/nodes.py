@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from drivers.hl7.groups import SegmentGroups
 from drivers.hl7.wire.blocks import BLOCK_BYTES
 from drivers.hl7.wire.message import DELIMITER_FIELDS, NULL, unescape
-from gateway.core.documents.document import ABSENT, Absent, Leaf
+from gateway.core.documents.document import ABSENT, Absent, Leaf, own_node
 from gateway.core.errors import FoundExpectedError
 
 _EACH: Final = "*"
@@ -36,11 +37,14 @@ class Node(NamedTuple):
     text: str = ""  # the raw text; empty for a segment
 
 
+_new_node: Final = partial(tuple.__new__, Node)  # faster than the constructor
+
+
 def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
     """Compile a node path (see `NodeKind.nodes`). Raises ValueError with a message for the user."""
     if relative := _RELATIVE_PATH.fullmatch(path):
         relative_numbers = _numbers(relative[1])
-        return lambda node: _inner([node], relative_numbers)
+        return (lambda node: _inner((node,), relative_numbers)) if relative_numbers else own_node
     match = _PATH.fullmatch(path)
     if match is None:
         raise FoundExpectedError(repr(path), "a field path such as PID-5.1, PID-3[*], OBX[*] or CX.4.1")
@@ -51,16 +55,18 @@ def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
     selection = slice(start, start + 1 if repetition.isdecimal() else None)
 
     def find_first(node: Node) -> Sequence[Node]:
-        groups = node.groups
-        position = groups.first(name, node.at)
+        groups, at, _, _ = node
+        segments = groups.message.segments
+        position = at if at >= 0 and segments[at][0] == name else groups.first(name, at)
         if position is None:
             return ()
         if not field:
-            return (Node(groups, position),)
-        segment = groups.message.segments[position]
+            return (_new_node((groups, position, _SEGMENT, "")),)
+        segment = segments[position]
         if field >= len(segment) or not segment[field]:  # most fields are empty
             return ()
-        return _inner(_repetitions(groups, position, field, selection), numbers)
+        nodes = _repetitions(groups, position, field, selection)
+        return _inner(nodes, numbers) if numbers else nodes
 
     def find_several(node: Node) -> Sequence[Node]:
         groups = node.groups
@@ -84,7 +90,7 @@ def _repetitions(groups: SegmentGroups, position: int, field: int, selection: sl
     text = segment[field] if field < len(segment) else ""
     divider = groups.message.delimiters.repetition
     if divider not in text or (segment[0] == "MSH" and field in DELIMITER_FIELDS):
-        return (Node(groups, position, _REPETITION, text),) if text and not selection.start else ()
+        return (_new_node((groups, position, _REPETITION, text)),) if text and not selection.start else ()
     return [
         Node(groups, position, _REPETITION, repetition)
         for repetition in text.split(divider)[selection]
@@ -105,7 +111,7 @@ def _inner(nodes: Sequence[Node], numbers: Sequence[int]) -> Sequence[Node]:
             delimiters = groups.message.delimiters
             if not number:  # trailing separators of a component are padding
                 joined = text.rstrip(delimiters.subcomponent) if depth == _COMPONENT else text
-                children.append(Node(groups, at, _SUBCOMPONENT, joined))
+                children.append(_new_node((groups, at, _SUBCOMPONENT, joined)))
                 continue
             divider = delimiters.component if depth == _REPETITION else delimiters.subcomponent
             if depth == _SUBCOMPONENT or divider not in text:
@@ -114,7 +120,7 @@ def _inner(nodes: Sequence[Node], numbers: Sequence[int]) -> Sequence[Node]:
                 parts = text.split(divider, number)
                 part = parts[number - 1] if number <= len(parts) else ""
             if part:
-                children.append(Node(groups, at, min(depth + 1, _SUBCOMPONENT), part))
+                children.append(_new_node((groups, at, depth + (depth < _SUBCOMPONENT), part)))
         nodes = children
     return nodes
 
@@ -124,6 +130,10 @@ def value_of(node: Node) -> Leaf | Absent:
 
     For a segment, return its name and number, such as `OBX[2]`.
     """
+    if (
+        len(node.text) <= BLOCK_BYTES and node.text.isalnum() and node.groups.has_plain_delimiters
+    ):  # most values
+        return node.text
     if node.depth == _SEGMENT:
         if node.at < 0:
             return ABSENT

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
@@ -101,10 +101,8 @@ class FhirClient:
         while path not in seen and len(seen) < PAGES_MAX:
             seen.add(path)
             bundle = self._page(await self.request("GET", path, NO_CACHE), type_)
-            for entry in list_or_empty(bundle.get("entry")):
-                resource = entry.get("resource") if isinstance(entry, dict) else None
-                if isinstance(resource, dict) and _mode(entry) != "outcome":
-                    yield resource
+            for resource in resources_in_page(bundle):
+                yield resource
             links = [link for link in list_or_empty(bundle.get("link")) if isinstance(link, dict)]
             following = [link.get("url") for link in links if link.get("relation") == "next"]
             if not following:
@@ -153,6 +151,14 @@ class FhirClient:
                 raise RemoteProtocolError(f"{self.base} returned a next page outside its base URL")
             return f"{parts.path[len(self.base.path) :].lstrip('/')}{query}"
         return f"{parts.path.removeprefix(self.base.path).lstrip('/')}{query}"
+
+
+def resources_in_page(bundle: Resource) -> Iterator[Resource]:
+    """Yield the resources of one page of search results."""
+    for entry in list_or_empty(bundle.get("entry")):
+        resource = entry.get("resource") if isinstance(entry, dict) else None
+        if isinstance(resource, dict) and _mode(entry) != "outcome":
+            yield resource
 
 
 def _mode(entry: Mapping[str, Any]) -> object:

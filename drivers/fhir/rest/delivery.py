@@ -30,7 +30,9 @@ from drivers.fhir.rest.resources import (
     version_of,
 )
 from drivers.fhir.rest.responses import rejection_reason
+from drivers.fhir.rest.search_batches import BatchSupport, Searches
 from drivers.fhir.rest.transaction_updates import ConflictTimer, has_ambiguous_condition, remove_labels
+from drivers.fhir.results.identity import objects
 from drivers.fhir.studies import (
     OTHER_PATIENT,
     TYPE,
@@ -42,7 +44,7 @@ from drivers.fhir.studies import (
     study_uid,
     subject_at_server,
 )
-from drivers.fhir.updates.completion import complete, has_update_instructions
+from drivers.fhir.updates.completion import Completed, complete, has_update_instructions
 from drivers.fhir.updates.server_state import RequestDeniedError, UnknownPathError, UpdateRejectedError
 from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.http.client_session import HttpResponse
@@ -91,15 +93,17 @@ class ResourceDelivery:
         recent: RecentWrites | None = None,
         conflicts: ConflictTimer | None = None,
         charts: ChartAccess | None = None,
+        batches: BatchSupport | None = None,
     ) -> None:
         """Create a delivery. With `replaces`, a resource replaces the one with the same id or identifier.
 
         With `overwrites`, it also replaces changes by other clients. `thread` parses large and XML resources.
-        All connections share `recent`, `conflicts` and `charts`.
+        All connections share `recent`, `conflicts`, `charts` and `batches`.
         """
         self._recent: Final = recent or RecentWrites()
         self._conflicts: Final = conflicts or ConflictTimer(clock)
         self._charts: Final = charts or ChartAccess()
+        self._batches: Final = batches or BatchSupport()
         self._thread: Final = thread
         self._client: Final = client
         self._replaces: Final = replaces
@@ -251,17 +255,13 @@ class ResourceDelivery:
         previous: bytes | None = None
         rejection: str | None = None
         for _ in range(CONFLICT_ATTEMPTS_MAX):
-            server = RemoteState(self._client, self._clock, self._recent, rereads=previous is not None)
             try:
-                bundle, created, labels, denied, optional = await complete(
-                    item.resource,
-                    server,
-                    now_s=self._clock.wall_ns() / 1e9,
-                    written_types=self._charts.written_types,
-                    skipped_types=skipped,
+                completed, server = await self._complete(
+                    item.resource, skipped, is_retry=previous is not None
                 )
             except UpdateRejectedError as error:
                 return str(error)
+            bundle, created, labels, denied, optional = completed
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
                 reason = (
@@ -287,9 +287,38 @@ class ResourceDelivery:
             )
             if not (is_conflict if rejection else was_created_by_other):
                 if rejection is None:
+                    self._batches.has_delivered = True
                     self._charts.record_denied(searches=denied, updates=skipped)
                 return rejection or await remove_labels(labels, self._client, self._clock)
         raise LinkError("repeated version conflicts: another client keeps changing the same resource")
+
+    async def _complete(
+        self, bundle: Resource, skipped: Collection[str], *, is_retry: bool
+    ) -> tuple[Completed, RemoteState]:
+        """Return a completed transaction and the state that it is based on. Raises `UpdateRejectedError`."""
+        has_results = any(
+            resource.get("resourceType") == "Observation"
+            for entry in bundle["entry"]
+            for resource in objects(entry.get("resource"))
+        )
+        uses_batch = has_results and not is_retry and await self._batches.is_ready(self._client)
+        searches = Searches(self._client, self._batches if uses_batch else None)
+        while True:  # at most twice, because `confirm` ends the guessing
+            server = RemoteState(self._client, self._clock, self._recent, rereads=is_retry, searches=searches)
+            try:
+                completed = await complete(
+                    bundle,
+                    server,
+                    now_s=self._clock.wall_ns() / 1e9,
+                    written_types=self._charts.written_types,
+                    skipped_types=skipped,
+                )
+            except (UpdateRejectedError, RequestDeniedError):
+                if await searches.confirm():
+                    raise
+            else:
+                if await searches.confirm():
+                    return completed, server
 
     async def _send_bundle(self, item: Item, statuses: list[int] | None = None) -> str | None:
         """Send a Bundle. Creates get a condition, so that a lost response does not lead to a duplicate.

@@ -20,6 +20,7 @@ from drivers.fhir.rest.outgoing_validation import OutgoingValidator
 from drivers.fhir.rest.recent_writes import RecentWrites
 from drivers.fhir.rest.rejections import RejectionFiles, pretty_print
 from drivers.fhir.rest.responses import RetryLaterError
+from drivers.fhir.rest.search_batches import BatchSupport
 from drivers.fhir.rest.tokens import Credentials, TokenSource
 from drivers.fhir.rest.transaction_updates import ConflictTimer
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
@@ -75,7 +76,7 @@ class FhirDestination:
         ]
         self._free: Final[asyncio.LifoQueue[ResourceDelivery]] = asyncio.LifoQueue()
         self._charts: Final = ChartAccess()
-        recent, conflicts = RecentWrites(), ConflictTimer(self._clock)
+        recent, conflicts, batches = RecentWrites(), ConflictTimer(self._clock), BatchSupport()
         for client in self._clients:
             self._free.put_nowait(
                 ResourceDelivery(
@@ -87,6 +88,7 @@ class FhirDestination:
                     recent=recent,
                     conflicts=conflicts,
                     charts=self._charts,
+                    batches=batches,
                 )
             )
         self._studies: Final = StudyBatcher(self._deliver, self._thread.run)

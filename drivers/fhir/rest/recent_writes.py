@@ -5,11 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
-from urllib.parse import unquote
 
 from drivers.fhir.definitions.resource import ID, Resource, UnreadableResourceError, read_json
 from drivers.fhir.patient_types import patient_references
-from drivers.fhir.rest.resources import token_query, value_query
+from drivers.fhir.rest.resources import escape_token
 
 RESOURCES_MAX: Final = 5_000
 _KEYS_MERGED: Final = 16  # the oldest keys are dropped, because a server that was reset reuses its ids
@@ -100,9 +99,9 @@ def search_tokens(resource: Mapping[str, Any]) -> set[str]:
     for identifier in listed if isinstance(listed, list) else [listed]:
         if isinstance(identifier, dict):
             value = str(identifier.get("value"))
-            tokens.add(unquote(token_query("", str(identifier.get("system", "")), value)[1:]))
+            tokens.add(f"{escape_token(str(identifier.get('system', '')))}|{escape_token(value)}")
             if "system" in identifier and not value.startswith("urn:uuid:"):
-                tokens.add(unquote(value_query("", value)[1:]))
+                tokens.add(escape_token(value))
     return tokens
 
 

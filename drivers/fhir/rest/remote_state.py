@@ -11,6 +11,7 @@ from drivers.fhir.rest.client import NO_CACHE, FhirClient
 from drivers.fhir.rest.recent_writes import RecentWrites, search_tokens
 from drivers.fhir.rest.resources import matches_query, version_of
 from drivers.fhir.rest.responses import rejection_reason
+from drivers.fhir.rest.search_batches import Searches
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
@@ -25,7 +26,13 @@ class RemoteState:
     """
 
     def __init__(
-        self, client: FhirClient, clock: Clock, recent: RecentWrites | None = None, *, rereads: bool = False
+        self,
+        client: FhirClient,
+        clock: Clock,
+        recent: RecentWrites | None = None,
+        *,
+        rereads: bool = False,
+        searches: Searches | None = None,
     ) -> None:
         """Create a reader.
 
@@ -35,6 +42,7 @@ class RemoteState:
         self._rereads: Final = rereads
         self._current: Final[dict[str, Resource | None]] = {}
         self._client: Final = client
+        self._searches: Final = searches or Searches(client)
         self._clock: Final = clock
         self._results: Final[dict[str, list[Resource]]] = {}
 
@@ -42,7 +50,7 @@ class RemoteState:
         """Return the results of a search, corrected for index lag. See `ServerState.search`."""
         path = f"{type_}?{quote(query, safe='%=&+,')}"
         if path not in self._results:
-            hits = [dict(hit) async for hit in self._client.search(path) if hit.get("resourceType") == type_]
+            hits = await self._searches.hits(path)
             self._results[path] = await self._apply_recent_writes(type_, query, hits)
         return self._results[path]
 

@@ -27,6 +27,7 @@ WITHOUT_IDENTIFIERS: Final = frozenset(_WITHOUT.split())
 """Resource types that have no `identifier` list in R4."""
 
 _SPECIAL: Final = re.compile(r"([\\$,|])")
+_PLAIN: Final = re.compile(r"[A-Za-z0-9:._-]*")
 _REWRITTEN_BY_SERVER: Final = frozenset({"id", "meta", "text"})  # a server may rewrite these
 _SERVER_MANAGED: Final = frozenset({"id", "meta"})
 _LABELS: Final = ("profile", "security", "tag")
@@ -69,14 +70,23 @@ def add_tracking_identifier(resource: Resource, mark: uuid.UUID) -> tuple[Resour
 
 def token_query(name: str, system: str, value: str) -> str:
     """Return a token search for `system|value` (FHIR R4, "Escaping Search Parameters")."""
-    system, value = (_SPECIAL.sub(r"\\\1", part) for part in (system, value))
-    return f"{name}={quote(f'{system}|{value}', safe='')}"
+    return f"{name}={_encoded(system)}%7C{_encoded(value)}"
 
 
 def value_query(name: str, value: str) -> str:
     """Return a token search for a value in any system."""
-    escaped = _SPECIAL.sub(r"\\\1", value)
-    return f"{name}={quote(escaped, safe='')}"
+    return f"{name}={_encoded(value)}"
+
+
+def escape_token(text: str) -> str:
+    """Escape the characters that separate the parts of a search value."""
+    return _SPECIAL.sub(r"\\\1", text) if _SPECIAL.search(text) else text
+
+
+def _encoded(text: str) -> str:
+    if _PLAIN.fullmatch(text):  # most identifiers, for which `quote` is much slower
+        return text.replace(":", "%3A")
+    return quote(escape_token(text), safe="")
 
 
 def matches_query(resource: Mapping[str, Any], query: str) -> bool:

@@ -18,7 +18,7 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
-from drivers.fhir.updates.instructions import BundleEntry, update_instructions
+from drivers.fhir.updates.instructions import BundleEntry, shared_instructions, update_instructions
 
 OBSERVATION: Final = "Observation"
 REPORT: Final = "DiagnosticReport"
@@ -126,11 +126,10 @@ class Group:
 
     def instruction(self, name: str) -> list[str]:
         """Return the distinct values that the entries have for an instruction of the map."""
-        return list(
-            dict.fromkeys(
-                value for entry in self.entries for value in update_instructions(entry).get(name, ())
-            )
-        )
+        values: list[str] = []
+        for entry in self.entries:
+            values += shared_instructions(entry).get(name, ())
+        return list(dict.fromkeys(values)) if len(values) > 1 else values
 
 
 def group_entries(entries: Sequence[BundleEntry]) -> list[Group]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
-from urllib.parse import parse_qs, urlencode
+from urllib.parse import quote_plus, unquote
 
 from gateway.pipeline.translate.steps import to_text
 
@@ -21,6 +21,7 @@ NEW: Final = "new"
 
 It is sent as a conditional create, so that it cannot replace a later version if it is delayed.
 """
+_ESCAPES: Final = tuple(quote_plus(chr(code), safe=":/,") for code in range(128))
 _CACHED_LENGTH_MAX: Final = 4096
 
 BundleEntry: TypeAlias = dict[str, Any]
@@ -33,18 +34,23 @@ def with_encoded_instructions(entry: BundleEntry) -> BundleEntry:
     if not isinstance(instructions, dict):
         return entry
     pairs = [(name, to_text(value)) for name, values in instructions.items() for value in _flatten(values)]
-    link = {"relation": RELATION, "url": f"{RELATION}:{urlencode(pairs, safe=':/,')}"}
+    query = "&".join([f"{_encoded(name)}={_encoded(value)}" for name, value in pairs])
+    link = {"relation": RELATION, "url": f"{RELATION}:{query}"}
     rest = {name: value for name, value in entry.items() if name != KEY}
     return {**rest, "link": [*_links(entry), link]}
 
 
 def update_instructions(entry: object) -> dict[str, list[str]]:
     """Return what the map wrote under `update`, each value as a list of strings."""
+    return {name: values.copy() for name, values in shared_instructions(entry).items()}
+
+
+def shared_instructions(entry: object) -> Instructions:
+    """Return the instructions without copying them. The caller must not modify the lists."""
     for link in _links(entry):
         if _is_instruction_link(link):
             url = str(link.get("url"))
-            parsed = _parse_cached(url) if len(url) <= _CACHED_LENGTH_MAX else _parse(url)
-            return {name: list(values) for name, values in parsed.items()}
+            return _parse_cached(url) if len(url) <= _CACHED_LENGTH_MAX else _parse(url)
     return {}
 
 
@@ -79,8 +85,19 @@ def without_instructions(entry: BundleEntry) -> BundleEntry:
     return {**rest, "link": others} if others else rest
 
 
+def _encoded(text: str) -> str:
+    """Return what `urlencode` writes with the safe characters `:/,`. That is several times slower."""
+    return text.translate(_ESCAPES) if text.isascii() else quote_plus(text, safe=":/,")
+
+
 def _parse(url: str) -> Instructions:
-    return parse_qs(url.removeprefix(f"{RELATION}:"))
+    """Return what `parse_qs` returns. That is several times slower."""
+    parsed: dict[str, list[str]] = {}
+    for pair in url.removeprefix(f"{RELATION}:").replace("+", " ").replace("%7C", "|").split("&"):
+        name, _, value = pair.partition("=")
+        if value:
+            parsed.setdefault(unquote(name), []).append(unquote(value))
+    return parsed
 
 
 _parse_cached: Final = lru_cache(maxsize=128)(_parse)  # matching reads each entry's instructions many times

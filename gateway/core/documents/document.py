@@ -119,6 +119,11 @@ class BinaryKind(Protocol):
         ...
 
 
+def own_node(node: Any) -> Sequence[Any]:
+    """Select the node itself. Maps run faster if `NodeKind.nodes` returns this function for the path `.`."""
+    return (node,)
+
+
 @runtime_checkable
 class NodeKind(Protocol):
     """A `DocumentKind` whose nodes can be selected in the body of a map: see `translate/body.py`.

@@ -15,9 +15,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from itertools import takewhile
 from typing import Any, Final, NoReturn, TypeAlias
 
-from gateway.core.documents.document import ABSENT, Conversion, NodeKind
+from gateway.core.documents.document import ABSENT, Conversion, NodeKind, own_node
 from gateway.core.errors import Problem, split_found_expected
 from gateway.pipeline.translate.body_parts import (
     UUID_DIRECTIVES,
@@ -29,6 +31,7 @@ from gateway.pipeline.translate.body_parts import (
     Scope,
     apply_steps,
     cached_text,
+    if_conditions,
     if_later,
     if_null,
     render_joined,
@@ -57,6 +60,7 @@ _DIRECTIVES: Final = ("$when", "$with", "$null", "$include", *_EXCLUSIVE_DIRECTI
 # directives whose string results are worth caching
 _CACHED_DIRECTIVES: Final = frozenset({"$first", "$uuid", "$identity"})
 _SEPARATORS: Final = {"$lines": "\n", "$words": " "}  # separators of the directives that join strings
+_new_scope: Final = partial(tuple.__new__, Scope)  # several times faster than `Scope._replace`
 Path: TypeAlias = tuple[str | int, ...]
 
 
@@ -112,15 +116,16 @@ class BodyCompiler:
                 self._add_problem((*path, key), repr(key), self._describe_choices(key, _DIRECTIVES))
         parts = [(str(key), self.compile(item, (*path, key))) for key, item in body.items()]
         weight = max((part.weight for _, part in parts), default=WEIGHT_CONSTANT)
+        renders = [(key, part.make, part.weight == weight) for key, part in parts]
 
         def make(scope: Scope) -> Any:
             result: dict[str, Any] = {}
             is_found = not weight
-            for key, part in parts:
-                value = part.make(scope)
+            for key, render, is_decisive in renders:
+                value = render(scope)
                 if value is not ABSENT:
                     result[key] = value
-                    is_found = is_found or part.weight == weight
+                    is_found = is_found or is_decisive
             return result if result and is_found else ABSENT
 
         return CompiledPart(make, weight)
@@ -251,7 +256,7 @@ class BodyCompiler:
             nulls = [self._nodes(str(field_path), (*path, "$null")) for field_path in field_paths]
             inner = if_null(inner, nulls, self._source.value)
         inner = self._compile_let(self._later(inner, body, path), body, path)
-        conditions: list[tuple[Render, Sequence[CompiledPart]]] = []
+        conditions: list[tuple[Render, frozenset[str], Sequence[Render]]] = []
         when_clause = body.get("$when", {})
         if not isinstance(when_clause, Mapping):
             self._add_problem(
@@ -260,30 +265,16 @@ class BodyCompiler:
             when_clause = {}
         for field_path, texts in when_clause.items():
             inner_path = (*path, "$when", field_path)
-            several = [
-                self.compile(text, inner_path) for text in (texts if isinstance(texts, list) else [texts])
-            ]
-            conditions.append((self._field_reader(field_path, inner_path), several))
+            allowed = texts if isinstance(texts, list) else [texts]
+            fixed = list(takewhile(_is_fixed_text, allowed))
+            computed = [self.compile(text, inner_path).make for text in allowed[len(fixed) :]]
+            conditions.append((self._field_reader(field_path, inner_path), frozenset(fixed), computed))
         needed = body.get("$with", [])
         finds = [
             self._field_reader(field_path, (*path, "$with"))
             for field_path in (needed if isinstance(needed, list) else [needed])
         ]
-        if not conditions and not finds:
-            return inner
-
-        def make(scope: Scope) -> Any:
-            for find, texts in conditions:
-                actual = find(scope)
-                actual_texts = {to_text(item) for item in (actual if isinstance(actual, list) else [actual])}
-                if not any(to_text(text.make(scope)) in actual_texts for text in texts):
-                    return ABSENT
-            for find in finds:
-                if find(scope) is ABSENT:
-                    return ABSENT
-            return inner.make(scope)
-
-        return CompiledPart(make, inner.weight, inner.is_many)
+        return if_conditions(inner, conditions, finds) if conditions or finds else inner
 
     def _later(self, inner: CompiledPart, body: Mapping[str, Any], path: Path) -> CompiledPart:
         if "$later" not in body:
@@ -329,14 +320,16 @@ class BodyCompiler:
             for placeholder in named
         ]
 
+        pieces = list(zip([part.make for part in parts], optional, fixed[1:], strict=True))
+
         def make(scope: Scope) -> Any:
-            fragments = [fixed[0]]
-            for part, may_be_missing, literal in zip(parts, optional, fixed[1:], strict=True):
-                value = part.make(scope)
+            result = fixed[0]
+            for render, may_be_missing, literal in pieces:
+                value = render(scope)
                 if value is ABSENT and not may_be_missing:
                     return ABSENT
-                fragments += [to_text(value), literal]
-            return "".join(fragments)
+                result += (value if type(value) is str else to_text(value)) + literal
+            return result
 
         return CompiledPart(make, weight)
 
@@ -363,17 +356,19 @@ class BodyCompiler:
             return CompiledPart(
                 lambda scope: apply_steps(scope.fields[field_path], steps, field_path), weight
             )
-        find = self._nodes(field_path, path)
+        find, read = self._nodes(field_path, path), self._source.value
 
         def value(node: Any) -> Any:
             try:
-                raw_value = self._source.value(node)
+                raw_value = read(node)
             except ValueError as error:
                 if isinstance(error, NotScalarError) and names[:1] == [SCALAR] and SCALAR not in self._tables:
                     return ABSENT
                 raise (
                     MissingPathError(error) if field_path == "." else ValueError(f"{field_path}: {error}")
                 ) from None
+            if not steps and raw_value:
+                return raw_value
             return apply_steps(raw_value, steps, field_path)
 
         def make(scope: Scope) -> Any:
@@ -392,11 +387,23 @@ class BodyCompiler:
         steps = self._steps(names[1:], path)
         is_many = _is_list(field_path) or shape.is_many
 
+        render, weight = shape.make, max(shape.weight, WEIGHT_POINTER)
+        if field_path == "." and not is_many and find is own_node:
+
+            def make_here(scope: Scope) -> Any:
+                value = render(scope if scope.number == 1 else scope._replace(number=1))
+                return apply_steps(value, steps, names[0]) if steps else value
+
+            return CompiledPart(make_here, weight)
+
         def make(scope: Scope) -> Any:
+            if not (nodes := find(scope.node)):
+                return ABSENT
             result: list[Any] = []
-            for number, node in enumerate(find(scope.node), 1):
+            _, fields, digest, numbered, _, texts = scope
+            for number, node in enumerate(nodes, 1):
                 try:
-                    value = shape.make(scope._replace(node=node, number=number))
+                    value = render(_new_scope((node, fields, digest, numbered, number, texts)))
                 except MissingPathError as error:
                     raise (error if field_path == "." else ValueError(f"{field_path}: {error}")) from None
                 if steps:
@@ -408,7 +415,7 @@ class BodyCompiler:
                 result += value if shape.is_many else [value]
             return result or ABSENT
 
-        return CompiledPart(make, max(shape.weight, WEIGHT_POINTER), is_many=is_many)
+        return CompiledPart(make, weight, is_many=is_many)
 
     def _shape(self, name: str, path: Path) -> CompiledPart:
         """Compile and cache a shape. A list shape is spliced into the list that uses it."""
@@ -469,6 +476,10 @@ class BodyCompiler:
     @staticmethod
     def _describe_choices(name: object, choices: Sequence[str] | Mapping[str, Any]) -> str:
         return f"one of {', '.join(choices)}{did_you_mean(str(name), list(choices))}"
+
+
+def _is_fixed_text(body: object) -> bool:
+    return isinstance(body, str) and not _PLACEHOLDER.search(body)
 
 
 def _is_list(field_path: str) -> bool:

@@ -34,7 +34,7 @@ class Scope(NamedTuple):
     digest: str  # hash of the document
     numbered: dict[str, dict[Any, int]]  # `$identity` text → the nodes in this document that have it
     number: int = 1  # 1-based index of the node in its list
-    texts: dict[tuple[Any, ...], tuple[Any, Any]] | None = None  # cache of `cached_text`, for this document
+    texts: dict[Any, Any] | None = None  # cache of `cached_text`, for this document
 
 
 Render: TypeAlias = Callable[[Scope], Any]
@@ -85,15 +85,18 @@ def cached_text(make: Render) -> Render:
     """Cache a shape's string result per document node. Identifiers use the same strings many times."""
 
     def cached(scope: Scope) -> Any:
-        if scope.texts is None:
+        node, _, _, _, number, texts = scope
+        if texts is None:
             return make(scope)
-        key = make, scope.number, _key_of(scope.node)
-        if (entry := scope.texts.get(key)) is not None:
-            return entry[0]
+        if (known := texts.get(id(node))) is None:  # most shapes are applied to the same node object
+            known = texts[id(node)] = texts.setdefault(_key_of(node), {}), node  # this keeps its ids valid
+        results, key = known[0], (make, number)
+        if (result := results.get(key)) is not None:
+            return result
         value = make(scope)
         # objects and lists are not cached, since callers may modify them
         if value is ABSENT or isinstance(value, str):
-            scope.texts[key] = value, scope.node  # the node keeps the ids in the key valid
+            results[key] = value
         return value
 
     return cached
@@ -120,6 +123,38 @@ def _urn(text: str) -> str:
 def weight_of(parts: Sequence[CompiledPart]) -> int:
     """Return the weight of a composite part: the highest weight among `parts`."""
     return max((part.weight for part in parts), default=WEIGHT_CONSTANT)
+
+
+def if_conditions(
+    part: CompiledPart,
+    conditions: Sequence[tuple[Render, frozenset[str], Sequence[Render]]],
+    needed: Sequence[Render],
+) -> CompiledPart:
+    """Return a part that is written only if each condition holds, and all of `needed` are present.
+
+    A condition has a field, the fixed texts that it may have, and further texts from the document.
+    """
+    render = part.make
+
+    def make(scope: Scope) -> Any:
+        for find, fixed, computed in conditions:
+            actual = find(scope)
+            if type(actual) is str:
+                texts: Sequence[str] = (actual,)
+            else:
+                texts = list(map(to_text, actual)) if isinstance(actual, list) else (to_text(actual),)
+            if fixed.isdisjoint(texts):
+                for other in computed:
+                    if to_text(other(scope)) in texts:
+                        break
+                else:
+                    return ABSENT
+        for find in needed:
+            if find(scope) is ABSENT:
+                return ABSENT
+        return render(scope)
+
+    return part._replace(make=make)
 
 
 def if_null(

@@ -37,6 +37,8 @@ class NotScalarError(ValueError):
 
 def to_text(value: Any) -> str:
     """Return a value as text, or an empty string if it is absent or deleted."""
+    if type(value) is str:
+        return value
     if value is ABSENT or value is None:
         return ""
     if isinstance(value, Decimal) and abs(value.adjusted()) < _DIGITS_MAX:

@@ -96,6 +96,9 @@ class MemoryServer(Server):
 
     def process(self, request: ReceivedRequest) -> StubResponse:
         self._base = f"http://{request.headers['host']}{BASE}"
+        if request.target == f"{BASE}/metadata":
+            rest = {"mode": "server", "interaction": [{"code": "transaction"}, {"code": "batch"}]}
+            return StubResponse(200, {"resourceType": "CapabilityStatement", "rest": [rest]})
         try:
             responses = self._transaction(_entries(request))
         except RequestError as error:

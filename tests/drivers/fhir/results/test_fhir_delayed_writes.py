@@ -16,7 +16,7 @@ class Recording(Records):
         self.writes = []
 
     def process(self, request):
-        self.writes += [request] * (request.method != "GET")
+        self.writes += [request] * (request.method == "POST" and request.resource["type"] == "transaction")
         return super().process(request)
 
 
