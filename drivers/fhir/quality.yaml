@@ -181,6 +181,24 @@ client: # destinations and `gateway probe fhir`
     when: "After a restart or a lost response, a correction does not find an original that the server has not indexed yet. The original can remain `final` beside it."
     remedy: "Use a server that indexes at once, or check the corrections from that time on the server."
     why: "recent writes are tracked only in memory"
+  "second numbers, contradicting details, and messages without a patient": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py, tests/system/hospital/test_people.py]}
+  second numbers that an earlier release stored:
+    status: exempt
+    risk: wrong
+    when: "0.5.0 did not mark numbers from `PID-2` and `PID-4`. Until the patient's next ADT message, another person with such a number in `PID-3` is told apart only if both name and date of birth differ, and the number has the system of the patient's first one."
+    remedy: "Have the sender repeat an A08 or A31 for its patients, and [look for joined records](../operate/upgrading.md#patients)."
+  the check of a patient behind a directory or broker:
+    status: exempt
+    risk: wrong
+    when: "A transaction that a program takes from a directory or broker and posts to a server has no check of its patient. A second number can find another person, and a message without a patient creates a nameless one."
+    remedy: "Send it with a FHIR destination, of this gateway or of another one."
+  "a delayed first write of a result, report, specimen or order": {status: done, proof: [tests/drivers/fhir/results/test_fhir_delayed_writes.py]}
+  a delayed write without a version:
+    status: exempt
+    risk: wrong
+    when: "A write that a proxy or the server holds beyond `timeout` can replace a later version in two cases: it creates a resource with its own `id` on a server that ignores `If-None-Match`, as HAPI FHIR does; or it is a `PUT` in a transaction without `update`, as from `value-to-fhir`."
+    remedy: "Set `timeout` above that of the proxy and the server."
+  the searches for a message with results go in one batch: {status: done, how: "`fhir monitor` in script/bench measures it", proof: [tests/drivers/fhir/rest/test_fhir_search_batches.py]}
   "patients with several numbers, and numbers that change": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_patient_numbers.py]}
   "visits without a number or authority; moved, merged and renumbered visits and accounts": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_visit_identity.py]}
   "orders by placer or filler number, with or without an authority; changed services": {status: done, proof: [tests/drivers/fhir/results/test_fhir_order_identity.py]}
