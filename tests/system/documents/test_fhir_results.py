@@ -50,7 +50,7 @@ def test_results_reach_the_server_and_a_correction_changes_them(
     server = background.call(servers.__aenter__())
 
     def transactions() -> list[bytes]:
-        return [request.body for request in server.asked if request.method == "POST"]
+        return [request.body for request in server.asked if b'"type":"transaction"' in request.body]
 
     config, port = example(), free_port()
     config["http"] = {"listen": "127.0.0.1:0"}
