@@ -43,7 +43,7 @@ def test_fields_are_extracted_from_the_error_message(detail: str, fields: tuple[
 def test_invalid_body_reports_what_was_expected(body: bytes, field: str, expected: str) -> None:
     request = Request(caller=Caller(), method="POST", path="/", body=body)
     with pytest.raises(ApiError) as raised:
-        request.json(Setting)
+        request.json(Setting).fields()
     assert (raised.value.problem.status, raised.value.problem.field) == (400, field)
     assert expected in raised.value.problem.expected
 
