@@ -136,11 +136,11 @@ def responses(id_: str, **user: Any) -> None:
         echo(f"no response is stored for {id_}", err=True)
 
 
-@click.command(short_help="Show the latest messages that HL7 sources have rejected.")
+@click.command(short_help="Show the latest messages that sources have rejected.")
 @_reader_options
 @json_option
 def rejected(**user: Any) -> None:
-    """Show the latest messages that HL7 sources have rejected, with the reason and the acknowledgement.
+    """Show the latest messages that sources have rejected, with the reason and the acknowledgement.
 
     Only the users in `documents: readers` in the configuration may do this. Each access is audited.
     """
