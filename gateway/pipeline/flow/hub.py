@@ -18,6 +18,7 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.expressions import BlockExpressions
 from gateway.pipeline.flow.frozen_values import FrozenValues
@@ -202,8 +203,6 @@ class Hub:
         counts: Iterable[Count] = (),
         overrides: Mapping[str, OverrideValue] | None = None,
     ) -> None:
-        counts = tuple(counts)
-        self.source_times.restore(counts)
         self.derived.replace_calculated(plan, counts)
         if plan.points and self._manual.values:  # before anything is calculated from those tags
             self.override(self._manual.values if overrides is None else overrides)
@@ -218,8 +217,7 @@ class Hub:
     def counts(self) -> Iterator[Count]:
         """Yield the state to save for a restart: open outages, and calculated tags other than windows."""
         yield from self.source_times.outages()
-        if self.derived.calculated is not None:
-            yield from self.derived.calculated.counts()
+        yield from [total.count for total in self.derived.snapshot(Cause.RESTART).totals.values()]
 
     @property
     def manual_values(self) -> Mapping[str, OverrideValue]:

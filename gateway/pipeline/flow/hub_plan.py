@@ -39,7 +39,7 @@ class EarlierState(msgspec.Struct, frozen=True, kw_only=True):
     Each function is called when the hub has applied everything on which its result depends.
     """
 
-    counts: Sequence[Count] = ()  # the saved totals, detectors and outages
+    counts: Sequence[Count] = ()  # the saved totals and detectors that belong to the new tags
     overrides: Callable[[], Mapping[str, OverrideValue]] | None = None  # by their tags' new names
     are_totals_unsaved: bool = False
     windows: Callable[[], Windows | None] = lambda: None

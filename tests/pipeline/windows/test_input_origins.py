@@ -9,6 +9,7 @@ import pytest
 
 from gateway.config.load import load
 from gateway.core.aggregates.delta import detached_rise, ended_rise, join_rise, rise_result, rise_state
+from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.saved import SavedSpans, group_record
@@ -85,9 +86,9 @@ def test_a_total_ignores_the_partners_reading_of_another_input(
     }
     site = SpanSite(tmp_path, tags)
     site.run(3, a={"energy": 1000})
-    totals = {total.count.tag: total for total in site.hub.derived.calculated.totals(site.clock.now_ns)}
+    snapshot = site.hub.derived.snapshot(Cause.TAKEOVER)
     site.energy_keys["a"] += keys
     site.edit_while_stopped(tags)
-    list(site.hub.derived.calculated.adopt_totals(totals, site.clock.wall_ns(), site.clock.now_ns))
+    site.hub.derived.resume(snapshot, Cause.TAKEOVER)
     site.run(3, a={"energy": 10_000})
     assert site.current("a/total")[0] == expected

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -18,7 +18,7 @@ from gateway.features.redundancy.sharing.pair_clock import PairClock
 from gateway.features.redundancy.state_file import PairFile
 from gateway.pipeline.flow.calculated.counters import FILE, SPANS, Count, CounterFile
 from gateway.pipeline.flow.calculated.kept_counts import add_interim
-from gateway.pipeline.flow.calculated.shared_totals import Total
+from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.hub import Hub
 
@@ -104,6 +104,12 @@ class SharedTotals:
         self._conflicts: dict[str, str] = {}
         pair.gate.has_current_totals = False
 
+    def _own(self) -> Mapping[str, Total]:
+        return self._hub.derived.snapshot(Cause.TAKEOVER).totals
+
+    def _resume(self, totals: Iterable[Total]) -> None:
+        self._hub.derived.resume(StateSnapshot(by_identity(totals)), Cause.TAKEOVER)
+
     def _points(self) -> dict[str, VirtualPoint]:
         points = self._pair.ports.host(Configuration).compiled().virtual.points
         return {point.key.identity: point for point in points if point.key and "prev" in point.names}
@@ -117,7 +123,7 @@ class SharedTotals:
 
     def _with_this_run(self, totals: Iterable[Total]) -> Iterator[Total]:
         """Add what this gateway has counted since its start to each total that is a sum."""
-        points, local = self._points(), {total.count.tag: total for total in self._hub.derived.totals()}
+        points, local = self._points(), self._own()
         for total in totals:
             tag = total.count.tag
             own, count = local[tag], None
@@ -126,21 +132,21 @@ class SharedTotals:
                 count = add_interim(points[tag], total.count, since)
             yield total if count is None else msgspec.structs.replace(own, count=count)
 
-    def _encode(self, totals: list[Total]) -> bytes:
+    def _encode(self, totals: Collection[Total]) -> bytes:
         origins = {total.count.tag: self.origins.of(total.count.tag) for total in totals}
         origins = {tag: origin for tag, origin in origins.items() if origin != NEW}
         return msgspec.msgpack.encode(
-            Snapshot(self._pair.spec.member, self._pair_clock.now_ns(), totals, origins)
+            Snapshot(self._pair.spec.member, self._pair_clock.now_ns(), list(totals), origins)
         )
 
     def _winners(self, state: Snapshot, is_newer: Callable[[str], bool]) -> tuple[list[Total], list[Total]]:
         """Return the partner's totals that win as established, and those that win as newer."""
-        own = {total.count.tag: total.count for total in self._hub.derived.totals()}
+        own = self._own()
         established, newer, self._conflicts = list[Total](), list[Total](), {}
         for total in state.totals:
-            if (count := own.get(tag := total.count.tag)) is None:
+            if (tag := total.count.tag) not in own:
                 continue
-            local, origin = self.origins.of(tag), state.origin_of(tag)
+            count, local, origin = own[tag].count, self.origins.of(tag), state.origin_of(tag)
             if origin is None and local and not self.origins.has_met:
                 origin = state.member  # it cannot be a copy of this gateway's
             winner = decide(local, origin, is_partner_newer=is_newer(tag))
@@ -154,10 +160,10 @@ class SharedTotals:
 
     def _adopt_at_once(self, totals: Sequence[Total]) -> None:
         if totals:
-            own = {total.count.tag: total.count for total in self._hub.derived.totals()}
-            self._hub.derived.adopt_totals(
+            own = self._own()
+            self._resume(
                 msgspec.structs.replace(
-                    total, count=_up_to_span(total.count, own[total.count.tag]), age_ns=None
+                    total, count=_up_to_span(total.count, own[total.count.tag].count), age_ns=None
                 )
                 for total in totals
             )
@@ -168,7 +174,7 @@ class SharedTotals:
     def warnings(self) -> Iterator[str]:
         """Yield the reason why totals are uncertain, and the question about two established ones."""
         gate, partner = self._pair.gate, self._pair.spec.partner
-        if not gate.has_current_totals and gate.duty is not Duty.STANDBY and self._hub.derived.totals():
+        if not gate.has_current_totals and gate.duty is not Duty.STANDBY and self._own():
             yield f"totals are uncertain: gateway {partner} may have counted more; start or reconnect it"
         if conflicts := list(self._conflicts.values()):
             more = f" and {len(conflicts) - 1} more" if conflicts[1:] else ""
@@ -180,8 +186,10 @@ class SharedTotals:
 
     def query(self) -> bytes:
         """Offer the established totals that the active gateway may lack."""
-        totals = [total for total in self._hub.derived.totals() if total.count.tag not in self._agreed]
-        return self._encode([total for total in totals if self.origins.of(total.count.tag)])
+        totals = self._own().items()
+        return self._encode(
+            [total for tag, total in totals if tag not in self._agreed and self.origins.of(tag)]
+        )
 
     def snapshot(self, query: bytes) -> bytes:
         """Adopt the offered totals that win, and return all."""
@@ -191,7 +199,7 @@ class SharedTotals:
             self._adopt_at_once(self._winners(offer, lambda _: False)[0])
         self.origins.has_met = True
         self._update_certainty()
-        return self._encode(self._hub.derived.totals())
+        return self._encode(self._own().values())
 
     def follow(self, snapshot: bytes) -> None:
         """Adopt the totals, except those that only this gateway can count at present.
@@ -231,7 +239,7 @@ class SharedTotals:
                     postponed[tag] = rounds + 1
         # An outdated value must not wait for the next scan, because it is about to become good.
         self._adopt_at_once(established if self._stopped_ns is None else [*established, *totals])
-        self._hub.derived.adopt_totals(totals)
+        self._resume(totals)
         self._on_follow()
         self._postponed, self._stopped_ns = postponed, None
         self.origins.has_met |= not self._conflicts
@@ -280,9 +288,7 @@ class SharedTotals:
         """Write what is due. Raises `GatewayError`."""
         self._watch_checkpoint()
         if self.origins.has_new_partner:
-            self.origins.establish(
-                [*self._counted(total.count for total in self._hub.derived.totals()), WINDOWS]
-            )
+            self.origins.establish([*self._counted(total.count for total in self._own().values()), WINDOWS])
         await self.origins.save()
         if abs(self._current_ns - self._saved_ns) >= _SAVE_NS:
             await self.save()
@@ -296,12 +302,11 @@ class SharedTotals:
 
     async def commit(self) -> None:
         """Write a checkpoint if a total has changed. Raises `GatewayError`."""
-        if counts := [
-            (total.count, self.origins.of(total.count.tag)) for total in self._hub.derived.totals()
-        ]:
+        own = self._own()
+        if counts := [(total.count, self.origins.of(tag)) for tag, total in own.items()]:
             self._current_ns = self._pair_clock.now_ns()
         if counts != self._committed and not self._pair.role.is_forced:
-            if len(value := self._encode(self._hub.derived.totals())) > VALUE_BYTES_MAX:
+            if len(value := self._encode(own.values())) > VALUE_BYTES_MAX:
                 raise GatewayError(
                     f"found a checkpoint of {len(value)} bytes, expected at most {VALUE_BYTES_MAX}"
                 )
@@ -310,7 +315,7 @@ class SharedTotals:
         self._due_ns = self._clock.monotonic_ns() + CHECKPOINT_NS
 
     def _counting(self) -> dict[str, Total]:
-        return {total.count.tag: total for total in self._hub.derived.totals() if total.is_counting}
+        return {tag: total for tag, total in self._own().items() if total.is_counting}
 
     def _watch_checkpoint(self) -> None:
         if (item := self._pair.store.get(_KEY)) is not None and item.value != self._checkpoint:

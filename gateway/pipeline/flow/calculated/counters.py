@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from gateway.core.point import Value
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import FileSystem
@@ -105,9 +104,3 @@ def saved_value(point: VirtualPoint, saved: Count | None) -> bool | int | float 
     value = float(saved.value)  # JSON may have 5 for 5.0
     converted = convert_stored(value, saved.units[0], unit) if saved.units not in {(), (unit,)} else None
     return value if converted is None else converted
-
-
-def initial_value(point: VirtualPoint, counts: Mapping[str, Count]) -> Value:
-    """Return the saved state of a tag, or else its `start`. `counts` is by identity."""
-    value = None if point.key is None else saved_value(point, counts.get(point.key.identity))
-    return point.start if value is None else value

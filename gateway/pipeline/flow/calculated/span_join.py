@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -11,7 +11,7 @@ import msgspec
 from gateway.core.batch import Batch, BatchCause, BatchKind, all_columns, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, NOT_YET_READ, SPAN_START
-from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total
 from gateway.pipeline.flow.calculated.span_series import Arrival, SpanSeries, evaluate
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.expressions import ValueAndQuality
@@ -24,13 +24,9 @@ _NEVER_READ: Final[ValueAndQuality] = (None, BAD | NOT_YET_READ)
 class SpanJoin:
     """The calculated tags that have a span grid. Performs no I/O."""
 
-    def __init__(self, plan: VirtualPlan, counts: Iterable[Count]) -> None:
-        saved = {count.tag: count for count in counts}
-        self._series: Final = [  # in dependency order
-            SpanSeries(point, None if point.key is None else saved.get(point.key.identity))
-            for point in plan.points
-            if point.grid is not None
-        ]
+    def __init__(self, plan: VirtualPlan) -> None:
+        # in dependency order
+        self._series: Final = [SpanSeries(point) for point in plan.points if point.grid is not None]
         self._names: Final = [series.point.shown.point.name for series in self._series]
         self._users: Final[dict[str, list[tuple[int, int]]]] = {}  # (series, input position) by input
         for number, series in enumerate(self._series):
@@ -122,18 +118,21 @@ class SpanJoin:
             batches.append(batch)
         return batches
 
-    def counts(self) -> list[Count]:
-        """Return the values of `prev` to save."""
-        return [series.count() for series in self._series if series.point.is_saved]
+    def totals(self) -> Iterator[Total]:
+        """Yield the values of `prev`."""
+        return (Total(series.count()) for series in self._series if series.point.is_saved)
 
-    def adopt_counts(self, counts: Mapping[str, Count]) -> None:
-        """Continue from another gateway's values of `prev`, by identity."""
+    def resume(self, snapshot: StateSnapshot, cause: Cause, image: Image) -> None:
+        """Continue from a snapshot."""
         for series in self._series:
-            if series.point.is_saved and (key := series.point.key) is not None and key.identity in counts:
-                series.adopt_count(counts[key.identity])
+            if series.point.is_saved and (total := snapshot.total_of(series.point)) is not None:
+                series.resume(total.count, cause)
+        if cause is not Cause.TAKEOVER:
+            self.is_unsaved = snapshot.is_unsaved
+            self._continue_series(snapshot.join or SpanJoin(VirtualPlan()), image)
 
-    def adopt(self, other: SpanJoin, image: Image) -> None:
-        """After a reload, continue the unchanged tags of `other`, and give new tags the last span."""
+    def _continue_series(self, other: SpanJoin, image: Image) -> None:
+        """Continue the unchanged tags of `other`, and give new tags the last span."""
         previous = {series.point.reload_key: series for series in other._series}
         self._forced = other._forced
         self._current = {name: value for name, value in other._current.items() if name in self._users}

@@ -14,6 +14,7 @@ from gateway.core.batch import BatchCause
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
+from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.expressions import ValueAndQuality
@@ -48,10 +49,9 @@ class SpanSeries:
 
     __slots__ = ("_base", "_changed_ns", "_latest_ns", "_saved", "_spans", "point")
 
-    def __init__(self, point: VirtualPoint, saved: Count | None) -> None:
-        """`saved` is the value of `prev` from before a restart."""
+    def __init__(self, point: VirtualPoint) -> None:
         self.point = point
-        self._saved = saved if saved_value(point, saved) is not None else None
+        self._saved: Count | None = None  # the value of `prev` from which it has resumed
         self._spans: list[_Span] = []  # oldest first
         self._base: _Span | None = None  # the last calculated span before those
         self._latest_ns = [-1] * len(point.inputs)  # the start of each input's current span
@@ -217,11 +217,14 @@ class SpanSeries:
         assert isinstance(value, int | float | str)
         return msgspec.structs.replace(count_of(point, value), span_ns=span_ns, before=before)
 
-    def adopt_count(self, count: Count) -> None:
-        """Continue from another gateway's value of `prev`, unless that lacks a span which is counted here."""
-        own, value = self.count(), saved_value(self.point, count)
-        if value is None or own == count or self.is_pending or (count.span_ns or 0) < (own.span_ns or 0):
+    def resume(self, count: Count, cause: Cause) -> None:
+        """Continue from a value of `prev`, but not from a partner's that lacks a span counted here."""
+        if (value := saved_value(self.point, count)) is None:
             return
+        if cause is Cause.TAKEOVER:
+            own = self.count()
+            if own == count or self.is_pending or (count.span_ns or 0) < (own.span_ns or 0):
+                return
         last = self._before(len(self._spans))
         self._saved, self._base, self._spans = count, None, []
         if last is not None and last.memory is not None and last.start_ns == count.span_ns:

@@ -6,14 +6,13 @@ ordinary batches: they update the image and are filtered, journaled and publishe
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, STALE, UNCERTAIN, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
-from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.virtual_evaluation import NEVER_READ
 from gateway.pipeline.flow.calculated.virtual_parts import (
     CalculatedTag,
@@ -23,7 +22,7 @@ from gateway.pipeline.flow.calculated.virtual_parts import (
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.calculated.virtual_progress import ScanProgress
 from gateway.pipeline.flow.calculated.virtual_state import RestorableEvaluator
-from gateway.pipeline.flow.image import STALE_GRACE_NS, stale_after_ns
+from gateway.pipeline.flow.image import stale_after_ns
 
 STALE_CHECK_NS: Final = 1_000_000_000  # interval of the check for stale inputs
 _STALE: Final = UNCERTAIN | STALE
@@ -32,45 +31,15 @@ _STALE: Final = UNCERTAIN | STALE
 class VirtualTags(RestorableEvaluator):
     """Evaluates calculated tags and stores their inputs. It turns batches into batches and does no I/O."""
 
-    def __init__(self, plan: VirtualPlan, *, now_ns: int, counts: Iterable[Count] = ()) -> None:
-        """Initialise the tags.
-
-        Scan classes start at the monotonic time `now_ns`; `counts` is the state before a restart.
-        """
-        super().__init__(plan, counts)
+    def __init__(self, plan: VirtualPlan, *, now_ns: int) -> None:
+        """Initialise the tags. Scan classes start at the monotonic time `now_ns`."""
+        super().__init__(plan)
         self._due_ns: dict[str, int] = {
             source: _next_ns(now_ns, plan.every_ns[source])
             for source in self._steps
             if isinstance(source, str)
         }
         self._stale_check_ns = now_ns + STALE_CHECK_NS
-
-    def await_first_readings(self, before: VirtualTags | None, now_ns: int) -> None:
-        """Give unread inputs time before they count as bad, so that a start reports no device as lost.
-
-        An input that was already unread in `before` keeps its deadline.
-        """
-        if not self.plan.quality_aware:
-            return
-        awaited, periods = self._awaited_ns, self.plan.every_ns
-        for layout in self.plan.read:
-            wait_ns = stale_after_ns(periods[layout.scan]) if layout.scan in periods else STALE_GRACE_NS
-            awaited.update(dict.fromkeys(self._steps[layout].slot_by_column.values(), now_ns + wait_ns))
-        for tag in self._tags:
-            scans_ns = [periods[source] for source in tag.point.sources if isinstance(source, str)]
-            inputs_ns = max([now_ns, *(awaited.get(slot, 0) for slot in tag.slots)])
-            awaited[tag.index] = inputs_ns + 2 * max(scans_ns, default=0)  # a rate needs two scans
-        if before is not None and before.plan.quality_aware:
-            self._keep_deadlines(before)
-
-    def _keep_deadlines(self, other: VirtualTags) -> None:
-        for name, slot in self._slot_of.items():
-            old = other._slot_of.get(name)
-            if old is not None and other._quality[old] == NEVER_READ:
-                if old in other._awaited_ns:
-                    self._awaited_ns[slot] = other._awaited_ns[old]
-                else:
-                    self._awaited_ns.pop(slot, None)
 
     def _end_waiting(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the results that have waited for first readings which are now overdue."""

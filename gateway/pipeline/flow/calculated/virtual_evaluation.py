@@ -9,7 +9,6 @@ from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Value
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, UNCERTAIN, Quality, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
-from gateway.pipeline.flow.calculated.counters import Count, initial_value
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_parts import (
     CalculatedTag,
@@ -34,9 +33,7 @@ TOGETHER_SHARE: Final = 4  # tags are evaluated one by one if fewer than a quart
 class Evaluator:
     """The values of calculated tags and their inputs, by slot. `VirtualTags` decides when to evaluate."""
 
-    def __init__(self, plan: VirtualPlan, counts: Iterable[Count]) -> None:
-        # entries without a slash do not belong to a tag
-        self._counts = {count.tag: count for count in counts if "/" in count.tag}
+    def __init__(self, plan: VirtualPlan) -> None:
         self.plan: Final = plan
         self.is_unsaved = False  # totals cannot be saved, so a restart would set them back
         self._slot_of: dict[str, int] = {}
@@ -66,9 +63,6 @@ class Evaluator:
             )
             for point in plan.points
         ]
-        for tag in self._tags:
-            if tag.detector is not None and (saved := initial_value(tag.point, self._counts)) is not None:
-                tag.detector.restore(str(saved))
         self._detectors = [(tag, tag.detector) for tag in self._tags if tag.detector is not None]
         self._arrange()
 
@@ -304,7 +298,7 @@ class Evaluator:
             context.is_change_driven,
         )
         if tag.memory is None:
-            tag.memory = Memory(tag.point, initial_value(tag.point, self._counts), sample)
+            tag.memory = Memory(tag.point, tag.prev, sample)
             if tag.point.needs_previous_sample:
                 return None, worst(quality, NEVER_READ)
         if self.is_unsaved and tag.point.is_total:

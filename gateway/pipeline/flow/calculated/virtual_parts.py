@@ -10,6 +10,7 @@ import msgspec
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality, worst
+from gateway.pipeline.flow.calculated.counters import Count, saved_value
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.expressions import FastPath, is_time_a_factor
@@ -51,6 +52,7 @@ class CalculatedTag:
         "is_stateless",
         "memory",
         "point",
+        "saved",
         "slots",
     )
 
@@ -72,11 +74,20 @@ class CalculatedTag:
         self._scanned_ns: int | None = None  # the device time of its inputs at the last calculation
         self.is_new = True  # must be evaluated even if no input has changed
         self.memory: Memory | None = None
+        self.saved: Count | None = None  # from which it continues while it has no memory
         self.detector: DetectorRunner | None = None
         if point.detector is not None:
             from gateway.pipeline.flow.calculated.detectors import DetectorRunner  # imported only when used
 
             self.detector = DetectorRunner(point.detector)
+
+    @property
+    def prev(self) -> Value:
+        """The last result that was not bad, or else the saved one, or else `start`."""
+        if self.memory is not None:
+            return self.memory.result
+        value = saved_value(self.point, self.saved)
+        return self.point.start if value is None else value
 
     def keeps_device_time(self, source_ns: int | None) -> bool:
         """Return whether the device time of the inputs can measure `dt` for a tag that has a scan class.
@@ -103,18 +114,6 @@ class CalculatedTag:
             self.memory.interrupt(moment.received_ns, moment.monotonic_ns)
         if self.detector is not None:
             self.detector.interrupt()
-
-    def copy_state_from(self, before: CalculatedTag) -> None:
-        """Copy the state of the same tag from before a reload, after which its pattern
-        may match more inputs.
-        """
-        if self.detector is not None and before.detector is not None:
-            self.detector.adopt(before.detector)
-        memory, point = before.memory, self.point
-        is_same = (before.point.inputs, before.point.shown.point) == (point.inputs, point.shown.point)
-        self.is_new = before.is_new or not is_same
-        if memory is not None:
-            self.memory = memory.for_point(point)
 
 
 class ResultBlock:

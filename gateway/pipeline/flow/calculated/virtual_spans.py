@@ -13,13 +13,11 @@ import msgspec
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, columns_of
 from gateway.core.point import Layout
-from gateway.pipeline.flow.calculated.counters import Count
-from gateway.pipeline.flow.calculated.shared_totals import Total
+from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, by_identity
 from gateway.pipeline.flow.calculated.span_join import SpanJoin
 from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_parts import UpdateContext
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.calculated.virtual_state import RestorableEvaluator
 from gateway.pipeline.flow.expressions import ValueAndQuality
 from gateway.pipeline.flow.image import Image
 
@@ -30,16 +28,15 @@ class VirtualTagsWithSpans(VirtualTags):
     The caller must pass each yielded batch to `after` before it fetches the next.
     """
 
-    def __init__(self, plan: VirtualPlan, *, now_ns: int, counts: Iterable[Count] = ()) -> None:
-        counts = tuple(counts)
+    def __init__(self, plan: VirtualPlan, *, now_ns: int) -> None:
         others = msgspec.structs.replace(
             plan,
             points=tuple([point for point in plan.points if point.grid is None]),
             layouts=tuple([layout for layout in plan.layouts if not layout.is_of_spans]),
             read=(*plan.read, *(layout for layout in plan.layouts if layout.is_of_spans)),
         )
-        super().__init__(others, now_ns=now_ns, counts=counts)
-        self.join: Final = SpanJoin(plan, counts)
+        super().__init__(others, now_ns=now_ns)
+        self.join: Final = SpanJoin(plan)
         self._changed: set[int] = set()  # slots of span results that the other tags have not used yet
         self.calculated: Final = frozenset(plan.layouts)
         self.held: Final[dict[Layout, UpdateContext]] = {}  # stored window results that wait for `release`
@@ -145,33 +142,23 @@ class VirtualTagsWithSpans(VirtualTags):
         yield from super().due(received_ns, monotonic_ns)
         yield from self.release()  # those tags may have ended `while` spans
 
-    def counts(self) -> list[Count]:
-        """As `VirtualTags.counts`."""
-        return [*super().counts(), *self.join.counts()]
+    def snapshot(self, cause: Cause, now_ns: int) -> StateSnapshot:
+        """As `VirtualTags.snapshot`."""
+        others = super().snapshot(cause, now_ns)
+        totals = {**others.totals, **by_identity(self.join.totals())}
+        return msgspec.structs.replace(others, totals=totals, join=self.join)
 
-    def totals(self, now_ns: int) -> Iterator[Total]:
-        """As `VirtualTags.totals`."""
-        yield from super().totals(now_ns)
-        yield from map(Total, self.join.counts())
-
-    def adopt_totals(
-        self, totals: Mapping[str, Total], received_ns: int, monotonic_ns: int
-    ) -> Iterator[Batch]:
-        """As `VirtualTags.adopt_totals`. A total of spans is published with its next span."""
-        self.join.adopt_counts({identity: total.count for identity, total in totals.items()})
-        return super().adopt_totals(totals, received_ns, monotonic_ns)
+    def resume(
+        self, snapshot: StateSnapshot, cause: Cause, image: Image, received_ns: int, monotonic_ns: int
+    ) -> Iterable[Batch]:
+        """As `VirtualTags.resume`. A total of spans is published with its next span."""
+        self.join.resume(snapshot, cause, image)
+        return super().resume(snapshot, cause, image, received_ns, monotonic_ns)
 
     def set_unsaved(self, received_ns: int, monotonic_ns: int, *, is_unsaved: bool) -> Iterator[Batch]:
         """As `VirtualTags.set_unsaved`. A total of spans changes its quality with its next span."""
         self.join.is_unsaved = is_unsaved
         return super().set_unsaved(received_ns, monotonic_ns, is_unsaved=is_unsaved)
-
-    def adopt(self, other: RestorableEvaluator | None, image: Image) -> None:
-        """As `VirtualTags.adopt`."""
-        super().adopt(other, image)
-        before = other.join if isinstance(other, VirtualTagsWithSpans) else SpanJoin(VirtualPlan(), ())
-        self.join.adopt(before, image)
-        self.join.is_unsaved = self.is_unsaved
 
     def initial_values(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """As `VirtualTags.initial_values`."""

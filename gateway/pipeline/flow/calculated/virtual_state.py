@@ -1,79 +1,128 @@
-"""Saves and replaces the state of calculated tags: for restarts, reloads, pairs and overrides."""
+"""Offers and replaces the state of calculated tags: for reloads, restarts, takeovers and overrides."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec.structs import replace
 
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Value
 from gateway.core.quality import BAD, GOOD, UNCERTAIN, Quality, of_value
 from gateway.core.values.raw_conversion import element_quality
-from gateway.pipeline.flow.calculated.counters import Count, count_of, initial_value
-from gateway.pipeline.flow.calculated.virtual_evaluation import Evaluator
-from gateway.pipeline.flow.calculated.virtual_parts import (
-    UpdateContext,
-)
-from gateway.pipeline.flow.image import Image
-
-if TYPE_CHECKING:
-    from gateway.pipeline.flow.calculated.shared_totals import Total
+from gateway.pipeline.flow.calculated.counters import count_of, saved_value
+from gateway.pipeline.flow.calculated.snapshot import Cause, RunningTag, StateSnapshot, Total, by_identity
+from gateway.pipeline.flow.calculated.virtual_evaluation import NEVER_READ, Evaluator
+from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
+from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag, UpdateContext
+from gateway.pipeline.flow.image import STALE_GRACE_NS, Image, stale_after_ns
 
 
 class RestorableEvaluator(Evaluator):
-    """An evaluator whose state can be exported, taken over from another, or overridden."""
+    """An evaluator whose state can be passed to another, or overridden."""
 
-    def counts(self) -> list[Count]:
-        """Return the state to persist: the results of tags that use `prev`, and what detectors have learned.
+    def snapshot(self, cause: Cause, now_ns: int) -> StateSnapshot:
+        """Return the state that `cause` passes on. After a reload, only the successor may use the tags."""
+        totals = by_identity(total for tag in self._tags if (total := _total_of(tag, cause, now_ns)))
+        if cause is not Cause.RELOAD:
+            return StateSnapshot(totals)
+        values, qualities = self._values, self._quality
+        running = {
+            tag.point.reload_key: RunningTag(
+                tag, (values[tag.index], qualities[tag.index]), self._calculated.get(tag.index)
+            )
+            for tag in self._tags
+        }
+        slots = self._slot_of.items() if self.plan.quality_aware else ()
+        unread = {name: self._awaited_ns.get(slot) for name, slot in slots if qualities[slot] == NEVER_READ}
+        published = {block.layout for block in self._blocks if block.has_published}
+        return StateSnapshot(totals, running, unread, published, self.is_unsaved)
 
-        A tag that has no value yet keeps its start value.
+    def resume(
+        self, snapshot: StateSnapshot, cause: Cause, image: Image, received_ns: int, monotonic_ns: int
+    ) -> Iterable[Batch]:
+        """Continue from a snapshot, and return the results that no scan will correct."""
+        if cause is Cause.TAKEOVER:
+            now = UpdateContext(received_ns, monotonic_ns, BatchCause.EVENT, BatchKind.EVENT)
+            return self._continue_totals(snapshot, now)
+        self._load_inputs(image)
+        for tag in self._tags:
+            if (total := snapshot.total_of(tag.point)) is not None:
+                tag.saved = total.count
+                if tag.detector is not None and (learned := saved_value(tag.point, total.count)) is not None:
+                    tag.detector.restore(str(learned))
+            if (before := snapshot.running.get(tag.point.reload_key)) is not None:
+                self._continue_tag(tag, before)
+        for block in self._blocks:
+            block.has_published = block.layout in snapshot.published
+        self.is_unsaved = snapshot.is_unsaved
+        if self.plan.quality_aware:
+            self._await_first_readings(snapshot.unread, monotonic_ns)
+        return ()
+
+    def _load_inputs(self, image: Image) -> None:
+        for layout in self.plan.read:
+            steps = self._steps[layout]
+            for reading in image.snapshot(layout).view().readings():
+                slot = self._slot_of.get(reading.point.name)
+                if slot is not None:
+                    self._values[slot] = reading.value
+                    self._quality[slot] = element_quality(reading.value, of_value(reading.quality))
+                    self._source_ns[slot] = reading.source_time_ns
+                    self._has_times |= reading.source_time_ns is not None
+                    steps.monotonic_ns = max(steps.monotonic_ns, reading.monotonic_ns)
+
+    def _continue_tag(self, tag: CalculatedTag, before: RunningTag) -> None:
+        """Continue the same tag from before a reload, after which its pattern may match more inputs."""
+        old, point = before.tag, tag.point
+        if tag.detector is not None and old.detector is not None:
+            tag.detector.adopt(old.detector)
+        if old.memory is not None:
+            tag.memory = old.memory.for_point(point)
+        is_same = (old.point.inputs, old.point.shown.point) == (point.inputs, point.shown.point)
+        tag.is_new = old.is_new or not is_same
+        self._values[tag.index], self._quality[tag.index] = before.shown
+        if before.hidden is not None:
+            self._forced[tag.index], self._calculated[tag.index] = before.shown, before.hidden
+
+    def _await_first_readings(self, unread: Mapping[str, int | None], now_ns: int) -> None:
+        """Give unread inputs time before they count as bad, so that a start reports no device as lost.
+
+        An input that was already `unread` before a reload keeps its deadline.
         """
-        counts: list[Count] = []
+        awaited, periods = self._awaited_ns, self.plan.every_ns
+        for layout in self.plan.read:
+            wait_ns = stale_after_ns(periods[layout.scan]) if layout.scan in periods else STALE_GRACE_NS
+            awaited.update(dict.fromkeys(self._steps[layout].slot_by_column.values(), now_ns + wait_ns))
         for tag in self._tags:
-            if tag.detector is not None:
-                counts.append(count_of(tag.point, tag.detector.saved_state()))
-            if "prev" in tag.point.names:
-                value = initial_value(tag.point, self._counts) if tag.memory is None else tag.memory.result
-                if isinstance(value, bool | int | float | str):
-                    counts.append(count_of(tag.point, value))
-        return counts
+            scans_ns = [periods[source] for source in tag.point.sources if isinstance(source, str)]
+            inputs_ns = max([now_ns, *(awaited.get(slot, 0) for slot in tag.slots)])
+            awaited[tag.index] = inputs_ns + 2 * max(scans_ns, default=0)  # a rate needs two scans
+        for name in unread.keys() & self._slot_of.keys():
+            if (due_ns := unread[name]) is None:
+                awaited.pop(self._slot_of[name], None)
+            else:
+                awaited[self._slot_of[name]] = due_ns
 
-    def totals(self, now_ns: int) -> Iterator[Total]:
-        """Yield the state of the tags that use `prev`, for the other gateway of a pair."""
-        from gateway.pipeline.flow.calculated.shared_totals import total_of
-
+    def _continue_totals(self, snapshot: StateSnapshot, now: UpdateContext) -> Iterator[Batch]:
+        """Let running tags continue from the other gateway's totals, and yield the results."""
+        changed: set[int] = set()
         for tag in self._tags:
-            if "prev" in tag.point.names:
-                value = initial_value(tag.point, self._counts) if tag.memory is None else tag.memory.result
-                if isinstance(value, bool | int | float | str):
-                    yield total_of(tag, value, now_ns)
-
-    def adopt_totals(
-        self, totals: Mapping[str, Total], received_ns: int, monotonic_ns: int
-    ) -> Iterator[Batch]:
-        """Continue from another gateway's totals, by identity. Yield results that no scan will correct."""
-        from gateway.pipeline.flow.calculated.shared_totals import adopt_total
-
-        context, changed = (
-            UpdateContext(received_ns, monotonic_ns, BatchCause.EVENT, BatchKind.EVENT),
-            set[int](),
-        )
-        for tag in self._tags:
-            total = None if tag.point.key is None else totals.get(tag.point.key.identity)
-            if total is None or not adopt_total(tag, total, context):
+            total = snapshot.total_of(tag.point)
+            if total is None or (value := saved_value(tag.point, total.count)) is None:
                 continue
-            self._counts[total.count.tag] = total.count
+            tag.saved, tag.memory = total.count, _memory_from(total, value, tag, now)
             quality = self._calculated.get(tag.index, (None, self._quality[tag.index]))[1]
             if tag.memory is None or quality & BAD:
                 continue
             # The result of the partner's earlier scan would make a polled total seem to run backwards.
             if tag.memory.sample.is_held or total.age_ns is None:
-                self._store(tag, tag.memory.result, quality, changed)
+                self._store(tag, value, quality, changed)
         if changed:
             dependants = [tag for tag in self._tags if tag.is_stateless]  # others would count a sample twice
-            self._recalculate(dependants, changed, context)
+            self._recalculate(dependants, changed, now)
             yield from (
-                batch for block in self._blocks if (batch := self._batch(block, changed, context)) is not None
+                batch for block in self._blocks if (batch := self._batch(block, changed, now)) is not None
             )
 
     def set_unsaved(self, received_ns: int, monotonic_ns: int, *, is_unsaved: bool) -> Iterator[Batch]:
@@ -101,46 +150,10 @@ class RestorableEvaluator(Evaluator):
                 batch.source_time_ns, batch.time_quality = None, 0
                 yield batch
 
-    def adopt(self, other: RestorableEvaluator | None, image: Image) -> None:
-        """After a reload, load the inputs from the image and copy the state of
-        unchanged tags from `other`.
-        """
-        for layout in self.plan.read:
-            steps = self._steps[layout]
-            for reading in image.snapshot(layout).view().readings():
-                slot = self._slot_of.get(reading.point.name)
-                if slot is not None:
-                    self._values[slot] = reading.value
-                    self._quality[slot] = element_quality(reading.value, of_value(reading.quality))
-                    self._source_ns[slot] = reading.source_time_ns
-                    self._has_times |= reading.source_time_ns is not None
-                    steps.monotonic_ns = max(steps.monotonic_ns, reading.monotonic_ns)
-        if other is not None:
-            self._copy_state(other)
-
-    def _copy_state(self, other: RestorableEvaluator) -> None:
-        self._counts = {count.tag: count for count in other.counts()} | self._counts
-        self.is_unsaved = other.is_unsaved
-        previous_tags = {tag.point.reload_key: tag for tag in other._tags}
-        for tag in self._tags:
-            before = previous_tags.get(tag.point.reload_key)
-            if before is not None:
-                tag.copy_state_from(before)
-                self._values[tag.index] = other._values[before.index]
-                self._quality[tag.index] = other._quality[before.index]
-                if before.index in other._forced:
-                    self._forced[tag.index] = other._forced[before.index]
-                    self._calculated[tag.index] = other._calculated[before.index]
-
-        blocks = {block.layout: block for block in other._blocks}
-        for block in self._blocks:
-            if block.layout in blocks:
-                block.has_published = blocks[block.layout].has_published
-
     def initial_values(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield initial results for tags that are new or have moved to another layout.
 
-        Call it after `adopt`.
+        Call it after `resume`.
         """
         context = UpdateContext(received_ns, monotonic_ns)
         for tag in self._tags:
@@ -174,3 +187,43 @@ class RestorableEvaluator(Evaluator):
         if overridden:
             context = UpdateContext(received_ns, monotonic_ns, BatchCause.EVENT, BatchKind.EVENT)
             yield from self._propagate(set(overridden), context, unreported=overridden)
+
+
+def _total_of(tag: CalculatedTag, cause: Cause, now_ns: int) -> Total | None:
+    """Return the state of a tag that `cause` passes on, if it has any."""
+    point, memory = tag.point, tag.memory
+    if "prev" not in point.names:
+        if tag.detector is None or cause is Cause.TAKEOVER:
+            return None
+        return Total(count_of(point, tag.detector.saved_state()))
+    if point.key is None or not isinstance(value := tag.prev, bool | int | float | str):
+        return None
+    if memory is None:
+        return Total(count_of(point, value))
+    return Total(
+        count_of(point, value),
+        is_counting=not memory.is_interrupted,
+        inputs=memory.sample.values,
+        age_ns=now_ns - memory.sample.monotonic_ns,
+        source_ns=memory.sample.source_ns,
+        origin=point.key.origin,
+    )
+
+
+def _memory_from(total: Total, value: Value, tag: CalculatedTag, now: UpdateContext) -> Memory | None:
+    """Return the memory with which a tag continues from the other gateway's total, which has this value."""
+    memory, key = tag.memory, tag.point.key
+    if memory is not None and not memory.is_interrupted:
+        memory.result = value
+        if total.is_counting and total.age_ns is not None:  # `dt` continues where the value ends
+            sampled_ns = now.monotonic_ns - total.age_ns
+            memory.sample = replace(memory.sample, monotonic_ns=sampled_ns, source_ns=total.source_ns)
+        return memory
+    assert key is not None
+    if total.inputs is None or len(total.inputs) != len(tag.slots) or total.origin not in {"", key.origin}:
+        return None
+    # With this gateway's older `prev(tag)`, the rise of a counter since then would be added twice.
+    sample = Sample(total.inputs, total.source_ns, now.received_ns, now.monotonic_ns, is_held=False)
+    memory = Memory(tag.point, value, sample)
+    memory.interrupt(now.received_ns, now.monotonic_ns)
+    return memory

@@ -11,11 +11,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from gateway.core.batch import Batch, BatchCause
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.device_states import with_recurrence_of
 from gateway.pipeline.flow.hub_view import HubView, Windows
@@ -27,7 +30,6 @@ from gateway.pipeline.flow.stages.routes import Route, end_of_route
 from gateway.pipeline.flow.times.late_events import LateCalculation
 
 if TYPE_CHECKING:
-    from gateway.pipeline.flow.calculated.shared_totals import Total
     from gateway.pipeline.flow.calculated.virtual import VirtualTags
     from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
 
@@ -50,21 +52,21 @@ class DerivedTags:
 
     # Configuration, in the order of `Hub.configure`
 
-    def replace_calculated(self, plan: VirtualPlan, counts: Sequence[Count]) -> None:
+    def replace_calculated(self, plan: VirtualPlan, counts: Iterable[Count]) -> None:
         """Set the calculated tags. Unchanged ones keep their state, and others begin from `counts`."""
-        before, now_ns = self.calculated, self._clock.monotonic_ns()
+        cause = Cause.RESTART if self.calculated is None else Cause.RELOAD
+        before, now_ns = self.snapshot(cause), self._clock.monotonic_ns()
         self.calculated = self._spans = self._late = None
         if plan.combined or any(layout.is_of_spans for layout in plan.layouts):
             from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
 
-            self._spans = VirtualTagsWithSpans(plan, now_ns=now_ns, counts=counts)
+            self._spans = VirtualTagsWithSpans(plan, now_ns=now_ns)
         if plan.points:
             from gateway.pipeline.flow.calculated.virtual import VirtualTags
 
-            self.calculated = self._spans or VirtualTags(plan, now_ns=now_ns, counts=counts)
+            self.calculated = self._spans or VirtualTags(plan, now_ns=now_ns)
             self._late = LateCalculation(self.calculated)
-            self.calculated.adopt(before, self._hub.image)
-            self.calculated.await_first_readings(before, self._clock.monotonic_ns())
+        self.resume(replace(before, totals={**before.totals, **by_identity(map(Total, counts))}), cause)
         self._hub.reroute()
 
     def put_initial_values(self) -> None:
@@ -227,13 +229,15 @@ class DerivedTags:
         """Return what the readings prove if a partial value of a tag is an estimate, or else None."""
         return None if self.windows is None else self.windows.proven(name, value)
 
-    def totals(self) -> list[Total]:
-        """Return the state of the tags that use `prev`, for the other gateway of a pair."""
-        return [] if self.calculated is None else list(self.calculated.totals(self._clock.monotonic_ns()))
+    def snapshot(self, cause: Cause) -> StateSnapshot:
+        """Return the state of the calculated tags that `cause` passes on."""
+        if self.calculated is None:
+            return StateSnapshot()
+        return self.calculated.snapshot(cause, self._clock.monotonic_ns())
 
-    def adopt_totals(self, totals: Iterable[Total]) -> None:
-        """Continue from the other gateway's totals."""
-        if self.calculated is not None and (by_tag := {total.count.tag: total for total in totals}):
-            for result in self.calculated.adopt_totals(by_tag, *self._now()):
+    def resume(self, snapshot: StateSnapshot, cause: Cause) -> None:
+        """Let the calculated tags continue from a snapshot."""
+        if self.calculated is not None:
+            for result in self.calculated.resume(snapshot, cause, self._hub.image, *self._now()):
                 if not self._hub.is_blocked():
                     self._hub.put(result)
