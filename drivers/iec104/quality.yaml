@@ -58,6 +58,7 @@ asdu:
   NaN with a payload: {status: todo, kind: defect, why: "a signalling NaN is decoded as a quiet NaN, which changes its octets"}
 
 time:
+  the hour of CP24Time2a from the station's clock message, or a marked time: {status: done, proof: [tests/drivers/iec104/polling/test_iec104_short_times.py]}
   CP56Time2a and CP24Time2a with IV, SU, substituted and reserved bits: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_timetag.py, tests/drivers/iec104/test_iec104_wireshark.py]}
   the century of the two-digit year: {status: todo, kind: missing-test, why: "read as 2000 to 2099; no source confirms this for years from 70 on"}
   a year above 99, as one captured device sends it: {status: done, how: "shown as received, and not converted to a calendar time", proof: [tests/drivers/iec104/wire/test_iec104_timetag.py]}

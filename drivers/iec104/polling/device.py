@@ -131,6 +131,7 @@ class Device:
         self._started_ns = self._clock.wall_ns()
         self._timetable.clear()
         self.intake.periodic.restart(now_ns)
+        self.intake.short_times.on_transfer_start(self._started_ns)
         if poll_settings.set_clock_every_ns:
             self._set_clock(now_ns)
         if poll_settings.at_start:
@@ -145,6 +146,7 @@ class Device:
         self._is_started = self._has_delivered = False
         self._timetable.clear()
         self._inquiries.clear()
+        self.intake.short_times.on_transfer_stop(self._clock.wall_ns())
         self.intake.abort_interrogation()
 
     def read_now(self, now_ns: int) -> None:
@@ -190,6 +192,15 @@ class Device:
             return False
         self._timetable.set("periodic", self.intake.periodic.next_check_ns(now_ns))
         return True
+
+    def handle_clock(self, asdu: Asdu, received_ns: int) -> None:
+        """Handle a clock message, which may change the hour of the events that follow."""
+        if asdu.test or asdu.negative or not asdu.addresses:
+            return
+        if asdu.cause == Cause.SPONTANEOUS:
+            self.intake.short_times.announce(asdu.columns[0][-1], received_ns)
+        elif asdu.cause == Cause.ACTIVATION_CONFIRMATION:
+            self.intake.short_times.on_clock_set(received_ns)
 
     def handle_response(self, asdu: Asdu, now_ns: int) -> None:
         """Handle a response to a request, or the station's end of initialisation."""

@@ -12,6 +12,7 @@ from typing import Final
 from drivers.iec104.information import FAMILIES, FAMILY_OF, Read
 from drivers.iec104.polling.interrogated import InterrogatedPoints
 from drivers.iec104.polling.periodic import PeriodicPoints
+from drivers.iec104.polling.short_times import ShortTimes
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import LAYOUTS
@@ -77,6 +78,7 @@ class Intake:
         )
         self.unmapped: Final = UnmappedPoints(layout.device)
         self.periodic: Final = PeriodicPoints()
+        self.short_times: Final = ShortTimes(zone)
         self.oldest_time_ns: int | None = None  # oldest timestamp in the most recent event ASDU
         self._zone: Final = zone
         self._columns: Final = {
@@ -212,6 +214,8 @@ class Intake:
         """
         cause = _CAUSES.get(asdu.cause, BatchCause.EVENT)
         self.gathered.begin(cause, received_ns=received_ns, monotonic_ns=monotonic_ns)
+        if cause is not BatchCause.CYCLIC:
+            self.short_times.on_traffic(received_ns)
         column_by_address = self._columns[asdu.type_id]
         columns = list(map(column_by_address.get, asdu.addresses))
         if asdu.cause == Why.PERIODIC:
@@ -225,7 +229,7 @@ class Intake:
         if LAYOUTS[asdu.type_id].fields[-1] != "time":
             times, time_quality = (None,) * count, (q.GOOD,) * count
         else:
-            times, time_quality = self._read_times(asdu.columns[-1], received_ns)
+            times, time_quality = self._read_times(asdu.columns[-1], cause, received_ns)
             if cause is BatchCause.EVENT:
                 self.oldest_time_ns = min([time for time in times if time is not None], default=None)
         values: Sequence[Value] = read.values
@@ -257,11 +261,12 @@ class Intake:
     # Helpers
 
     def _read_times(
-        self, octets: Sequence[bytes], received_ns: int
+        self, octets: Sequence[bytes], cause: BatchCause, received_ns: int
     ) -> tuple[list[int | None], list[Quality]]:
         zone = self._zone
         if octets and len(octets[0]) == CP24_SIZE:
-            pairs = [zone.read_short(raw, received_ns) for raw in octets]
+            read = self.short_times.read if cause is BatchCause.EVENT else zone.read_short
+            pairs = [read(raw, received_ns) for raw in octets]
         else:
             pairs = [zone.read(raw) for raw in octets]
         return [time for time, _ in pairs], [time_quality for _, time_quality in pairs]

@@ -11,6 +11,7 @@ from drivers.iec104.information import COMMAND_OF, FAMILY_OF
 from drivers.iec104.polling.device import Device
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.events import Received
+from drivers.iec104.wire.terms import TypeId
 from gateway.core.ports import Receipt, Sink
 from gateway.kit.parse_error_log import ParseErrorLog
 
@@ -56,6 +57,8 @@ class Reports:
                     station.handle_report(asdu, received_ns=received_ns, now_ns=now_ns)
                     touched[station] = None
             elif station is not None and asdu.type_id not in COMMAND_OF:
+                if asdu.type_id == TypeId.C_CS_NA_1:
+                    station.handle_clock(asdu, received_ns)
                 station.handle_response(asdu, now_ns)
                 touched[station] = None
                 self.deadlines_changed = True
