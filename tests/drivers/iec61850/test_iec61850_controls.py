@@ -64,6 +64,23 @@ def test_failure_is_explained_and_not_retried(service, fault, outcome, words, tm
     assert relay.written() == (["SBOw", "Oper"] if service == "Oper" else ["SBOw"])
 
 
+@pytest.mark.parametrize(
+    ("keys", "check"),
+    [  # the first bit of Check is synchrocheck, and the second is interlock-check
+        ({"synchrocheck": True, "interlock": True}, b"\x06\xc0"),
+        ({"synchrocheck": False}, b"\x06\x40"),
+        ({"interlock": False}, b"\x06\x80"),
+        ({"synchrocheck": False, "interlock": False}, b"\x06\x00"),
+    ],
+)
+def test_each_check_is_turned_off_by_its_own_key(keys, check, tmp_path):
+    relay = feeder()
+    tags = {"breaker": TAGS["breaker"] | {"write": keys}}
+    assert command(tmp_path, relay, 2, tags=tags).outcome is Outcome.SENT
+    sent = [(service, ber.split(value[2:])[-1]) for service, value in relay.writes]
+    assert sent == [("SBOw", (data.BITS, check)), ("Oper", (data.BITS, check))]
+
+
 def test_members_follow_the_type_of_the_relay(tmp_path):
     relay = feeder(model=1)
     members = relay.model["Q1CTRL"]["CSWI1"]["CO"]["Pos"]["Oper"]
