@@ -43,6 +43,8 @@ reading:
 reports:
   buffered and unbuffered blocks, segments, and data sets of objects or attributes: {status: done, proof: &reports [tests/drivers/iec61850/test_iec61850_reports.py]}
   resuming without a lost or repeated event, and reported losses: {status: done, proof: *reports}
+  only changes and updates are events, in the order of their times: {status: done, proof: [tests/drivers/iec61850/test_iec61850_events.py]}
+  unchanged attributes when the previous report is unknown: {status: todo, kind: not-planned, why: "in the buffer at the very first start, after lost events and without an interrogation, the first report of a data object gives an event for each of its tags, as any may have changed; so does that of a measurement after a restart"}
   another client's block is never taken: {status: done, proof: *reports}
   values in order while the relay holds the block:
     status: todo

@@ -84,7 +84,7 @@ class Channel:
     """The state of one tag. Its paths start with the domain, the logical node and the constraint."""
 
     __slots__ = (
-        "column", "constraint", "convert", "fault", "is_instantaneous", "is_single", "kind", "last",
+        "column", "constraint", "convert", "fault", "is_instantaneous", "is_single", "kind",
         "problem", "q", "q_path", "reference", "root", "t", "t_path", "value", "value_path",
     )  # fmt: skip
 
@@ -103,7 +103,6 @@ class Channel:
         self.value: Any = UNREAD  # None if it is unreadable
         self.q: bytes | None = b""  # empty if it is unreadable, and None if the object has none
         self.t = b""  # only while the report or response that had it is processed
-        self.last: tuple[Any, Quality, bytes] | None = None  # as last reported
         self.fault: Quality = MISSING  # the quality while it is not resolved
         self.problem = ""
 

@@ -350,12 +350,12 @@ class Iec61850Driver:
     def _flush(self) -> None:
         """Store the new values and the positions that follow them in one commit."""
         received_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
-        batches, positions = [], {}
+        batches: list[kit.Batch] = []
+        positions: dict[str, bytes] = {}
         for relay in self._relays.values():
             batches += relay.intake.batches(received_ns, now_ns)
         for subscription in self._subscriptions:
-            if subscription.position is not None and subscription.block is not None:
-                positions[subscription.block.key], subscription.position = subscription.position, None
+            positions.update(subscription.take_positions())
         if positions and self._positions is not None:
             self._positions.put_all(batches, positions)
             return

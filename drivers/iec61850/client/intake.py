@@ -5,8 +5,10 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection, Mapping
 from itertools import compress
+from operator import itemgetter
 from typing import Any, Final
 
+from drivers.iec61850.client.baseline import Baseline
 from drivers.iec61850.client.channels import UNREAD, Channel
 from drivers.iec61850.quality import CLOCK_FLAGS, INVALID, TEST, convert_quality
 from drivers.iec61850.wire import data
@@ -18,6 +20,9 @@ from gateway.kit.driver import quality as q
 _REPEATS: Final = frozenset({INTEGRITY, INTERROGATION, INTEGRITY | INTERROGATION})
 _BAD: Final = q.BAD
 _UNSYNCHRONISED: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
+# 2000-01-01. A relay whose clock was never set starts in 1970 or 1984, and may not say so.
+_CLOCK_SET_NS: Final = 946_684_800 * 10**9
+_TIME: Final = itemgetter(4)
 _Row = tuple[Channel, Any, Quality, int, bytes]
 
 
@@ -51,15 +56,19 @@ class Intake:
         )
         self.in_test: Final[set[Channel]] = set()
         self._clock: Final = clock
+        self._polled: Final[set[Channel]] = set()  # those whose current value is from a poll
         self._unread: Final = set(range(len(layout)))  # columns without a current value since the start
 
-    def add_report(self, touched: Mapping[Channel, int], source: Source, entry_time: bytes = b"") -> None:
+    def add_report(
+        self, touched: Mapping[Channel, int], baseline: Baseline, source: Source, entry_time: bytes = b""
+    ) -> None:
         """Add the channels of a report, each with its reason. `entry_time` stands in for a missing `t`."""
         events: list[_Row] = []
         states: list[_Row] = []
         is_replay, has_changed = source is Source.REPLAY, self.batcher.has_changed
+        previous, was_stored, polled = baseline.values, baseline.was_stored, self._polled
         for channel, reason in touched.items():
-            value, time, last = channel.value, channel.t, channel.last
+            value, time, last = channel.value, channel.t, previous.get(channel)
             quality, native = convert_quality(channel.q)
             channel.t = b""
             if quality & _BAD:
@@ -68,17 +77,28 @@ class Intake:
                 quality = INVALID
             elif value is UNREAD:
                 continue
-            channel.last = current = value, quality, time
+            previous[channel] = value, quality, time
+            is_same = (
+                (last[0] == value and last[1] == quality) if last else was_stored(channel, value, quality)
+            )
+            if not is_same and channel.kind != "float":
+                baseline.unsaved.add(channel)
             row = channel, value, quality, native, entry_time if entry_time and not any(time[:7]) else time
-            if reason not in _REPEATS:  # an unchanged part of a data object is no event
-                if current != last or (reason & DATA_UPDATE and not time):
+            if reason not in _REPEATS:
+                # The attributes of a data object are reported together and share `t`, so a new `t` is no
+                # change. An update leaves out only the parts of the object that have their own, old `t`.
+                if not is_same or (reason & DATA_UPDATE and (not time or last is None or time != last[2])):
                     events.append(row)
+                elif channel in polled and not is_replay:
+                    states.append(row)
             elif not is_replay:
                 states.append(row)
-            elif channel.kind == "float" if last is None else last[:2] != current[:2]:
+            elif channel.kind == "float" if is_same is None else not is_same:
                 events.append(row)
+        if polled and not is_replay:
+            polled.difference_update(touched)
         if events:
-            self._add(BatchCause.HISTORY if is_replay else BatchCause.EVENT, _shorten(events))
+            self._add(BatchCause.HISTORY if is_replay else BatchCause.EVENT, _shorten(_by_time(events)))
         if states:
             changed = [row for row in _shorten(states) if has_changed(row[0].column, row[1], row[2])]
             self._add(BatchCause.INTERROGATION, changed)
@@ -94,14 +114,14 @@ class Intake:
         for row in _shorten(rows):
             channel = row[0]
             if self.batcher.has_changed(channel.column, row[1], row[2]):
-                channel.last = None
+                self._polled.add(channel)
                 if not self.batcher.is_known(channel.column) or channel in replayed_later:
                     cause = BatchCause.INTERROGATION
                 else:
                     cause = BatchCause.CYCLIC if channel.kind == "float" else BatchCause.EVENT
                 by_cause.setdefault(cause, []).append(row)
         for cause, changed in by_cause.items():
-            self._add(cause, changed)
+            self._add(cause, _by_time(changed) if cause is BatchCause.EVENT else changed)
 
     def batches(self, received_ns: int, monotonic_ns: int) -> list[kit.Batch]:
         """Return the batches of everything that was added."""
@@ -128,6 +148,10 @@ class Intake:
             self.in_test.difference_update(channels)
             self.in_test.update([row[0] for row in rows if row[3] & TEST])
         times = {stamp: data.time_ns(stamp) or None for stamp in set(stamps)}
+        doubts = {
+            stamp: _UNSYNCHRONISED if time_ns and (stamp[7] & CLOCK_FLAGS or time_ns < _CLOCK_SET_NS) else 0
+            for stamp, time_ns in times.items()
+        }
         self.batcher.begin(cause, received_ns=self._clock.wall_ns(), monotonic_ns=self._clock.monotonic_ns())
         self.batcher.add(
             [channel.column for channel in channels],
@@ -135,8 +159,17 @@ class Intake:
             quality=qualities,
             native=natives,
             times=[times[stamp] for stamp in stamps],
-            doubts=[_UNSYNCHRONISED if times[stamp] and stamp[7] & CLOCK_FLAGS else 0 for stamp in stamps],
+            doubts=[doubts[stamp] for stamp in stamps],
         )
+
+
+def _by_time(rows: list[_Row]) -> list[_Row]:
+    """Sort rows by their times. Those without one get the time of arrival, so they come last."""
+    if len(rows) > 1:
+        rows.sort(key=_TIME)
+        if not any(rows[0][4][:7]):
+            rows.sort(key=lambda row: not any(row[4][:7]))
+    return rows
 
 
 def _shorten(rows: list[_Row]) -> list[_Row]:

@@ -196,7 +196,7 @@ class Relay:
             subscription.bind([channel for channel in self.channels.values() if channel.root is not None])
             unknown = [channel for channel in subscription.with_separate_quality() if not channel.q]
             await poll(client, _quality_members(unknown), lambda _touched: None)
-            await subscription.resume(self._get_position(block.key))
+            await subscription.resume(self._get_position)
             subscription.is_active = True  # reports may precede the response
             self._plan()
             await block.enable()

@@ -2,6 +2,7 @@
 
 A position holds the identifiers and times of the last two entries. The gateway resumes after the older one,
 and so receives the newer one again. If that has another time, the relay has restarted and reuses identifiers.
+It ends with the seal of the block's baseline.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
+from drivers.iec61850.client.baseline import Baseline
 from drivers.iec61850.client.blocks import ControlBlock
 from drivers.iec61850.client.channels import Channel, path_of
 from drivers.iec61850.client.intake import Intake, Source
@@ -27,6 +29,7 @@ from drivers.iec61850.wire.report import (
 from gateway.kit.driver import ber
 
 REWIND: Final = b"\x05\x00"  # a position without entries
+_SEAL: Final = 0x80  # its tag in a position
 _LAST_NUMBERS: Final = frozenset({0xFF, 0xFFFF, 0xFFFF_FFFF})
 
 
@@ -45,7 +48,6 @@ class Subscription:
         self.names: list[Name | None] = []  # the members of the data set
         self.channels: set[Channel] = set()  # the channels whose values it reports
         self.without_quality: set[Channel] = set()  # those of them whose `q` must be polled
-        self.position: bytes | None = None  # new, and not yet stored
         self.is_replaying = False
         self.is_interrogated = False  # the gateway has requested an interrogation
         self.needs_interrogation = False
@@ -57,6 +59,8 @@ class Subscription:
         self._members: list[Member | None] = []
         self._revision: int | None = None
         self._old_revision: int | None = None  # of entries that were buffered before the data set changed
+        self._baseline: Final = Baseline()
+        self._position: bytes | None = None  # new, and not yet stored
         self._last_entry = b""
         self._delivered: dict[bytes, bytes] = {}  # entries that the relay may send again, with their times
         self._expects_overflow = False
@@ -88,6 +92,8 @@ class Subscription:
 
         self.channels = {channel for member in members(None) if member for channel in member.with_value}
         self._members = members(self.channels)
+        if self.is_active:
+            self._baseline.keep_only(self.channels)
         self.without_quality = {channel for channel in self.channels if channel.q_path}
         if triggers & (QUALITY_CHANGE | INTEGRITY):
             self.without_quality -= {c for member in self._members if member for c in member.with_quality}
@@ -97,7 +103,7 @@ class Subscription:
         together = {c for m in self._members if m for c in set(m.with_value).intersection(m.with_quality)}
         return {channel for channel in self.channels - together if channel.q_path}
 
-    async def resume(self, position: bytes | None) -> None:
+    async def resume(self, get_position: Callable[[str], bytes | None]) -> None:
         """Prepare for the reports of a new connection, and tell the relay where to continue."""
         block = self.block
         assert block is not None
@@ -106,13 +112,29 @@ class Subscription:
         self._sequence, self._segment, self._touched = None, 0, {}
         self.is_replaying, self.is_interrogated, self.needs_interrogation = block.is_buffered, False, True
         if not block.is_buffered:
+            self._baseline.clear()
             return
-        entries = [content for tag, content in ber.split(position or b"") if tag == ber.OCTETS]
+        parts = ber.split(get_position(block.key) or b"")
+        entries = [content for tag, content in parts if tag == ber.OCTETS]
         self._delivered = dict(zip(entries[::2], entries[1::2], strict=True))
-        self._last_entry = b"".join(ber.encode(ber.OCTETS, part) for part in entries[-2:])
+        last_entry = b"".join(ber.encode(ber.OCTETS, part) for part in entries[-2:])
+        if last_entry != self._last_entry:  # an earlier run or the partner has stored it
+            self._baseline.load(block.key, dict(parts).get(_SEAL, b""), get_position)
+        self._last_entry = last_entry
         self._expects_overflow = not await block.resume(list(self._delivered))
-        if self._expects_overflow and self._delivered:
-            self._on_loss(f"{self.label}: the relay's buffer has overflowed or was erased")
+        if self._expects_overflow:
+            self._baseline.clear()
+            if self._delivered:
+                self._on_loss(f"{self.label}: the relay's buffer has overflowed or was erased")
+
+    def take_positions(self) -> dict[str, bytes]:
+        """Return what must be stored with the values of the reports since the last call."""
+        if self._position is None or self.block is None:
+            return {}
+        positions = self._baseline.save(self.block.key)
+        positions[self.block.key] = b"%b%c\x07%b" % (self._position, _SEAL, self._baseline.seal)
+        self._position = None
+        return positions
 
     def matches(self, report: Report) -> bool:
         """Return whether a report has the block's RptID, which may be empty or lack the instance."""
@@ -124,10 +146,12 @@ class Subscription:
     def lose(self, reason: str) -> None:
         """Report lost events, and have the block interrogated."""
         self.needs_interrogation = True
+        self._baseline.clear()
         self._on_loss(f"{self.label}: {reason}")
 
     def doubt(self) -> None:
         """Have the values read again after an unusable report, by polling if it may be the interrogation."""
+        self._baseline.clear()
         if self.is_settling:
             self.is_doubtful = True
         else:
@@ -167,13 +191,13 @@ class Subscription:
             self.is_replaying = False
         touched, self._touched = self._touched, {}
         if self.is_replaying:  # the time of arrival would be wrong by the length of the outage
-            self._intake.add_report(touched, Source.REPLAY, entry_time(report.time))
+            self._intake.add_report(touched, self._baseline, Source.REPLAY, entry_time(report.time))
         else:
-            self._intake.add_report(touched, Source.REPORT)
+            self._intake.add_report(touched, self._baseline, Source.REPORT)
         if any(report.entry_id):
             entry_id, time = report.entry_id, report.time
             entry = b"\x04%c%b\x04%c%b" % (len(entry_id), entry_id, len(time), time)
-            self.position, self._last_entry = self._last_entry + entry, entry
+            self._position, self._last_entry = self._last_entry + entry, entry
 
     def _check_sequence(self, number: int | None) -> None:
         previous, self._sequence = self._sequence, number
@@ -189,7 +213,7 @@ class Subscription:
             return False
         if time == report.time:
             return True
-        self.position = REWIND
+        self._position = REWIND
         self._on_loss(f"{self.label}: the relay has restarted, which erases its buffer")
         raise RestartError("the relay has restarted, so its buffer is read from the start")
 
