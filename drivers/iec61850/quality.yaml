@@ -45,6 +45,8 @@ reports:
   resuming without a lost or repeated event, and reported losses: {status: done, proof: *reports}
   only changes and updates are events, in the order of their times: {status: done, proof: [tests/drivers/iec61850/test_iec61850_events.py]}
   unchanged attributes when the previous report is unknown: {status: todo, kind: not-planned, why: "in the buffer at the very first start, after lost events and without an interrogation, the first report of a data object gives an event for each of its tags, as any may have changed; so does that of a measurement after a restart"}
+  missing triggers and optional fields, and new revisions, are made up for and named: {status: done, proof: [tests/drivers/iec61850/test_iec61850_block_gaps.py]}
+  resuming a buffer that has neither entryID nor timeStamp: {status: todo, kind: not-planned, why: "nothing identifies an entry, so the relay decides where to continue, and the status warns of lost or repeated events"}
   another client's block is never taken: {status: done, proof: *reports}
   values in order while the relay holds the block:
     status: todo

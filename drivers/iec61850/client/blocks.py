@@ -18,6 +18,14 @@ from gateway.kit.driver import ber
 RESERVATION_S: Final = 7
 _UNBUFFERED: Final = report.SEQUENCE | report.REASON | report.DATA_SET | report.REVISION
 _BUFFERED: Final = _UNBUFFERED | report.TIME | report.OVERFLOW | report.ENTRY_ID
+_FIELD_NAMES: Final = {  # the optional fields that nothing replaces, as SCL names them
+    report.SEQUENCE: "seqNum",
+    report.TIME: "timeStamp",
+    report.REASON: "reasonCode",
+    report.OVERFLOW: "bufOvfl",
+    report.ENTRY_ID: "entryID",
+    report.REVISION: "configRef",
+}
 _REQUIRED: Final = ("RptID", "RptEna", "DatSet", "OptFlds", "TrgOps")
 _BUFFER_START: Final = bytes(8)
 _NAME_MAX: Final = 32
@@ -64,6 +72,21 @@ class ControlBlock:
         return triggers if any(self.attributes.get("IntgPd", b"")) else triggers & ~report.INTEGRITY
 
     @property
+    def options(self) -> int:
+        """The OptFlds."""
+        return data.bits(self.attributes["OptFlds"]) & 0x3FF
+
+    @property
+    def missing_fields(self) -> list[str]:
+        """The optional fields that the gateway needs and the reports lack."""
+        missing = self._required_options & ~self.options
+        return [name for field, name in _FIELD_NAMES.items() if missing & field]
+
+    @property
+    def _required_options(self) -> int:
+        return _BUFFERED if self.is_buffered else _UNBUFFERED
+
+    @property
     def data_set(self) -> Name | None:
         """The name of the block's data set."""
         domain, _, item = self.attributes["DatSet"].decode("latin-1").rpartition("/")
@@ -76,8 +99,9 @@ class ControlBlock:
         """
         owner = _owner(self.attributes.get("Owner", b""))
         seconds = int.from_bytes(self.attributes.get("ResvTms", b""), signed=True)
-        is_ours = owner == local_address
-        if any(self.attributes["RptEna"]) or any(self.attributes.get("Resv", b"")):
+        is_ours = bool(owner) and owner == local_address
+        # A block that the relay's configuration assigns to the gateway is always reserved.
+        if any(self.attributes["RptEna"]) or (any(self.attributes.get("Resv", b"")) and not is_ours):
             user = "an earlier connection from this address" if is_ours else owner or "another client"
             raise BlockError(f"it is in use by {user}")
         if was_used and not owner and seconds == RESERVATION_S:
@@ -109,14 +133,14 @@ class ControlBlock:
 
     async def configure(self, model: ReportBlock) -> None:
         """Add missing optional fields. Write configured settings only if they differ: that erases events."""
-        options = data.bits(self.attributes["OptFlds"]) & 0x3FF
-        required = _BUFFERED if self.is_buffered else _UNBUFFERED
-        if required & ~options:
-            await self._try_write("OptFlds", data.encode_bits(options | required, 10))
+        wanted = self.options | self._required_options
+        if wanted != self.options and await self._try_write("OptFlds", data.encode_bits(wanted, 10)):
+            await self._read_bits("OptFlds")
         if model.triggers is not None:
             triggers = sum({report.TRIGGERS[trigger] for trigger in model.triggers})
             if triggers != data.bits(self.attributes["TrgOps"]):
                 await self._write("TrgOps", data.encode_bits(triggers, 6))
+                await self._read_bits("TrgOps")
         for name, time_ns in (("IntgPd", model.integrity_ns), ("BufTm", model.buffer_time_ns)):
             if time_ns is not None and time_ns // 10**6 != int.from_bytes(self.attributes.get(name, b"")):
                 await self._write(name, ber.encode(data.UNSIGNED, time_ns // 10**6))
@@ -141,6 +165,12 @@ class ControlBlock:
     def attribute(self, name: str) -> Name:
         """Return the variable of one attribute."""
         return self.name[0], f"{self.name[1]}${name}"
+
+    async def _read_bits(self, name: str) -> None:
+        """Read a written attribute back: a relay may confirm the write, and keep some bits as they were."""
+        ((tag, content),) = await self._client.read([self.attribute(name)])
+        if tag == data.BITS and len(content) > 1 and content[0] < 8:
+            self.attributes[name] = content
 
     async def _write(self, name: str, value: bytes) -> None:
         try:

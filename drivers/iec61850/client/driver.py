@@ -168,6 +168,8 @@ class Iec61850Driver:
                 remarks.append(
                     f"{name}: short events can be missed, as no report has {kit.first_few(polled, 3)}"
                 )
+            if self._is_started and (gaps := relay.gaps()):
+                remarks.append(f"{name}: {kit.first_few(gaps, 3)}")
         counts = kit.WireCounts(
             requests=client.requests,
             errors=client.refusals.total(),

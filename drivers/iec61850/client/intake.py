@@ -117,8 +117,12 @@ class Intake:
                 self._polled.add(channel)
                 if not self.batcher.is_known(channel.column) or channel in replayed_later:
                     cause = BatchCause.INTERROGATION
+                elif channel.kind == "float":
+                    cause = BatchCause.CYCLIC
+                elif row[2] == q.GOOD and row[1] == self.batcher.good_value(channel.column):
+                    cause = BatchCause.INTERROGATION  # it only confirms an event that was out of order
                 else:
-                    cause = BatchCause.CYCLIC if channel.kind == "float" else BatchCause.EVENT
+                    cause = BatchCause.EVENT
                 by_cause.setdefault(cause, []).append(row)
         for cause, changed in by_cause.items():
             self._add(cause, _by_time(changed) if cause is BatchCause.EVENT else changed)

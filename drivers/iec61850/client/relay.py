@@ -11,7 +11,7 @@ from drivers.iec61850.client.intake import Intake
 from drivers.iec61850.client.members import Member, attribute_name, members_of
 from drivers.iec61850.client.polls import poll
 from drivers.iec61850.client.requests import Client, ServiceError
-from drivers.iec61850.client.subscription import Subscription
+from drivers.iec61850.client.subscription import RestartError, Subscription
 from drivers.iec61850.config import Iec61850Device, Iec61850Tag
 from drivers.iec61850.references import Reference
 from drivers.iec61850.wire import data
@@ -65,6 +65,7 @@ class Relay:
         self._get_position: Final = get_position
         self._flush: Final = flush
         self._scans: dict[str, list[Member]] = {}
+        self._polled: set[Channel] = set()  # the channels whose value or `q` is polled
         self._replayed_later: set[Channel] = set()
         self._settling: dict[Subscription, tuple[int, int]] = {}  # its report count, and the checks so far
 
@@ -118,6 +119,15 @@ class Relay:
         ]
         return blocks + [f"{name}: {c.problem}" for name, c in self.channels.items() if c.problem]
 
+    def gaps(self) -> list[str]:
+        """Return what the active blocks cannot report, and what is done instead."""
+
+        def names(channels: set[Channel]) -> str:
+            polled = channels & self._polled
+            return kit.first_few([n for n, c in self.channels.items() if c in polled], 3) if polled else ""
+
+        return [gap for s in self.subscriptions if s.is_active for gap in s.gaps(names)]
+
     def polled_tags(self) -> list[str]:
         """Return the tags that are no measurements, and that no working block reports."""
         return [
@@ -138,18 +148,23 @@ class Relay:
         self.reported, self._replayed_later = set(), set()
         resolved = [channel for channel in self.channels.values() if channel.root is not None]
         without_quality: set[Channel] = set()
+        also_polled: set[Channel] = set()
         for subscription in self.subscriptions:
             if subscription.is_active:
                 subscription.bind([channel for channel in resolved if channel not in self.reported])
                 self.reported |= subscription.channels
-                without_quality |= subscription.without_quality
+                without_quality |= subscription.without_quality - subscription.also_polled
+                also_polled |= subscription.also_polled
         for subscription in self.subscriptions:
             if not subscription.is_active and subscription.block and subscription.block.is_buffered:
                 subscription.bind(resolved)
                 self._replayed_later |= subscription.channels - self.reported
+        self._replayed_later |= also_polled
+        with_value = also_polled.union([c for c in resolved if c not in self.reported])
+        self._polled = with_value | without_quality
         for scan in self._periods:
             channels = [c for name, c in self.channels.items() if self.tags[name].scan == scan]
-            self._scans[scan] = members_of([c for c in channels if c not in self.reported])
+            self._scans[scan] = members_of([c for c in channels if c in with_value])
             self._scans[scan] += _quality_members([c for c in channels if c in without_quality])
 
     async def _poll(self, channels: Collection[Channel]) -> None:
@@ -238,6 +253,11 @@ class Relay:
                 self._schedule_settling(subscription)
                 continue
             del self._settling[subscription]
+            try:
+                subscription.end_rewind()
+            except RestartError as error:
+                self._client.drop(str(error))
+                return
             is_doubtful = subscription.is_replaying or subscription.is_doubtful
             subscription.is_replaying = subscription.is_settling = subscription.is_doubtful = False
             is_known = self.intake.batcher.is_known

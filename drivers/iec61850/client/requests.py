@@ -174,7 +174,7 @@ class Client:
         try:
             return await self.request(mms.get_type(name), lambda c: data.parse_type(child(c, 0xA2)))
         except ServiceError as error:
-            if str(error) == mms.NO_SUCH_OBJECT:
+            if str(error) in {mms.NO_SUCH_OBJECT, mms.UNSUPPORTED}:  # OpenIEC61850 uses the latter
                 return None
             raise
 

@@ -2,7 +2,8 @@
 
 A position holds the identifiers and times of the last two entries. The gateway resumes after the older one,
 and so receives the newer one again. If that has another time, the relay has restarted and reuses identifiers.
-It ends with the seal of the block's baseline.
+Without identifiers, it holds the last entry's time, and how many had that time. It ends with the seal
+of the block's baseline.
 """
 
 from __future__ import annotations
@@ -15,26 +16,41 @@ from drivers.iec61850.client.blocks import ControlBlock
 from drivers.iec61850.client.channels import Channel, path_of
 from drivers.iec61850.client.intake import Intake, Source
 from drivers.iec61850.client.members import Member
+from drivers.iec61850.client.rewind import Rewind
 from drivers.iec61850.config import ReportBlock
 from drivers.iec61850.wire.data import Path, entry_time
 from drivers.iec61850.wire.mms import Name
 from drivers.iec61850.wire.report import (
     DATA_CHANGE,
     DATA_UPDATE,
+    ENTRY_ID,
     INTEGRITY,
     INTERROGATION,
     QUALITY_CHANGE,
+    TIME,
     Report,
 )
 from gateway.kit.driver import ber
 
 REWIND: Final = b"\x05\x00"  # a position without entries
-_SEAL: Final = 0x80  # its tag in a position
+_SEAL, _LAST_TIME = 0x80, 0x81  # tags in a position
+_TIME_BYTES: Final = 6
 _LAST_NUMBERS: Final = frozenset({0xFF, 0xFFFF, 0xFFFF_FFFF})
 
 
 class RestartError(Exception):
     """The block must be enabled again on a new connection."""
+
+
+def _is_reported(channel: Channel, triggers: int) -> bool:
+    """Return whether a block with these triggers is of use for a channel. A state needs each change."""
+    if triggers & DATA_CHANGE or _is_periodic(channel, triggers):
+        return True
+    return bool(triggers & DATA_UPDATE) and channel.kind in {"float", "counter", "int"}
+
+
+def _is_periodic(channel: Channel, triggers: int) -> bool:
+    return bool(triggers & INTEGRITY) and channel.kind in {"float", "counter"}
 
 
 class Subscription:
@@ -48,6 +64,9 @@ class Subscription:
         self.names: list[Name | None] = []  # the members of the data set
         self.channels: set[Channel] = set()  # the channels whose values it reports
         self.without_quality: set[Channel] = set()  # those of them whose `q` must be polled
+        self.also_polled: set[Channel] = set()  # those of them that may change without a report
+        self.untriggered: set[Channel] = set()  # other channels in the data set, which no trigger reports
+        self.removed: set[Channel] = set()  # the channels that a new revision of the data set lacks
         self.is_replaying = False
         self.is_interrogated = False  # the gateway has requested an interrogation
         self.needs_interrogation = False
@@ -63,6 +82,9 @@ class Subscription:
         self._position: bytes | None = None  # new, and not yet stored
         self._last_entry = b""
         self._delivered: dict[bytes, bytes] = {}  # entries that the relay may send again, with their times
+        self._rewind: Rewind | None = None
+        self._last_time, self._count_at_time = b"", 0  # of entries without identifiers
+        self._followed: set[Channel] = set()  # the channels when it was last active
         self._expects_overflow = False
         self._sequence: int | None = None
         self._segment = 0
@@ -78,7 +100,7 @@ class Subscription:
         assert self.block is not None
         triggers = self.block.triggers
         by_object: dict[Path, list[Channel]] = {}
-        for channel in channels if triggers & (DATA_CHANGE | DATA_UPDATE | INTEGRITY) else ():
+        for channel in channels:
             if not channel.is_instantaneous:
                 by_object.setdefault(channel.value_path[:4], []).append(channel)
 
@@ -90,13 +112,37 @@ class Subscription:
                 result.append(Member(name, inside) if name and inside else None)
             return result
 
-        self.channels = {channel for member in members(None) if member for channel in member.with_value}
+        contained = {channel for member in members(None) if member for channel in member.with_value}
+        self.channels = {channel for channel in contained if _is_reported(channel, triggers)}
+        self.untriggered = contained - self.channels
+        self.also_polled = {
+            c for c in self.channels if not (triggers & DATA_CHANGE or _is_periodic(c, triggers))
+        }
         self._members = members(self.channels)
         if self.is_active:
             self._baseline.keep_only(self.channels)
+            self._followed = self.channels
         self.without_quality = {channel for channel in self.channels if channel.q_path}
-        if triggers & (QUALITY_CHANGE | INTEGRITY):
+        if triggers & QUALITY_CHANGE:
             self.without_quality -= {c for member in self._members if member for c in member.with_quality}
+
+    def gaps(self, names: Callable[[set[Channel]], str]) -> list[str]:
+        """Return what the active block cannot report. `names` lists the tags of channels, or is empty."""
+        assert self.block is not None
+        has_trigger = self.block.triggers & QUALITY_CHANGE
+        about_tags = {
+            "has no trigger data-change, so the gateway polls": self.untriggered | self.also_polled,
+            f"has no {'q in its data set' if has_trigger else 'trigger quality-change'}, so the gateway "
+            "polls the quality of": self.without_quality - self.also_polled,
+            f"has the new revision {self._revision}, so the gateway polls": self.removed,
+        }
+        gaps = [f"{self.label} {text} {tags}" for text, some in about_tags.items() if (tags := names(some))]
+        if missing := self.block.missing_fields:
+            gaps.append(
+                f"{self.label} has no {', '.join(missing)} in OptFlds, and the relay does not add that, so "
+                "lost or repeated events may go unnoticed"
+            )
+        return gaps
 
     def with_separate_quality(self) -> set[Channel]:
         """Return the channels whose value can be reported without its `q`."""
@@ -108,7 +154,11 @@ class Subscription:
         block = self.block
         assert block is not None
         revision = block.attributes.get("ConfRev")
-        self._revision = None if revision is None else int.from_bytes(revision)
+        previous, self._revision = self._revision, None if revision is None else int.from_bytes(revision)
+        is_revised = previous not in {None, self._revision}
+        if is_revised:
+            self.removed = (self.removed | self._followed) - self.channels - self.untriggered
+        self._rewind = None
         self._sequence, self._segment, self._touched = None, 0, {}
         self.is_replaying, self.is_interrogated, self.needs_interrogation = block.is_buffered, False, True
         if not block.is_buffered:
@@ -118,14 +168,44 @@ class Subscription:
         entries = [content for tag, content in parts if tag == ber.OCTETS]
         self._delivered = dict(zip(entries[::2], entries[1::2], strict=True))
         last_entry = b"".join(ber.encode(ber.OCTETS, part) for part in entries[-2:])
+        last_time = b"" if entries else dict(parts).get(_LAST_TIME, b"")
+        self._last_time, self._count_at_time = (
+            last_time[:_TIME_BYTES],
+            int.from_bytes(last_time[_TIME_BYTES:]),
+        )
+        if last_time:
+            last_entry, self._rewind = (
+                ber.encode(_LAST_TIME, last_time),
+                Rewind(self._last_time, self._count_at_time),
+            )
         if last_entry != self._last_entry:  # an earlier run or the partner has stored it
             self._baseline.load(block.key, dict(parts).get(_SEAL, b""), get_position)
         self._last_entry = last_entry
-        self._expects_overflow = not await block.resume(list(self._delivered))
-        if self._expects_overflow:
+        if not block.options & (ENTRY_ID | TIME):  # nothing would identify the repeats after a rewind
+            self._expects_overflow, self._rewind, self._delivered = False, None, {}
             self._baseline.clear()
-            if self._delivered:
+            if self.received:
+                self._on_loss(
+                    f"{self.label}: without entryID, reports that were in transit cannot be repeated"
+                )
+            return
+        self._expects_overflow = not await block.resume(list(self._delivered))
+        if self._expects_overflow and self._rewind is None:
+            self._baseline.clear()
+            if self._delivered and is_revised:
+                self._on_loss(
+                    f"{self.label}: the new revision {self._revision} has erased the relay's buffer"
+                )
+            elif self._delivered:
                 self._on_loss(f"{self.label}: the relay's buffer has overflowed or was erased")
+
+    def end_rewind(self) -> None:
+        """End the search for the last delivered entry, and pass on what was held. Raises `RestartError`."""
+        rewind, self._rewind = self._rewind, None
+        if rewind is not None and not rewind.is_found:
+            self.lose("the relay's buffer has overflowed or was erased")
+            for report in rewind.held:
+                self._take(report)
 
     def take_positions(self) -> dict[str, bytes]:
         """Return what must be stored with the values of the reports since the last call."""
@@ -171,8 +251,15 @@ class Subscription:
         )
         if self._delivered and self._is_repeated(report):
             return
+        if self._rewind is not None:
+            if self._rewind.takes(report):
+                return
+            self.end_rewind()
         if report.has_overflowed and not expects_overflow and not report.segment:
             self.lose("the relay's buffer has overflowed")
+        self._take(report)
+
+    def _take(self, report: Report) -> None:
         if self._fits(report):
             members, values, offsets, touched = self._members, report.values, report.offsets, self._touched
             for index, start, end, reason in zip(
@@ -198,6 +285,12 @@ class Subscription:
             entry_id, time = report.entry_id, report.time
             entry = b"\x04%c%b\x04%c%b" % (len(entry_id), entry_id, len(time), time)
             self._position, self._last_entry = self._last_entry + entry, entry
+        elif len(report.time) == _TIME_BYTES and self.block is not None and self.block.is_buffered:
+            self._count_at_time = self._count_at_time + 1 if report.time == self._last_time else 1
+            self._last_time = report.time
+            self._position = self._last_entry = ber.encode(
+                _LAST_TIME, report.time + self._count_at_time.to_bytes(4)
+            )
 
     def _check_sequence(self, number: int | None) -> None:
         previous, self._sequence = self._sequence, number

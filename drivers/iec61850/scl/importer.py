@@ -238,11 +238,24 @@ class _Device:
         job = self._job
         chosen: dict[str, int | None] = {}  # None for a block without an index
         covered: set[str] = set()
+        exclusive: list[Block] = []  # they have no instance for another client
         for block in sorted(blocks, key=lambda block: not block.element.flag("buffered")):
             instance = self._instance(block)
             if instance and is_object(block.reference) and not self._reported(block) <= covered:
                 chosen[block.reference] = instance if block.element.flag("indexed", default=True) else None
                 covered |= self._reported(block)
+                if not block.clients and (chosen[block.reference] is None or block.instance_count == 1):
+                    exclusive.append(block)
+        if exclusive:
+            buffered = [block for block in blocks if block.element.flag("buffered")]
+            is_all = buffered and all(block in exclusive for block in buffered)
+            job.remark(
+                exclusive[0].element,
+                f"{self._name}: the gateway will reserve the only instance of "
+                f"{_listed([block.reference for block in exclusive])}"
+                f"{', which leaves no buffered block with these values for another client' if is_all else ''}"
+                "; remove those that a control centre needs from `reports`",
+            )
         if len(instances := set(chosen.values())) == 1:
             if instance := instances.pop():
                 self._device.keys["instance"] = instance

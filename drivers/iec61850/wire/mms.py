@@ -34,13 +34,14 @@ _ERROR_CLASSES: Final = (
     "time resolution", "access", "initiate", "conclude", "cancel", "file", "other",
 )  # fmt: skip
 NO_SUCH_OBJECT: Final = "no such object"
+UNSUPPORTED: Final = "access unsupported"
 OBJECT_EXISTS: Final = "the object exists"
 _ERRORS: Final = {
     (2, 1): NO_SUCH_OBJECT,
     (7, 2): NO_SUCH_OBJECT,
     (2, 5): OBJECT_EXISTS,
     (4, 3): "the response exceeds one message",
-    (7, 1): "access unsupported",
+    (7, 1): UNSUPPORTED,
     (7, 3): "access denied",
 }
 

@@ -223,3 +223,11 @@ def test_too_many_elements_are_rejected_unless_their_ied_is_skipped():
 def test_small_file_that_expands_too_far_is_rejected(count, message):
     with pytest.raises(ConfigError, match=f"found more than .* {message}"):
         read_scl(edited(('<BDA name="f"', f'<BDA count="{count}" name="f"')), "s.scd")
+
+
+def test_taking_the_only_instance_of_a_block_is_remarked():
+    assert "reserve the only instance of LD0/LLN0.meas; remove" in remarks_of(imported(instance="3"))
+    assert "only instance" not in remarks_of(imported(client="GW"))
+    clients = '<ClientLN iedName="SCADA"/><ClientLN iedName="GW"/>'
+    draft = imported((clients, ""), ('buffered="true"', 'buffered="true" indexed="false"'), instance="3")
+    assert "LD0/LLN0.brcb, LD0/LLN0.meas, which leaves no buffered" in remarks_of(draft)
