@@ -91,11 +91,13 @@ class SpanGroup(SteppedCycle):
         self._has_earlier_values = True
         for column, (state, is_whole, spans_until_ns) in adoptions.items():
             running = self.running[column]
+            estimate = running.estimated_sum(self.start_ns)
             running.before, running.state, running.is_partial = state, None, not is_whole
             running.unknown_from_ns, running.known_from_ns, running.first_ns = wall_ns, None, None
             if running.spans is not None:
                 running.spans_until_ns = spans_until_ns
                 running.spans.discard_before(spans_until_ns + 1)
+                running.resume_estimate(estimate)
 
     def lacks_past(self, column: int) -> bool:
         """Return whether an `over` window has a gap that the partner's may not have."""

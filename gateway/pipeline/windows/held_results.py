@@ -79,10 +79,9 @@ class HeldResults:
         current, copies = self._current.setdefault(layout, {}), {}
         for column, tag in tags.items():
             told, known = tag.told, current.get(column)
-            if told is not None and (
-                known is None
-                or (told != known.result and (is_fresh or told.start_ns > known.result.start_ns))
-            ):
+            if told is not None and known is not None and told.is_same(known.result):
+                current[column] = known._replace(result=told)
+            elif told is not None and (known is None or is_fresh or told.start_ns > known.result.start_ns):
                 copies[column], current[column] = told, _Current(told, is_early=True)
             if told is not None:
                 self.partner_ns[layout] = told.start_ns

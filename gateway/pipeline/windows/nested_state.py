@@ -10,7 +10,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.pipeline.windows.group import SpanGroup
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.plan import WindowPlan
-from gateway.pipeline.windows.running import LongRunningTag
+from gateway.pipeline.windows.running import PARTLY_KNOWN, LongRunningTag
 from gateway.pipeline.windows.saved import SavedInnerSpans, span_result
 
 RESULTS_MAX: Final = 3000  # of one `over` window: a month of quarters of an hour
@@ -43,6 +43,9 @@ class NestedState:
             elif not group.plan.over_ns and is_whole and spans.are_complete:
                 position = group.start_ns, max(spans.until_ns, running.spans_until_ns)
                 yield SavedInnerSpans(group.plan.identity, key, wall_ns, is_whole, position=position)
+            elif not group.plan.over_ns and (estimate := running.estimated_sum(group.start_ns)) is not None:
+                results = [span_result(estimate[0], PARTLY_KNOWN, group.start_ns, estimate[1])]
+                yield SavedInnerSpans(group.plan.identity, key, wall_ns, is_whole=False, results=results)
 
     def restore(self, records: Iterable[SavedInnerSpans], wall_ns: int) -> None:
         """Continue from `to_save`, after the groups have been restored."""
@@ -63,6 +66,8 @@ class NestedState:
                     _restore_sliding(running, record, wall_ns, plan.over_ns, is_whole=is_whole)
                 elif is_whole and _missed_nothing(running, record, group.start_ns, wall_ns):
                     running.is_partial, running.known_from_ns = False, None
+                else:
+                    _restore_estimate(running, record, group.start_ns)
             group.pack()
 
 
@@ -77,6 +82,12 @@ def _restore_sliding(
     running.lacks_spans = not running.spans.slide(wall_ns, over_ns)
     if is_whole and running.span_s * NS_PER_S <= over_ns:  # `lacks_spans` shows what was missed
         running.is_partial, running.partials = False, (False,) * len(running.partials)
+
+
+def _restore_estimate(running: LongRunningTag, record: SavedInnerSpans, start_ns: int) -> None:
+    for result in record.results:
+        if result.start_ns == start_ns and result.value is not None and result.proven is not None:
+            running.resume_estimate((result.value, result.proven))
 
 
 def _missed_nothing(running: LongRunningTag, record: SavedInnerSpans, start_ns: int, wall_ns: int) -> bool:

@@ -144,7 +144,9 @@ class PairedWindows(TimeWindows):
             for column, tag in enumerate(self._tags_of(group, monotonic_ns)):
                 # A result that is held here, as during a handover, must not look published.
                 until_ns = 0 if group.plan.layout in self.held.batches else tag.saved.until_ns
-                told = published.get(column, tag.saved.told)
+                told = tag.saved.told  # only this has the proven value
+                if column in published and (told is None or not told.is_same(published[column])):
+                    told = published[column]
                 total = self._sums.sums.get(ValuePosition(group.plan.layout, column))
                 meters = () if total is None else tuple(self._sums.meters.states(total))
                 tags.append(

@@ -9,6 +9,21 @@ figures:
   a window of a window with the same device and spans: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_window_of_a_window_in_the_same_device_has_the_same_span]}
   a rolling sum always has the same number of inner spans: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_rolling_sum_always_has_the_same_number_of_spans]}
   a calculated tag gets the span of a crash: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_span_of_a_crash_counts_if_it_is_reported_after_a_newer_one]}
+  a reload, restart or takeover gives the result of an uninterrupted run, or a marked one: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_result_is_that_of_an_uninterrupted_run_or_marked]}
+  a total counts the step of its input across a restart:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "A total with `prev(tag)`, such as `prev + energy - prev(energy)`, leaves out the step between the last reading before a restart and the first one after it, and stays good."
+    remedy: "Use `delta` with `every` for a counter, and `starts` for edges."
+    proof: [tests/pipeline/windows/test_continuity.py::test_the_same_for_totals_that_span_two_scans]
+  a total with dt is marked after it has omitted time:
+    status: exempt
+    risk: lost
+    when: "A total such as `prev + power * dt` omits the time between the last scan before a restart and the first one after it, and stays good. So does a takeover by a standby that could not read the device."
+    remedy: "Use `total` with `every`, which marks such a span as partial."
+    why: "a total never ends, so its mark would never end either"
+    proof: [tests/pipeline/windows/test_continuity.py::test_the_same_for_totals_that_span_two_scans]
 
 counters:
   a span is exact, or else marked: {status: done, proof: [tests/pipeline/windows/test_consumed.py, tests/pipeline/windows/test_monthly_meters.py]}
@@ -17,12 +32,14 @@ counters:
   a sum of inner spans leaves an earlier outage out of its alarm: {status: done, proof: [tests/pipeline/windows/test_meter_recipes.py::test_an_earlier_outage_raises_an_alarm_of_outer_spans_only_with_proof]}
   an estimate ends no rate alarm: {status: done, proof: [tests/pipeline/windows/test_meter_recipes.py::test_an_estimate_ends_no_rate_alarm]}
   a DNP3 master gets exact or marked days: {status: done, proof: [tests/pipeline/windows/test_monthly_meters.py::test_a_dnp3_master_gets_exact_or_marked_days]}
-  a sum of inner spans remembers an earlier outage across a restart:
+  a sum of inner spans remembers an earlier outage across a restart or takeover: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_sum_remembers_that_it_contains_an_earlier_outage]}
+  a standby that starts later, and a tag with prev, know of that outage:
     status: todo
     kind: defect
     risk: wrong
-    when: "If an outage began before the span of a `sum` of `delta` results, and the gateway restarts or fails over later in that span, the partial sum can raise a `high` alarm. So can a tag with `prev` that uses such results."
+    when: "If an outage began before the span of a `sum` of `delta` results, the partial sum can raise a `high` alarm after a takeover by a standby that started later in that span. So can a sum with `late` after a restart, and any tag with `prev` that uses such results."
     remedy: "Put the alarm on a `delta` with the longer span."
+    proof: [tests/pipeline/windows/test_continuity.py::test_a_standby_that_started_later_learns_of_the_outage]
   a meter whose first reading is a wrong 0 is recognised:
     status: todo
     kind: defect
@@ -74,6 +91,7 @@ counters:
     risk: lost
     when: "The increase between two readings is left out if you change a counter's separate write address, or rename the input of `prev(tag)` without `uid`."
     remedy: "Rename with `gateway rename`, and change write addresses while the counter stands still."
+    proof: [tests/pipeline/windows/test_continuity.py::test_a_total_keeps_the_step_when_its_input_is_renamed]
   open windows are joined after a late answer to an ambiguous edit:
     status: todo
     kind: defect
@@ -87,6 +105,7 @@ counters:
     risk: wrong
     when: "If you correct the `unit` of a total with `prev`, its value is converted, even with `corrected_unit`. The plan warns."
     remedy: "Change its expression and `start` in the same edit, so that it continues from the right value."
+    proof: [tests/pipeline/windows/test_continuity.py::test_a_corrected_unit_label_leaves_a_total_unconverted]
   a replaced meter at the same address is detected:
     status: exempt
     risk: wrong

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from math import isclose
 from typing import Any, Final, NamedTuple
 
 from gateway.core.aggregates.delta import is_anchored, proven_rise, without_anchor
@@ -50,6 +51,7 @@ class InnerSpans:
         self._results: dict[int, tuple[Value, Quality]] = {}
         self._proven: dict[int, float] = {}  # of the results that are estimates
         self._discarded_ns = -1  # the start of the last span that has left a sliding window
+        self.excess = 0.0  # by which the sum of the earlier inner spans exceeds what the readings prove
 
     @property
     def count(self) -> int:
@@ -115,6 +117,9 @@ class InnerSpans:
         `before` is the state of its earlier inner spans. In a sum, only the first result can contain the
         increase of an outage that began earlier. The share of the outer span stays in it.
         """
+        if self.excess:
+            total = self._result(tag, before, self._usable())
+            return None if total is None else total - self.excess
         if not self._proven or tag.function not in _ADDING | _PICKING:
             return None
         usable = self._usable()
@@ -125,9 +130,10 @@ class InnerSpans:
                 return None
             own, missed = proven[first_ns], max(0, round((first_ns - start_ns) / NS_PER_S / self._span_s))
             proven = {first_ns: own + missed * min(own, (value - own) / (missed + 1), key=abs)}
-        if not proven:
-            return None
-        state = join_states(self._function, before, self._state_of(usable | proven))
+        return self._result(tag, before, usable | proven) if proven else None
+
+    def _result(self, tag: WindowTag, before: State, usable: Mapping[int, Any]) -> float | None:
+        state = join_states(self._function, before, self._state_of(usable))
         return None if state is None else self._function.result(state, tag.argument)
 
     def _usable(self) -> dict[int, Any]:
@@ -264,6 +270,24 @@ class RunningTag:
         is_growing = is_early and self.sliding.length < len(self.partials)
         state = join_states(self.function, self.sliding.all(), self.state if is_growing else None)
         return proven_value(self.tag, state, len(self.partials))
+
+    def estimated_sum(self, start_ns: int) -> tuple[float, float] | None:
+        """Return the sum of inner spans and its proven value, if it ends an outage from an earlier span."""
+        if self.spans is None or self.tag.function not in _ADDING:
+            return None
+        total, proven = self._sum(), self.proven(start_ns)
+        return None if total is None or proven is None else (total, proven)
+
+    def resume_estimate(self, estimate: tuple[float, float] | None) -> None:
+        """Apply an `estimated_sum` to a state that has replaced the inner spans, if that has the same sum."""
+        if self.spans is not None:
+            self.spans.excess = 0.0
+            if estimate is not None and (total := self._sum()) is not None and isclose(total, estimate[0]):
+                self.spans.excess = total - estimate[1]
+
+    def _sum(self) -> float | None:
+        state = self.combined_state()
+        return None if state is None else self.function.result(state, self.tag.argument)
 
     def change_input(self) -> None:
         """Make the span partial, and leave out a counter's step to its next reading."""

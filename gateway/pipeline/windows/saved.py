@@ -40,6 +40,10 @@ class SpanResult(msgspec.Struct, frozen=True, array_like=True):
     quality: Quality
     proven: float | None = None  # set if the value is an estimate; see `proven_values`
 
+    def is_same(self, other: SpanResult) -> bool:
+        """Return whether a receiver would see no difference. It gets no proven value."""
+        return (self.start_ns, self.value, self.quality) == (other.start_ns, other.value, other.quality)
+
 
 NO_RESULT: Final = SpanResult(0, None, 0)
 
@@ -171,7 +175,7 @@ class SavedInnerSpans(msgspec.Struct, frozen=True, array_like=True):
     at_ns: int
     is_whole: bool
     position: tuple[int, int] | None = None  # with `every`: `start_ns` and `spans_until_ns` of its `SavedTag`
-    results: Sequence[SpanResult] = ()  # with `over`
+    results: Sequence[SpanResult] = ()  # with `over`; with `every`, the sum so far if it is an estimate
 
 
 def inner_spans_record(number: int, saved: Sequence[SavedInnerSpans]) -> Count:

@@ -79,6 +79,9 @@ class SpanCycle:
             self.start_span(wall_ns)
             for running in self.running:
                 running.is_partial = running.spans is not None and wall_ns > self.start_ns
+                if plan.every and isinstance(running, LongRunningTag) and wall_ns == self.start_ns:
+                    # A partner still reports the inner span that has just ended.
+                    running.spans_until_ns = wall_ns - int(running.span_s * NS_PER_S)
 
     @property
     def running(self) -> list[RunningTag]:

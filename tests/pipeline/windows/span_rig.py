@@ -52,6 +52,8 @@ class Result(NamedTuple):
 class SpanSite:
     """The meters `a`, `b` and `c`, and further tags, given as {device/tag: keys}."""
 
+    engine = TimeWindows
+
     def __init__(self, directory: Path, tags: dict[str, str]) -> None:
         self._directory = directory
         self._records: list[Any] = []
@@ -101,7 +103,7 @@ class SpanSite:
         columns = {layout: tuple(range(len(layout))) for layout in self.compiled.layouts}
         self.rig.connect(Stream("all", ReportPolicy(), Priority.NORMAL, columns), layouts=tuple(columns))
         self.hub._calculate(self.compiled.virtual, counts)
-        self.windows = TimeWindows(
+        self.windows = self.engine(
             self.compiled.windows, wall_ns=self.clock.wall_ns(), monotonic_ns=self.clock.now_ns, counts=counts
         )
         if before is not None:

@@ -1,0 +1,153 @@
+"""After a reload, restart or takeover at any moment, a result is that of an uninterrupted run, or marked."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.pipeline.windows.interruption_rig import Run, readings
+from tests.pipeline.windows.span_rig import SpanSite
+
+EVENTS = ["reload", "restart", "takeover", "cold takeover"]
+MOMENTS = range(28, 43)  # around the end of each kind of span
+CALCULATED = {
+    "double": "expr: load * 2",
+    "added": "expr: prev + load, start: 0",
+    "highest": 'expr: "max(prev, load)", start: 0',
+    "step": "expr: energy - prev(energy)",
+    "rate": "expr: (energy - prev(energy)) / dt",
+    "rise": "expr: prev + energy - prev(energy), start: 0",
+    "edges": 'expr: "prev + (1 if running and not prev(running) else 0)", start: 0',
+    "integral": "expr: prev + load * dt, start: 0",
+    "smooth": "expr: despike(load)",
+    "used": "expr: delta(energy), every: 10s",
+    "cost": "expr: used * 3",
+    "billed": "expr: prev + used, start: 0",
+    "growth": "expr: used - prev(used)",
+    "nested": "expr: sum(used), every: 30s",
+    "top": "expr: max(used), over: 30s",
+}
+CALLS = {
+    **dict.fromkeys(("mean", "std", "min", "max", "count", "first", "last"), "load"),
+    **dict.fromkeys(("total", "slope", "stuck"), "load"),
+    **dict.fromkeys(("hours", "share", "starts"), "running"),
+    "delta": "energy",
+    "percentile": "load, 50",
+}
+SPANS = {
+    "every": "every: 10s",
+    "over": "over: 10s",
+    "so-far": "every: 30s, so_far: true",
+    "late": "every: 10s, late: 20s",
+    "while": "while: running",
+}
+WINDOWS = {
+    f"{function}-{kind}": f'expr: "{function}({argument})", {span}'
+    for function, argument in CALLS.items()
+    for kind, span in SPANS.items()
+}
+DEFECTS = {
+    ("restart", "rise"): "the reading of prev(tag) is not saved",
+    ("restart", "edges"): "the reading of prev(tag) is not saved",
+    ("restart", "integral"): "a total omits the time between the last scan and the first, without a mark",
+    (
+        "cold takeover",
+        "integral",
+    ): "a total omits the time between the last scan and the first, without a mark",
+}
+
+
+def check_law(directory, tags, event, moments, seed=0):
+    tags, scans = {f"a/{name}": keys for name, keys in tags.items()}, readings(seed)
+    expected = Run(directory, tags, scans).shown
+    for at in moments:
+        shown = Run(directory, tags, scans, event, at).shown
+        for name in tags:
+            for second, (results, right) in enumerate(zip(shown, expected, strict=True)):
+                value, quality = results[name]
+                if not quality or event == "reload":  # a reload needs no mark
+                    is_same = value == right[name][0] or value == pytest.approx(right[name][0])
+                    assert is_same, f"{name} in second {second}, after a {event} in second {at}"
+            assert shown[-1][name][1] == expected[-1][name][1], f"{name} stays marked, from second {at}"
+
+
+def sound_tags(event):
+    return {name: keys for name, keys in (CALCULATED | WINDOWS).items() if (event, name) not in DEFECTS}
+
+
+@pytest.mark.parametrize("event", EVENTS)
+def test_a_result_is_that_of_an_uninterrupted_run_or_marked(tmp_path, event):
+    check_law(tmp_path, sound_tags(event), event, MOMENTS)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("event", EVENTS)
+def test_the_same_with_other_readings_and_moments(tmp_path, event):
+    check_law(tmp_path, sound_tags(event), event, range(2, 58), seed=1)
+
+
+@pytest.mark.parametrize(
+    ("event", "name"),
+    [
+        pytest.param(*case, marks=pytest.mark.xfail(strict=True, raises=AssertionError, reason=reason))
+        for case, reason in DEFECTS.items()
+    ],
+)
+def test_the_same_for_totals_that_span_two_scans(tmp_path, event, name):
+    check_law(tmp_path, {name: CALCULATED[name], "used": CALCULATED["used"]}, event, MOMENTS)
+
+
+def alarm_after_an_outage(directory, event, *, later_load, keys="every: 40s", at=55):
+    """Return whether a sum raises its alarm in the span from 40 s, whose first part ends a long outage."""
+    tags = {
+        "a/part": "expr: delta(energy), every: 10s",
+        "a/whole": f"expr: sum(part), {keys}, alarm: {{high: 450}}",
+    }
+    loads = [10] * 60 + [later_load] * 20 + [10] * 10
+    scans = [None if 15 <= n < 43 else {"energy": 50_000 + sum(loads[:n])} for n in range(len(loads))]
+    run = Run(directory, tags, scans, event, at if event else None)
+    assert max(shown["a/whole"][0] or 0 for shown in run.shown) > 450
+    return bool(run.alarm_changes)
+
+
+@pytest.mark.parametrize("keys", ["every: 40s", "every: 40s, so_far: true"])
+@pytest.mark.parametrize("later_load", [10, 30])
+@pytest.mark.parametrize("event", [None, *EVENTS])
+def test_a_sum_remembers_that_it_contains_an_earlier_outage(tmp_path, event, later_load, keys):
+    assert alarm_after_an_outage(tmp_path, event, later_load=later_load, keys=keys) is (later_load == 30)
+
+
+@pytest.mark.parametrize("event", [None, "takeover", "cold takeover"])
+def test_the_partner_gets_the_proven_value_of_an_estimate(tmp_path, event):
+    scans = [None if 15 <= second < 43 else {"energy": 50_000 + 10 * second} for second in range(58)]
+    run = Run(tmp_path, {"a/used": CALCULATED["used"]}, scans, event, 55 if event else None)
+    assert run.site.current("a/used")[0] == 350
+    assert run.site.hub.derived.proven_value("a/used", 350) == pytest.approx(100, abs=20)
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the gateways do not exchange the proven sum")
+def test_a_standby_that_started_later_learns_of_the_outage(tmp_path):
+    assert not alarm_after_an_outage(tmp_path, "takeover", later_load=10, at=65)
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a total with prev ignores corrected_unit")
+def test_a_corrected_unit_label_leaves_a_total_unconverted(tmp_path):
+    tags = {"a/used": CALCULATED["used"], "a/added": "expr: prev + load / 1, start: 0.0, unit: Wh"}
+    site = SpanSite(tmp_path, tags)
+    site.run(3, a={"load": 1000})
+    corrected = tags["a/added"].replace("Wh", "kWh, corrected_unit: {from: Wh, to: kWh}")
+    site.reload(tags | {"a/added": corrected})
+    site.run(1, a={"load": 1000})
+    assert site.current("a/added") == (4000, 0)
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="prev(tag) follows the input's identity")
+def test_a_total_keeps_the_step_when_its_input_is_renamed(tmp_path):
+    def tags(name):
+        total = f"expr: prev + {name} - prev({name}), start: 0"
+        return {"a/used": CALCULATED["used"], f"a/{name}": 'at: "hr:20", type: uint16', "a/rise": total}
+
+    site = SpanSite(tmp_path, tags("water"))
+    site.run(2, a={"water": 100})
+    site.reload(tags("mains"))
+    site.run(2, a={"mains": 105})
+    assert site.current("a/rise") == (5, 0)
