@@ -16,7 +16,7 @@ from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 
 if TYPE_CHECKING:  # a site without calculated tags does not load them
-    from gateway.pipeline.flow.calculated.span_join import SpanJoin
+    from gateway.pipeline.flow.calculated.span_series import SpanSeries
     from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag
     from gateway.pipeline.flow.expressions import ValueAndQuality
 
@@ -48,6 +48,15 @@ class RunningTag(msgspec.Struct, frozen=True):
     hidden: ValueAndQuality | None  # its own result, while it is overridden
 
 
+class RunningSpans(msgspec.Struct, frozen=True):
+    """The tags with a span grid at the time of a reload. The fields are as in `SpanJoin`."""
+
+    series: Collection[SpanSeries] = ()
+    outputs: Mapping[str, tuple[Layout, int]] = {}
+    current: Mapping[str, ValueAndQuality] = {}
+    forced: Mapping[str, ValueAndQuality] = {}
+
+
 class StateSnapshot(msgspec.Struct, frozen=True):
     """The state of calculated tags. Only `totals` can leave the process; the rest is for a reload."""
 
@@ -56,7 +65,7 @@ class StateSnapshot(msgspec.Struct, frozen=True):
     unread: Mapping[str, int | None] = {}  # by name: when the first reading is overdue, or None if it is
     published: Collection[Layout] = ()
     is_unsaved: bool = False
-    join: SpanJoin | None = None
+    spans: RunningSpans = RunningSpans()
 
     def total_of(self, point: VirtualPoint) -> Total | None:
         """Return the state with a tag's identity. It may be that of another calculation."""

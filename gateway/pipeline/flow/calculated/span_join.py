@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
@@ -11,7 +11,7 @@ import msgspec
 from gateway.core.batch import Batch, BatchCause, BatchKind, all_columns, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, NOT_YET_READ, SPAN_START
-from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total
+from gateway.pipeline.flow.calculated.snapshot import Cause, RunningSpans, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.span_series import Arrival, SpanSeries, evaluate
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.expressions import ValueAndQuality
@@ -118,24 +118,27 @@ class SpanJoin:
             batches.append(batch)
         return batches
 
-    def totals(self) -> Iterator[Total]:
-        """Yield the values of `prev`."""
-        return (Total(series.count()) for series in self._series if series.point.is_saved)
+    def add_to(self, snapshot: StateSnapshot) -> StateSnapshot:
+        """Return the snapshot of the other calculated tags, with the state of these."""
+        totals = by_identity(Total(series.count()) for series in self._series if series.point.is_saved)
+        spans = RunningSpans(self._series, self._outputs, self._current, self._forced)
+        return msgspec.structs.replace(snapshot, totals={**snapshot.totals, **totals}, spans=spans)
 
     def resume(self, snapshot: StateSnapshot, cause: Cause, image: Image) -> None:
         """Continue from a snapshot."""
         for series in self._series:
-            if series.point.is_saved and (total := snapshot.total_of(series.point)) is not None:
-                series.resume(total.count, cause)
+            total = snapshot.total_of(series.point) if series.point.is_saved else None
+            if total is not None and (cause is not Cause.TAKEOVER or series.can_follow(total.count)):
+                series.resume(total.count)
         if cause is not Cause.TAKEOVER:
             self.is_unsaved = snapshot.is_unsaved
-            self._continue_series(snapshot.join or SpanJoin(VirtualPlan()), image)
+            self._continue_series(snapshot.spans, image)
 
-    def _continue_series(self, other: SpanJoin, image: Image) -> None:
+    def _continue_series(self, other: RunningSpans, image: Image) -> None:
         """Continue the unchanged tags of `other`, and give new tags the last span."""
-        previous = {series.point.reload_key: series for series in other._series}
-        self._forced = other._forced
-        self._current = {name: value for name, value in other._current.items() if name in self._users}
+        previous = {series.point.reload_key: series for series in other.series}
+        self._forced = other.forced
+        self._current = {name: value for name, value in other.current.items() if name in self._users}
         latest: dict[str, tuple[Arrival, ValueAndQuality]] = {}
         for layout in self.inputs:
             for reading in image.snapshot(layout).view().readings():
@@ -151,7 +154,7 @@ class SpanJoin:
                 self._series[number] = old
                 if (last := old.latest()) is not None:
                     latest[name] = msgspec.structs.replace(last[0], cause=BatchCause.INTEGRITY), last[1]
-                if other._outputs.get(name) != self._outputs[name]:
+                if other.outputs.get(name) != self._outputs[name]:
                     self._moved.append(number)
                 continue
             if latest and series.point.is_saved:  # a new total starts with the next span

@@ -14,7 +14,6 @@ from gateway.core.batch import BatchCause
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
-from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.expressions import ValueAndQuality
@@ -217,14 +216,15 @@ class SpanSeries:
         assert isinstance(value, int | float | str)
         return msgspec.structs.replace(count_of(point, value), span_ns=span_ns, before=before)
 
-    def resume(self, count: Count, cause: Cause) -> None:
-        """Continue from a value of `prev`, but not from a partner's that lacks a span counted here."""
+    def can_follow(self, partner: Count) -> bool:
+        """Return whether a partner's value of `prev` differs, and has every span that is counted here."""
+        own = self.count()
+        return own != partner and not self.is_pending and (partner.span_ns or 0) >= (own.span_ns or 0)
+
+    def resume(self, count: Count) -> None:
+        """Continue from a value of `prev`, if it is of the same calculation."""
         if (value := saved_value(self.point, count)) is None:
             return
-        if cause is Cause.TAKEOVER:
-            own = self.count()
-            if own == count or self.is_pending or (count.span_ns or 0) < (own.span_ns or 0):
-                return
         last = self._before(len(self._spans))
         self._saved, self._base, self._spans = count, None, []
         if last is not None and last.memory is not None and last.start_ns == count.span_ns:

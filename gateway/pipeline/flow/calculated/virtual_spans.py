@@ -13,7 +13,7 @@ import msgspec
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, columns_of
 from gateway.core.point import Layout
-from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, by_identity
+from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot
 from gateway.pipeline.flow.calculated.span_join import SpanJoin
 from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_parts import UpdateContext
@@ -144,9 +144,7 @@ class VirtualTagsWithSpans(VirtualTags):
 
     def snapshot(self, cause: Cause, now_ns: int) -> StateSnapshot:
         """As `VirtualTags.snapshot`."""
-        others = super().snapshot(cause, now_ns)
-        totals = {**others.totals, **by_identity(self.join.totals())}
-        return msgspec.structs.replace(others, totals=totals, join=self.join)
+        return self.join.add_to(super().snapshot(cause, now_ns))
 
     def resume(
         self, snapshot: StateSnapshot, cause: Cause, image: Image, received_ns: int, monotonic_ns: int
