@@ -194,6 +194,9 @@ class ModbusDevice(Device):
     def heartbeat_output(self) -> str:
         return "" if self.heartbeat is None else str(self.heartbeat.at)
 
+    def poll_output(self) -> str:
+        return "" if self.scratch is None else f"{self.scratch.value} to {self.scratch.at}"
+
     @property
     def station_term(self) -> str:
         return "unit ID"

@@ -199,6 +199,10 @@ class Device(Model):
         """Return the address to which the driver writes a heartbeat, or an empty string."""
         return ""
 
+    def poll_output(self) -> str:
+        """Return what each poll writes to the device, such as "0 to hr:900", or an empty string."""
+        return ""
+
     def field_address(self) -> str:
         """Return what tells this device from others on its link, whatever its name. The text is stored."""
         return self.station()

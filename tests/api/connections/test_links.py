@@ -62,6 +62,25 @@ def test_modbus_only_reads_and_names_the_exception(tmp_path, plc):
         asyncio.run(main(tap))
 
 
+def test_modbus_sends_no_function_23_to_a_device_that_accepts_nothing_else(tmp_path):
+    async def main(drive):
+        link = {"driver": "modbus", "host": drive.address, "timeout": "10s"}
+        device = {"unit": 3, "tags": {"t": {"at": "hr:5", "type": "uint16"}}}
+        async with running(tmp_path) as rig:
+            assert_result(await rig.device(link, device), "failed", "exception 1")
+            device["scratch"] = {"at": "hr:900", "value": 0}
+            assert_result(await rig.device(link, device), "passed", "never sends function 23")
+
+    def illegal_function(request):
+        functions.add(request[7])
+        return request[:4] + bytes.fromhex("0003 03 83 01")
+
+    functions = set()
+    with recording(respond=illegal_function) as drive:
+        asyncio.run(main(drive))
+    assert functions == {3}
+
+
 def test_modbus_names_an_unknown_host_a_silent_unit_and_another_unit(tmp_path, monkeypatch):
     def no_such_name(*_arguments, **_options):
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")

@@ -129,6 +129,23 @@ def test_a_webhook_rejects_a_disabled_sender_and_stays_healthy(simulate):
         assert await editor.points("gauge/force") == {(None, DISABLED)}
 
 
+def test_the_plan_warns_when_polls_begin_to_write(simulate):
+    @simulate("plc", "bank")
+    async def _(editor, _world):
+        for keys, expected in (
+            ({"scratch": {"at": "hr:90", "value": 0}}, "drive1: 0 to hr:90"),
+            ({"scratch": {"at": "hr:90", "value": 0}, "description": "Fan"}, None),
+            ({"scratch": {"at": "hr:90", "value": 1}}, "drive1: 1 to hr:90"),
+            ({"scratch": {"at": "hr:91", "value": 1}, "enabled": False}, None),
+            ({"scratch": {"at": "hr:91", "value": 1}}, "drive1: 1 to hr:91"),
+            ({}, None),
+        ):
+            count = len(editor.plan())
+            await editor.set("drive1", **keys)
+            entries = [text for text in editor.plan()[count:] if "Polls will write" in text]
+            assert [expected in text for text in entries] == ([True] if expected else [])
+
+
 def test_the_plan_lists_the_writes_that_start_and_stop(simulate):
     @simulate("plc", "bank")
     async def _(editor, _world):

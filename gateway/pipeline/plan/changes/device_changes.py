@@ -1,4 +1,4 @@
-"""Lists the bridge writes and heartbeats that start or stop when devices are added, disabled or enabled."""
+"""Lists the writes without a command that start or stop with a device: bridges, heartbeats and polls."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ _DISABLED: Final = (
 _STOP: Final = (
     "These bridge writes and heartbeats stop. A device that supervises them may go to its safe state."
 )
+_POLLS: Final = "Polls will write to these devices. Check that this has no effect in them."
 
 
 class _Write(msgspec.Struct, frozen=True):
@@ -31,6 +32,7 @@ class DeviceFacts(msgspec.Struct, frozen=True):
 
     disabled: list[str]
     writes: list[_Write]
+    polls: dict[str, str] = {}  # what each poll writes, by enabled device
 
 
 def device_facts(compiled: CompiledSite) -> DeviceFacts:
@@ -58,7 +60,13 @@ def device_facts(compiled: CompiledSite) -> DeviceFacts:
             writes.append(_Write(f"{source} → {point.target.name}", point.target.device, sources, substitute))
             if point.quality is not None:
                 writes.append(_Write(f"quality of {source} → {point.quality.name}", point.quality.device))
-    return DeviceFacts([name for name, device in site.devices.items() if not device.is_enabled], writes)
+    polls = {
+        name: output
+        for name, device in site.devices.items()
+        if device.is_enabled and (output := device.model.poll_output())
+    }
+    disabled = [name for name, device in site.devices.items() if not device.is_enabled]
+    return DeviceFacts(disabled, writes, polls)
 
 
 def _origins(tag: str, inputs: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
@@ -93,11 +101,14 @@ def device_consequences(change: Change) -> Iterator[Consequence]:
             stopping.append(text)
         elif (is_running and not was_running) or (has_substitute and write.target not in were_running):
             starting.append(text)
+    polled = {successors[name]: output for name, output in old.polls.items() if name in successors}
+    polls = [f"{name}: {output}" for name, output in new.polls.items() if polled.get(name) != output]
     for impact, summary, items in (
         (Impact.NOTE, _DISABLED, sorted(disabled - were_disabled)),
         (Impact.NOTE, "These devices are enabled again.", sorted(were_disabled - disabled)),
         (Impact.WARNING, _STOP, stopping),
         (Impact.WARNING, "These bridge writes and heartbeats start.", starting),
+        (Impact.WARNING, _POLLS, polls),
     ):
         if items:
             yield Consequence(subject="devices", impact=impact, summary=summary, items=tuple(items))
