@@ -12,7 +12,7 @@ import msgspec
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import count, duration, format_count
 from gateway.core.health.accounting import Account
-from gateway.core.health.attention import Attention
+from gateway.core.health.attention import Attention, describe_state
 from gateway.terminal.control_options import JSON_OPTION
 from gateway.terminal.text import echo, table, write_out
 from gateway.terminal.url_option import gateway_options, search_hint
@@ -102,6 +102,8 @@ def render(report: StatusReport) -> Iterator[RenderableType]:
         verb, state, style = " ", "needs attention", _STYLES["degraded"]
     elif report.state == "ok":
         state, style = attention.verdict, _STYLES[attention.verdict]
+        if {_state_word(item) for item in report.components if item.state == "starting"} == {"reconnecting"}:
+            state = "reconnecting"
     yield Text.assemble((report.gateway, "bold"), verb, (state, style), (facts, "dim"))
     if attention.causes:
         yield Text(f"  {attention.headline}", style=style)
@@ -121,7 +123,7 @@ def render(report: StatusReport) -> Iterator[RenderableType]:
         if component.reason or component.waiting_for:
             yield Text()
             yield Text.assemble(
-                (_title(component), "bold"), " is ", (component.state, _STYLES[component.state])
+                (_title(component), "bold"), " is ", (_state_word(component), _STYLES[component.state])
             )
             reason = component.reason or f"waiting for {component.waiting_for.replace('/', ' ', 1)}"
             yield Padding(Text(reason), (0, 0, 0, 2), expand=False)
@@ -184,6 +186,10 @@ def _singular(plural: str) -> str:
     if plural.endswith("ies"):
         return f"{plural[:-3]}y"
     return plural[:-2] if plural.endswith("ches") else plural.removesuffix("s")
+
+
+def _state_word(component: ComponentStatus) -> str:
+    return describe_state(component.kind, component.state, has_worked=component.last_progress is not None)
 
 
 def _title(component: ComponentStatus) -> str:

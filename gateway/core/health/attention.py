@@ -70,6 +70,12 @@ class Attention(msgspec.Struct, frozen=True, kw_only=True):
         return ", ".join(f"{count(tags)} {describe_reason(key)}" for key, tags in self.neutral_tags.items())
 
 
+def describe_state(kind: str, state: str, *, has_worked: bool) -> str:
+    """Return the word for a component's state in a sentence. A connection that has worked is not new."""
+    is_reconnecting = has_worked and state == "starting" and kind in {"link", "uplink"}
+    return "reconnecting" if is_reconnecting else state
+
+
 def describe_reason(reason: str) -> str:
     """Format the value of a neutral `TagState` for users."""
     return reason.replace("_", " ")

@@ -9,12 +9,12 @@ from typing import Final, TypeAlias
 
 from gateway.config.site import DeviceSpec
 from gateway.core.formatting import count
-from gateway.core.health.attention import Attention, AttentionCause, TagState
+from gateway.core.health.attention import Attention, AttentionCause, TagState, describe_state
 from gateway.core.health.components import JOURNAL_NAME, ComponentKind, ComponentState, component_id
 from gateway.core.point import Layout
 from gateway.pipeline.status.model import HealthReport
 from gateway.pipeline.status.tag_states import TagStates
-from gateway.pipeline.status.verdicts import Verdict, describe
+from gateway.pipeline.status.verdicts import Verdict
 
 _LOSSES: Final = component_id(ComponentKind.SERVICE, "losses")
 _JOURNAL: Final = component_id(ComponentKind.JOURNAL, JOURNAL_NAME)
@@ -85,9 +85,9 @@ def _causes_of(verdict: Verdict, *, has_losses: bool) -> Iterator[_Ranked]:
 
 def _component_cause(verdict: Verdict, text: str = "") -> AttentionCause:
     facts = verdict.facts
-    return AttentionCause(
-        kind=facts.kind.value, name=facts.name, text=text or describe(facts, verdict.state, "")
-    )
+    kind = facts.kind.value
+    state = describe_state(kind, verdict.state.value, has_worked=verdict.progress_ns is not None)
+    return AttentionCause(kind=kind, name=facts.name, text=text or f"{kind} {facts.name} is {state}")
 
 
 def _device_cause(name: str) -> AttentionCause:

@@ -81,7 +81,7 @@ STATES = {
     "blocked": State(
         lambda site: site.gateway.hub.override({"d1/count": OUT_OF_SERVICE}), "ok", neutral={"blocked": 3}
     ),
-    "starting": State(reopen_slowly, "starting", "link plc is starting", "links/plc", after_s=0.5),
+    "starting": State(reopen_slowly, "starting", "link plc is reconnecting", "links/plc", after_s=0.5),
     "device dead": State(lambda site: site.plant.silent.add(2), "fault", "d2 does not respond", "devices/d2"),
     "link dead": State(lambda site: unplug(site.plant.network), "fault", "link plc is down", "links/plc"),
     "uplink down": State(
@@ -110,6 +110,37 @@ async def overview_headline(folder, status):
     Gateway(lambda request: (200, responses.get(request.path))).connect_console(app)
     page = await send_request(app, "GET", "/", authorization="Bearer of-vera")
     return re.search(r"<h1.*</h1>", page.body.decode(), re.DOTALL)[0]
+
+
+def test_an_uplink_that_has_just_been_cut_is_reconnecting(tmp_path):
+    async def observe():
+        site = make_site(tmp_path)
+        async with site.running() as gateway:
+            await asyncio.sleep(11)
+            unplug(site.subscriber.network)
+            await asyncio.sleep(5)
+            return gateway.status.status()
+
+    status = run(observe())
+    assert status.attention.verdict == "starting"
+    assert [item.state for item in status.components if item.id == "uplink/broker"] == ["starting"]
+    assert "Uplink broker is reconnecting." in asyncio.run(overview_headline(tmp_path, status))
+    text = "\n".join(map(str, render(summarise_status(status))))
+    assert text.startswith("gw is reconnecting")
+    assert "is starting" not in text
+
+
+def test_a_link_that_has_never_worked_is_starting(tmp_path):
+    async def observe():
+        site = make_site(tmp_path)
+        site.plant.network.is_reachable = False
+        async with site.running() as gateway:
+            await asyncio.sleep(0.5)
+            return gateway.status.status()
+
+    first, second, *_ = map(str, render(summarise_status(run(observe()))))
+    assert first.startswith("gw is starting")
+    assert second.strip() == "link plc is starting"
 
 
 @pytest.mark.parametrize("name", STATES)
@@ -144,7 +175,7 @@ def test_every_view_has_the_same_verdict(tmp_path, name):
     assert (f'<a href="{state.page}">{state.cause}.' if state.cause else "everything works") in headline
 
     first, second, *_ = map(str, render(summarise_status(status)))
-    assert {"gw is ok": "ok", "gw is starting": "starting"}.get(
+    assert {"gw is ok": "ok", "gw is reconnecting": "starting"}.get(
         first.split("  ")[0], "fault"
     ) == state.verdict
     assert state.cause in second
