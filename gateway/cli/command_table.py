@@ -91,7 +91,12 @@ _GUESSES: Final = {
     **dict.fromkeys(
         ("log", "logs"), "`gateway run` prints its log. The service's is in `journalctl -u edge-gateway`."
     ),
-    "tags": "`gateway read` shows all tags with their values, and `gateway points` exports their addresses.",
+    **dict.fromkeys(
+        ("tags", "get", "list", "ls"),
+        "`gateway read` shows all tags with their values, and `gateway points` exports their addresses.",
+    ),
+    "set": "Use `gateway write TAG VALUE`.",
+    "sniff": "`gateway frames LINK` prints the traffic of a link, and `gateway can sniff` that of a CAN bus.",
     "devices": "`gateway status` shows the devices, and `gateway watch` follows them.",
     "config": "`gateway init` creates one, `gateway check` checks it, and `gateway reload` applies it.",
 }
