@@ -40,7 +40,7 @@ POLL_S: Final = 0.25
 WRITE_AFTER_S: Final = 3.0  # measured from the first received value
 WRITE_EVERY_S: Final = 60.0
 CONSOLE: Final = tuple(python_command("-m", "gateway.cli.main", "console"))
-CHANGED: Final = "you changed the configuration or overrode a tag; later differences are no failure"
+CHANGED: Final = "you changed the configuration, overrode a tag or held a queue; differences are no failure"
 FOLLOW_S: Final = 10.0  # time for the water temperature to follow; not checked if the run ends sooner
 
 

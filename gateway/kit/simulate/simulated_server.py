@@ -120,7 +120,8 @@ class SimulatedValues:
             self.on_move(batch)
             self._image.update(batch)
             changed = self._reporters[layout].offer(batch, now_ns)
-            if changed is not None:
+            # The first values are no events: nothing could store them yet, so they would count as lost.
+            if changed is not None and self.moves > 1:
                 changed.epoch, changed.seq = 1, self.moves * len(self._layouts) + number
                 for outbox in self._outboxes:
                     outbox.offer(changed, "")

@@ -71,3 +71,22 @@ def test_demo_exits_with_1_if_the_gateway_alters_a_value(tmp_path: Path) -> None
     assert plant.returncode == 1
     assert re.search(r"failed +water-tank/flow at \d+: found [\d.]+, expected one of", output.read_text())
     assert "logs are kept in" in output.read_text()
+
+
+def test_the_plant_loses_no_events_at_its_start_and_a_held_queue_is_no_failure(tmp_path: Path) -> None:
+    output = tmp_path / "output"
+    with start_command(tmp_path, *COMMAND) as plant:
+        until(lambda: "open in a browser" in output.read_text(), output.read_text, within_s=120)
+        [directory] = (tmp_path / "tmp").glob("gateway-plant-*")
+
+        def gateway(*words: str) -> subprocess.CompletedProcess[str]:
+            command = [*COMMAND[:3], *words, "--state", str(directory / "state")]
+            return subprocess.run(command, capture_output=True, text=True, check=False)
+
+        until(lambda: " good " in gateway("read", "water-tank/level").stdout, "a DNP3 value", within_s=60)
+        assert not list(directory.glob("state/**/held"))
+        assert gateway("documents", "hold", "records").returncode == 0
+        until(lambda: list(directory.glob("state/**/held")), "the stored hold")
+        assert "lost events" not in (directory / "gateway.log").read_text()
+    assert plant.returncode == 0
+    assert re.search(r"changed +you changed .*held a queue", output.read_text())
