@@ -14,7 +14,8 @@ from gateway.api.request import ApiError
 _NAMED_MAX: Final = 5  # keys that a warning names
 _EXAMINED_MAX: Final = 1000  # unknown keys that are compared with the known ones, which takes time
 _KEY_CHARACTERS_MAX: Final = 100
-_UNIT: Final = re.compile(r"[-_ ](?:ns|us|ms|s|secs?|seconds|min|minutes)$|(?<=[a-z])(?:Ms|S|Secs?|Seconds)$")
+_UNITS: Final = "ns|us|ms|millis|milliseconds|s|sec|secs|seconds|min|minutes"
+_UNIT: Final = re.compile(rf"[-_ ](?:{_UNITS})$|(?<=[a-z])(?:{_UNITS.title()})$")
 _SEPARATORS: Final = re.compile(r"[-_ .]")
 _UNSAFE: Final = re.compile(r"[^\w .-]", re.ASCII)  # in a header or a log line
 
@@ -33,7 +34,8 @@ class UnknownKeys(enum.Enum):
 def check_keys(body: bytes, rule: UnknownKeys, *, kind: Any, response: Any) -> str:
     """Return a warning about the keys that the Struct `kind` ignores, or "". Raises `ApiError`.
 
-    `kind.synonyms`, if it exists, has the groups of its keys that mean the same.
+    `kind.synonyms`, if it exists, has the groups of its keys that mean the same. `kind.telltale_values`
+    has pairs of a key that is too short to recognise when misspelt, and a value that shows it was meant.
     """
     try:
         keys = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
@@ -45,6 +47,10 @@ def check_keys(body: bytes, rule: UnknownKeys, *, kind: Any, response: Any) -> s
     given.update(*(group for group in getattr(kind, "synonyms", ()) if not given.isdisjoint(group)))
     for key in [key for key in unknown if key not in returned][:_EXAMINED_MAX]:
         meant = next((name for name in known if _is_near_miss(key, name, given)), None)
+        for name, value in getattr(kind, "telltale_values", ()):
+            is_similar = _plain(key).startswith(name) or _is_within_edits(_plain(key), name, 1)
+            if is_similar and name not in given and bytes(keys.get(key, b"")) == msgspec.json.encode(value):
+                meant = name
         if meant is not None or rule is UnknownKeys.REJECT:
             expected = f"{meant!r}" if meant else f"one of {', '.join(known)}"
             detail = f"found the unknown key {key!r}, expected {expected}"
@@ -62,7 +68,7 @@ def _keys_of(kind: Any) -> tuple[str, ...]:
 
 
 def _is_near_miss(key: str, name: str, given: Collection[str]) -> bool:
-    """Return whether `key` is the known key `name` in another style, with another unit, or misspelt."""
+    """Return whether `key` is the known key `name` in another style or unit, shortened or misspelt."""
     plain, plain_name = _plain(key), _plain(name)
     if plain == plain_name:
         return True
@@ -74,7 +80,15 @@ def _is_near_miss(key: str, name: str, given: Collection[str]) -> bool:
         return False
     if len(name) == 3:  # `tll`, but not `who` for `why`
         return len(plain) > 1 and set(plain) == set(plain_name)
-    return _is_within_edits(plain, plain_name, 1 if len(plain_name) < 10 else 2)
+    return _is_shortened(key, name) or _is_within_edits(plain, plain_name, 1 if len(plain_name) < 10 else 2)
+
+
+def _is_shortened(key: str, name: str) -> bool:
+    """Return whether `key` abbreviates a name of several words, as `config_only` does."""
+    words, full_words = _SEPARATORS.split(key.lower()), name.split("_")
+    return len(words) == len(full_words) > 1 and all(
+        len(word) >= 3 and full.startswith(word) for word, full in zip(words, full_words, strict=True)
+    )
 
 
 def _plain(key: str) -> str:

@@ -53,12 +53,14 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     other names for the first three.
     """
 
-    synonyms: ClassVar = (("v", "value"), ("duration", "duration_s"))
+    synonyms: ClassVar = (("v", "value"), ("op", "pulse"), ("duration", "duration_s"))
+    telltale_values: ClassVar = (("op", "pulse"),)
 
     v: Any = msgspec.UNSET
     op: str | None = None  # set, pulse, raise or lower
     duration: float | None = None  # of the pulse, in seconds
-    t: int | float | None = None  # when the command was issued, in ms since 1970
+    # when the command was issued, in ms since 1970; a string is ignored unless there is a `ttl`
+    t: int | float | str | None = None
     ttl: float | None = None  # how long it is valid, in seconds from `t`, or else from the request
     value: Any = msgspec.UNSET  # for a step position, "raise" or "lower"
     pulse: bool = False  # the output takes the value only for a time
@@ -74,6 +76,10 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
         """Return the keys of a command on any other route. Raises `ApiError` if two of them conflict."""
         keys = {"op": self.op, "duration": self.duration, "id": self.id, "t": self.t, "ttl": self.ttl}
         fields = {key: value for key, value in keys.items() if value is not None}
+        if isinstance(self.t, str):  # released programs may send a timestamp of their own
+            if self.ttl is not None:
+                raise ApiError(400, "t: found a string, expected a time in ms since 1970", field="t")
+            del fields["t"]
         if self.v is not msgspec.UNSET:
             fields["v"] = self.v
         for key, name, value in (
@@ -179,7 +185,9 @@ class ManualCommands:
         command = parse_command(point, msgspec.json.encode(payload), kind=self._commands.kind_of(point))
         if isinstance(command, ParsedCommand):
             command = self._with_time_limit(command, setting, started_ns)
-        policy = _LIVE_POLICY if setting.ttl is None else _TTL_POLICY
+        policy = _LIVE_POLICY
+        if setting.ttl is not None:  # a live request does not prove the age of a command with `t`
+            policy = _TTL_POLICY if setting.t is None else Policy()
         issuer, newest = request.caller.issuer, list[CommandResult]()
         # applications are authorised by their own permissions
         role = None if request.caller.kind == APPLICATION else request.caller.role
