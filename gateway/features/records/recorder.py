@@ -437,11 +437,14 @@ class Recorder:
     def _report_overwritten(self, tag: Source, value: Value) -> None:
         self._settled, self._writes.is_reported = self._version, True
         self.progress.counts.failed_acknowledgements_total += 1
+        causes = "overwrites it"
+        if self.plan.spec.is_on_rise and self.level:
+            causes += " or sets the trigger again before the gateway has cleared it"
         self.progress.fail(
             "cannot acknowledge a record",
             f"{tag.column.point.name} is still {value!r} after {self._writes.confirmed} "
             f"confirmed writes, expected {self.level!r} within "
-            f"{duration_text(self.plan.within_ns)}: check whether the device's program overwrites it, or "
+            f"{duration_text(self.plan.within_ns)}: check whether the device's program {causes}, or "
             "raise its `write.within`; then reload the gateway",
         )
 

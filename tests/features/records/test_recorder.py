@@ -259,6 +259,17 @@ async def test_a_cycle_that_looks_like_an_overwritten_acknowledgement_gets_its_r
     assert ("ack", True, 1) not in rig.plc.writes[is_confirmed:]
 
 
+@with_rig(**ACK)
+async def test_a_device_that_never_shows_the_end_of_its_cycles_is_told_to_wait(rig):
+    for serial in range(1, 6):
+        await rig.set(0, serial=serial, done=True, ack=False)
+        rig.plc.scan("slow")
+        while not (rig.plc.memory["ack"] or rig.status.problem):
+            await rig.set(0.01)
+    assert (rig.records, len(rig.plc.writes)) == ([(serial, 0) for serial in range(1, 5)], 4)
+    assert "sets the trigger again before the gateway has cleared" in rig.status.problem
+
+
 @pytest.mark.parametrize("done", [True, False])
 @with_rig(**ACK)
 async def test_a_late_acknowledgement_during_the_second_read_makes_no_record_and_no_alarm(rig, done, caplog):
