@@ -12,6 +12,13 @@ lost packets:
     when: "A router, radio modem or serial device server can hold a command during an outage, and deliver it after the gateway has reported `unknown` or sent a newer one."
     remedy: "Turn off the device server's buffering across disconnections. Where a late write is dangerous, let the device check a sequence number or the command's age."
     why: "no protocol can take back a request that another machine has accepted"
+  an end that waits behind a lost read at a stop:
+    status: todo
+    kind: defect
+    risk: write
+    when: "If the gateway stops during a pulse while packets are lost, the end can be waiting behind a read, as is usual with a fast scan. The output then stays on until the next start, and the log says so."
+    remedy: "Start the gateway again, or use a timer in the device."
+    why: "a link has one request outstanding, and a stop waits only 1 s for the ends"
   an end that a pair's last running gateway leaves at a stop:
     status: exempt
     risk: write
