@@ -162,8 +162,8 @@ class Intake:
             values=values,
             quality=qualities,
             native=natives,
-            times=[times[stamp] for stamp in stamps],
-            doubts=[doubts[stamp] for stamp in stamps],
+            times=list(map(times.__getitem__, stamps)),
+            doubts=list(map(doubts.__getitem__, stamps)) if any(doubts.values()) else [0] * len(stamps),
         )
 
 
