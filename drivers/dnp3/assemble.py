@@ -101,6 +101,11 @@ class LinkParts(msgspec.Struct, frozen=True):
         """The layout of each outstation."""
         return tuple(remote.layout for remote in self.remotes)
 
+    @property
+    def replays_events(self) -> bool:
+        """Always true: an outstation keeps its events until they are confirmed."""
+        return True
+
     def reports(self) -> str:
         """Return a summary of the link's points and polling for the plan output."""
         link = _link(self.link)

@@ -68,6 +68,11 @@ class LinkParts(msgspec.Struct, frozen=True):
         """The layout of each station."""
         return tuple(station.layout for station in self.stations)
 
+    @property
+    def replays_events(self) -> bool:
+        """Always true: a station sends its buffered events after an outage."""
+        return True
+
     def unread_tags(self) -> Iterable[Problem]:
         """Yield a warning for each station whose counters the gateway never requests."""
         for station in self.stations:

@@ -17,6 +17,7 @@ class CompiledRelays:
     """A compiled link. Each device has one layout, whether its tags are reported or polled."""
 
     reports_current_values: Final = True  # `t` is the time of the last change, and may be months old
+    replays_events: Final = True
 
     def __init__(
         self, link: kit.LinkSpec, devices: Sequence[kit.DeviceSpec], scans: Mapping[str, kit.ScanClass]

@@ -123,6 +123,18 @@ class CurrentValueLink(Protocol):
         ...
 
 
+class ReplayingLink(Protocol):
+    """A compiled link whose devices buffer their events during an outage, and deliver them afterwards."""
+
+    @property
+    def replays_events(self) -> bool:
+        """Whether a tag without an event was unchanged, unless the driver calls `report_lost_events`.
+
+        Calculated tags then combine a replayed event with the earlier state of such a tag.
+        """
+        ...
+
+
 @runtime_checkable
 class MessageLink(Protocol):
     """A compiled link whose devices push messages, which cannot be read again."""

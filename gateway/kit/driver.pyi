@@ -217,6 +217,7 @@ from gateway.kit.ignored_input import IgnoredInput
 from gateway.kit.layouts import device_layout, layouts_by_scan, scan_layouts
 from gateway.kit.line_queue import LineQueue
 from gateway.kit.link_keys import backoff_of, limits_of, open_tls, tls_files
+from gateway.kit.lost_events import report_lost_events
 from gateway.kit.lost_values import LostValues
 from gateway.kit.one_shot import close_once, load_client_context, open_once
 from gateway.kit.parse_error_log import ParseErrorLog
@@ -292,7 +293,7 @@ __all__ = [
     "layouts_by_scan", "lazy_part", "limits_of", "link_of_config", "link_of_options", "link_report",
     "load_client_context", "no_claims", "open_once", "open_tls", "pair_problems", "part_of", "per_template",
     "quality", "raise_first", "raise_if_cancelled", "ranges_of", "raw_connection", "read_bounded",
-    "reject_if_inhibited", "report_clock", "rfc3339", "scan_layouts", "select_page", "server_report",
-    "shortest_singles", "station_command", "step_connect", "step_listen", "step_open_port", "stream_opener",
-    "tls_files", "write_outcome",
+    "reject_if_inhibited", "report_clock", "report_lost_events", "rfc3339", "scan_layouts", "select_page",
+    "server_report", "shortest_singles", "station_command", "step_connect", "step_listen", "step_open_port",
+    "stream_opener", "tls_files", "write_outcome",
 ]  # fmt: skip

@@ -29,6 +29,7 @@ from drivers.dnp3.wire.events import (
     Unreachable,
     Unreadable,
 )
+from drivers.dnp3.wire.terms import Indications
 from gateway.aio.endpoint import Endpoint, LinkState, Reopen
 from gateway.aio.link_report import link_report
 from gateway.aio.server.incoming import IncomingOpener
@@ -41,6 +42,7 @@ from gateway.core.health.wire_counts import WireCounts
 from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import Sink
 from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.lost_events import report_lost_events
 from gateway.kit.lost_values import LostValues
 
 GRACE_NS: Final = 2_000_000_000  # time for a lost link to recover before all values go bad
@@ -103,6 +105,7 @@ class Dnp3Driver:
             waits_for_disk=waits_for_disk,
         )
         self._timer: DeadlineTimer | None = None
+        self._sink: Final = sink
         self._lost: Final = LostValues(sink, clock)
 
     @property
@@ -280,6 +283,8 @@ class Dnp3Driver:
     def _dispatch(self, remote: Device, station_event: StationEvent, now_ns: int) -> None:
         event = station_event.event
         if isinstance(event, IndicationsChanged):
+            if event.indications & (Indications.EVENTS_LOST | Indications.DEVICE_RESTART):
+                report_lost_events(self._sink, remote.name)
             remote.on_indications(event, now_ns)
             remote.record_activity(now_ns)
         elif isinstance(event, AcknowledgementDue):

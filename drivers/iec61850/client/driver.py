@@ -85,6 +85,7 @@ class Iec61850Driver:
                 check_ns=link.timeout_ns,
                 clock=clock,
                 on_loss=self._on_loss,
+                report_lost_events=lambda name, tags: kit.report_lost_events(sink, name, tags),
                 must_wait=self._held.must_wait,
                 get_position=self._get_position,
                 flush=self._flush,

@@ -37,6 +37,7 @@ class Relay:
         check_ns: int,
         clock: kit.Clock,
         on_loss: Callable[[str], None],
+        report_lost_events: Callable[[str, Collection[str] | None], None],
         must_wait: Callable[[], bool],
         get_position: Callable[[str], bytes | None],
         flush: Callable[[], None],
@@ -50,10 +51,13 @@ class Relay:
             name: Channel(layout.index[name], Reference.parse(tag.at, self.model.ied), tag.type, tag.fc)
             for name, tag in self.tags.items()
         }
-        self.subscriptions: Final = [
-            Subscription(block, self.intake, lambda text: on_loss(f"{device.name}: {text}"))
-            for block in self.model.blocks()
-        ]
+
+        def lose(text: str) -> None:
+            report_lost_events(device.name, None)
+            on_loss(f"{device.name}: {text}")
+
+        self.subscriptions: Final = [Subscription(block, self.intake, lose) for block in self.model.blocks()]
+        self._report_lost_events: Final = report_lost_events
         self.timetable: Final = kit.Timetable(clock)
         self.requested: Final[set[Channel]] = set()  # to be read as soon as possible
         self.reported: set[Channel] = set()  # the channels of the active blocks
@@ -76,6 +80,9 @@ class Relay:
         for subscription in self.subscriptions:
             await self._enable(subscription)
         self._plan()
+        buffered = {c for s in self.subscriptions if s.is_buffering for c in s.channels}
+        others = {name for name, channel in self.channels.items() if channel not in buffered}
+        self._report_lost_events(self.health.name, others)
         await self._poll([channel for channel in self.channels.values() if channel not in self.reported])
         now_ns = self._clock.monotonic_ns()
         for name, every_ns in {**self._periods, _BLOCKS: self._check_ns, _RETRY: _RETRY_NS}.items():

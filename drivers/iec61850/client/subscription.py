@@ -95,6 +95,11 @@ class Subscription:
         """The block's name in messages."""
         return self.model.at + ("" if self.model.instance is None else f"{self.model.instance:02}")
 
+    @property
+    def is_buffering(self) -> bool:
+        """Whether the block is active, and delivers the changes during an outage."""
+        return self.is_active and self.block is not None and self.block.is_buffered
+
     def bind(self, channels: Iterable[Channel]) -> None:
         """Take those of the resolved channels whose changes the block reports."""
         assert self.block is not None

@@ -63,6 +63,11 @@ class LinkParts(msgspec.Struct, frozen=True):
         return True
 
     @property
+    def replays_events(self) -> bool:
+        """Always true: a subscription that is resumed delivers what the server has queued."""
+        return True
+
+    @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings about missing and contradicting paths. Implements `LinkWithWarnings`."""
         devices = [device for device, _ in self.devices]

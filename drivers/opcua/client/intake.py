@@ -24,6 +24,7 @@ from gateway.core.point import Value
 from gateway.core.ports import Receipt, Sink
 from gateway.core.quality import Quality
 from gateway.kit.device_clock import report_clock
+from gateway.kit.lost_events import report_lost_events
 
 RECEIPTS_MAX: Final = 1000  # receipts kept for batches that are not on disk yet
 WARN_NS: Final = 600_000_000_000  # how long the status shows that values were lost
@@ -162,6 +163,7 @@ class Intake:
                 continue
             if status and status & OVERFLOW_BITS == OVERFLOW_BITS:
                 overflows += 1
+                report_lost_events(self._sink, station.health.name, (item.point.tag,))
             columns = rows.get(station)
             if columns is None:
                 columns = rows[station] = [], [], [], [], []
@@ -311,6 +313,11 @@ class Intake:
             receipt.on_commit(is_committed.set)
             self._sink.commit_soon()
             await is_committed.wait()
+
+    def report_lost_events(self, devices: Iterable[str]) -> None:
+        """Report that changes of any tag of these devices may be missing."""
+        for device in devices:
+            report_lost_events(self._sink, device)
 
     def record_overflow(self, count: int) -> None:
         """Count overflows of the server's queues, and log the first one."""

@@ -105,6 +105,7 @@ class Monitoring:
                 await request_condition_refresh(self._session, subscription_id)
             await self._find_members()
         else:
+            self._intake.report_lost_events(self._devices)
             await self._items.open(self._session)
             await self._add(self._items.tags)
 
@@ -184,6 +185,7 @@ class Monitoring:
                 samples += self._extract_samples(message)
         if lost := missed.count(None):
             self._intake.record_overflow(lost)
+            self._intake.report_lost_events(self._devices)
         if not subscription.is_resuming:
             if samples:
                 await self._pass_on(samples, BatchCause.EVENT)

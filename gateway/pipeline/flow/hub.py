@@ -102,7 +102,7 @@ class Hub:
         self._times: Final = TimeChecks(clock, marks_time=marks_time)
         self.source_times: Final = self._times.source_times
         self._conversions: Final = Conversions()
-        self.derived: Final = DerivedTags(self, clock, self._last_values)
+        self.derived: Final = DerivedTags(self, clock, self._last_values, self.source_times, self.messages)
         self._manual: Final = ManualValues(self, clock, self._frozen, self.derived)
         reports = self._reports = StreamReports(
             self,
@@ -150,6 +150,7 @@ class Hub:
 
         # bound methods of the parts, which save a call
         self.report_clock: Final = self.source_times.report_clock  # see `gateway.kit.device_clock`
+        self.report_lost_events: Final = self.derived.report_lost_events  # see `gateway.kit.lost_events`
         self.clock_quality = self._times.clock_quality
         self.mark_time = self._times.mark_time
         self.override = self._manual.override

@@ -159,6 +159,7 @@ class Links(LinkMonitor):
                     uses_gateway_time=choice,
                     is_always_current=is_current,
                     has_messages=has_messages,
+                    replays_events=not choice and bool(getattr(parts, "replays_events", False)),
                 )
                 for choice in (False, True)
             )

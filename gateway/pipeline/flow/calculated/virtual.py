@@ -6,7 +6,7 @@ ordinary batches: they update the image and are filtered, journaled and publishe
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart, columns_of
@@ -16,6 +16,7 @@ from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.virtual_evaluation import NEVER_READ
 from gateway.pipeline.flow.calculated.virtual_parts import (
     CalculatedTag,
+    PastStates,
     UpdateContext,
     UpdateSteps,
 )
@@ -124,6 +125,64 @@ class VirtualTags(RestorableEvaluator):
             )
             result.kind, result.part = BatchKind.SCAN, part
             yield result
+
+    def recall(self, past: Sequence[PastStates], context: UpdateContext) -> list[Batch]:
+        """Pass late events and then the current values to the tags with a memory, such as a count of starts.
+
+        Return the late results, followed by the lasting changes.
+        """
+        values, qualities, times, doubts = self._values, self._quality, self._source_ns, self._time_quality
+        tags = self._tags_with_memory()
+        before = [(values[tag.index], qualities[tag.index]) for tag in tags]
+        slots = {self._slot_of[name] for states in past for name in (*states.changed, *states.others)}
+        current = {slot: (values[slot], qualities[slot], times[slot], doubts[slot]) for slot in slots}
+        self._has_times, batches, touched = True, list[Batch](), set[int]()
+        for states in past:
+            for name, state in (*states.others.items(), *states.changed.items()):
+                values[self._slot_of[name]], qualities[self._slot_of[name]] = state
+            inputs = {self._slot_of[name] for name in states.changed}
+            for slot in inputs:
+                times[slot], doubts[slot] = states.time_ns, states.time_quality
+            touched |= inputs
+            changed = self._recalculate_users(tags, inputs, context)
+            for slot in changed:
+                times[slot] = states.time_ns
+            for block in self._blocks if changed else ():
+                if (batch := self._batch(block, changed, context)) is not None:
+                    batch.is_late = True
+                    batches.append(batch)
+            for name in states.others:
+                values[self._slot_of[name]], qualities[self._slot_of[name]], *_ = current[self._slot_of[name]]
+        for slot, (value, quality, _, _) in current.items():  # with the gateway's time, so no time has passed
+            values[slot], qualities[slot], times[slot], doubts[slot] = value, quality, None, 0
+        context = UpdateContext(context.received_ns, context.monotonic_ns, BatchCause.EVENT, BatchKind.EVENT)
+        self._recalculate_users(tags, touched, context)
+        for slot, (_, _, time_ns, doubt) in current.items():
+            times[slot], doubts[slot] = time_ns, doubt
+        pairs = zip(tags, before, strict=True)
+        changed = {tag.index for tag, old in pairs if old != (values[tag.index], qualities[tag.index])}
+        return batches + [
+            b for block in self._blocks if (b := self._batch(block, changed, context)) is not None
+        ]
+
+    def _tags_with_memory(self) -> list[CalculatedTag]:
+        """Return the tags without a scan class that depend on earlier values, also through other tags."""
+        tags: dict[int, CalculatedTag] = {}
+        for tag in self._tags:
+            if not tag.is_scan_only and (tag.point.is_stateful or not tags.keys().isdisjoint(tag.slots)):
+                tags[tag.index] = tag
+        return list(tags.values())
+
+    def _recalculate_users(
+        self, tags: Iterable[CalculatedTag], inputs: set[int], context: UpdateContext
+    ) -> set[int]:
+        """Recalculate those of `tags` that depend on `inputs`, and return the slots of changed results."""
+        changed = set(inputs)
+        for tag in tags:
+            if not changed.isdisjoint(tag.slots):
+                self._set_source_time(tag)
+                self._recalculate((tag,), changed, context)
+        return changed - inputs
 
     def requalify(self, batch: Batch, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the results for inputs that became stale or current again without being read.

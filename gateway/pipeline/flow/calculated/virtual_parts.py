@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -35,6 +35,15 @@ class UpdateContext(msgspec.Struct):
     def is_change_driven(self) -> bool:
         """Whether the values stay valid until the device reports a change, instead of being polled again."""
         return self.cause is not BatchCause.CYCLIC
+
+
+class PastStates(msgspec.Struct, frozen=True):
+    """The inputs of tags with a memory at the time of a late event, by device/tag."""
+
+    time_ns: int | None
+    time_quality: Quality
+    changed: Mapping[str, tuple[Value, Quality]]
+    others: Mapping[str, tuple[Value, Quality]]  # any further input keeps its current state
 
 
 class CalculatedTag:

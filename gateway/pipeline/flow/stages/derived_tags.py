@@ -7,7 +7,7 @@ and so reaches whatever is derived from it in turn.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
@@ -23,29 +23,42 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.device_states import with_recurrence_of
 from gateway.pipeline.flow.hub_view import HubView, Windows
 from gateway.pipeline.flow.last_values import LastValues
+from gateway.pipeline.flow.messages import MessageObservers
 from gateway.pipeline.flow.overrides import OverrideValue
 from gateway.pipeline.flow.receipts import joint_receipt
 from gateway.pipeline.flow.resettable_counters import ResettableCounters
 from gateway.pipeline.flow.stages.routes import Route, end_of_route
-from gateway.pipeline.flow.times.late_events import LateCalculation
+from gateway.pipeline.flow.times.source_times import SourceTimes
 
 if TYPE_CHECKING:
+    from gateway.pipeline.flow.calculated.replay.replay import Replay
     from gateway.pipeline.flow.calculated.virtual import VirtualTags
     from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
 
 _HISTORY: Final = BatchCause.HISTORY  # looking up an enum member is slow in Python 3.11
+_EVENT: Final = BatchCause.EVENT
 
 
 class DerivedTags:
     """The owner of calculated tags, windows and resettable counters."""
 
-    def __init__(self, hub: HubView, clock: Clock, last_values: LastValues) -> None:
+    def __init__(
+        self,
+        hub: HubView,
+        clock: Clock,
+        last_values: LastValues,
+        times: SourceTimes,
+        messages: MessageObservers,
+    ) -> None:
         self._hub: Final = hub
         self._clock: Final = clock
         self._last_values: Final = last_values
+        self._times: Final = times
+        self._messages: Final = messages
         self.calculated: VirtualTags | None = None
         self._spans: VirtualTagsWithSpans | None = None  # the same object, if the plan needs that class
-        self._late: LateCalculation | None = None
+        self._replay: Replay | None = None  # only if inputs have device times
+        self._overridden: Collection[str] = ()
         self.windows: Windows | None = None
         self.counters = ResettableCounters()
         self._is_putting_windows = False  # further results of the same instant may follow
@@ -56,7 +69,8 @@ class DerivedTags:
         """Set the calculated tags. Unchanged ones keep their state, and others begin from `counts`."""
         cause = Cause.RESTART if self.calculated is None else Cause.RELOAD
         before, now_ns = self.snapshot(cause), self._clock.monotonic_ns()
-        self.calculated = self._spans = self._late = None
+        replay, self._replay = self._replay, None
+        self.calculated = self._spans = None
         if plan.combined or any(layout.is_of_spans for layout in plan.layouts):
             from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
 
@@ -65,9 +79,36 @@ class DerivedTags:
             from gateway.pipeline.flow.calculated.virtual import VirtualTags
 
             self.calculated = self._spans or VirtualTags(plan, now_ns=now_ns)
-            self._late = LateCalculation(self.calculated)
+            policies = {layout: self._times.policy_of(layout) for layout in plan.read}
+            if layouts := [layout for layout, policy in policies.items() if policy and policy.replays_events]:
+                self._start_replay().follow(layouts, replays=True)
+            if replay is not None:
+                self._start_replay().adopt(replay)
         self.resume(replace(before, totals={**before.totals, **by_identity(map(Total, counts))}), cause)
         self._hub.reroute()
+
+    def _start_replay(self) -> Replay:
+        if self._replay is None:
+            from gateway.pipeline.flow.calculated.replay.replay import Replay
+
+            assert self.calculated is not None
+            self._replay = Replay(self.calculated, self._hub.image)
+            self._replay.graph.overridden = self._overridden
+        return self._replay
+
+    def _follow(self, batch: Batch) -> None:
+        """Begin to follow the layout of a batch with device times."""
+        if self._replay is None or not self._replay.is_timed(batch.layout):
+            assert self.calculated is not None
+            is_of_device = batch.is_late or self._times.policy_of(batch.layout) is not None
+            if is_of_device and batch.layout in self.calculated.plan.read:
+                self._start_replay().follow([batch.layout], replays=False, arriving=batch)
+                self._hub.reroute()
+
+    def report_lost_events(self, device: str, tags: Collection[str] | None = None) -> None:
+        """Record that events of these tags of a device, or of all, may be missing up to now."""
+        if self._replay is not None:
+            self._replay.lose(device, tags, self._clock.wall_ns())
 
     def put_initial_values(self) -> None:
         """Put the results of the calculated tags that are new."""
@@ -100,6 +141,7 @@ class DerivedTags:
     def route(self, layout: Layout, later: Route) -> Route:
         """As `Stage.route`."""
         is_calculated = self.calculated is not None and self.calculated.reads(layout)
+        is_calculated |= self._replay is not None and self._replay.follows(layout)
         is_counted = any(block.source is layout for block in self.counters.blocks)
         if not (is_calculated or is_counted or self.windows is not None):  # any batch can end a window
             return later
@@ -114,7 +156,9 @@ class DerivedTags:
         if self.calculated is not None:
             if self.windows is not None and batch.layout in self.windows.meter_layouts:
                 self.windows.before(batch)
-            results: Iterable[Batch] = self.calculated.after(batch)
+            if batch.source_time_ns is not None and batch.cause is _EVENT:
+                self._follow(batch)
+            results: Iterable[Batch] = (self._replay or self.calculated).after(batch)
             if batch.last_values:
                 results = self._last_values.convert(batch, results)
             if batch.recurrence:
@@ -131,8 +175,10 @@ class DerivedTags:
 
     def _derive_past(self, batch: Batch) -> list[Receipt]:
         receipts = []
-        if batch.is_late and self._late is not None:
-            receipts += self._put(self._late.results(batch, self._hub.image))
+        if batch.is_late and self.calculated is not None and batch.layout in self.calculated.plan.read:
+            self._follow(batch)
+            is_message = batch.layout in self._messages.by_layout
+            receipts += self._put(self._start_replay().after_late(batch, is_message=is_message))
         if self._spans is not None and batch.layout.is_of_spans:
             self._spans.join.add(batch)
         if self.windows is not None:  # completed windows may be reported again
@@ -141,9 +187,9 @@ class DerivedTags:
 
     def uncalculated(self, past: Batch) -> Sequence[int]:
         """Return the columns of a batch of the past that the calculated tags did not use."""
-        if self._late is None:
-            return ()
-        return self._late.skipped(past) if past.is_late else past.columns or ()
+        if not past.is_late:
+            return () if self.calculated is None else past.columns or ()
+        return () if self._replay is None else self._replay.skipped(past)
 
     def end_scan(self, empty: Batch) -> list[Receipt]:
         """Complete the tags of a scan whose last part has no values."""
@@ -188,6 +234,9 @@ class DerivedTags:
         """Apply overrides to calculated tags. The block reports them, and their effects follow."""
         if self.calculated is not None:
             self.calculated.force(values)
+        self._overridden = values
+        if self._replay is not None:
+            self._replay.graph.overridden = values
         yield
         if self.calculated is not None:
             self._put(self.calculated.propagate_overrides(*self._now()))
@@ -204,6 +253,8 @@ class DerivedTags:
         calculated = self.calculated
         if calculated is not None and calculated.deadline_ns() <= now_ns and not self._hub.is_blocked():
             self._put(calculated.due(self._clock.wall_ns(), now_ns))
+            if self._replay is not None:
+                self._put(self._replay.due(self._clock.wall_ns(), now_ns))
         if self.windows is not None and self.windows.deadline_ns() <= now_ns:
             self._advance_windows(now_ns)
 

@@ -32,6 +32,7 @@ class TimePolicy(msgspec.Struct, frozen=True, kw_only=True):
     uses_gateway_time: bool = False  # `timestamps: gateway`
     is_always_current: bool = False  # as `CurrentValueLink.reports_current_values`
     has_messages: bool = False  # as `MessageLink.delivers_messages`: late messages are normal
+    replays_events: bool = False  # as `ReplayingLink.replays_events`
 
 
 class SourceTimes:
@@ -65,6 +66,10 @@ class SourceTimes:
         }
         self._inherited = {layout: last for layout, last in self._inherited.items() if layout in policies}
         self._policies, self._image = policies, image
+
+    def policy_of(self, layout: Layout) -> TimePolicy | None:
+        """Return the policy of a layout, or None if no driver reads it."""
+        return self._policies.get(layout)
 
     def inherit(self, layout: Layout, column: int, old: Snapshot, old_column: int) -> None:
         """Order a tag's next events against its last value in the layout that a reload replaces.

@@ -1,0 +1,1 @@
+"""Combines the events that devices replay with the state that the other inputs had at that time."""

@@ -1,0 +1,325 @@
+"""Passes replayed and older events to the calculated tags. tags.md states the rules.
+
+A device may replay its events point by point, before or after its current values, and another device may
+return later. So the events are recorded, and combined in the order of their times once the devices are quiet.
+Only the results that the live calculation has not published become late results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Final
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence, columns_of
+from gateway.core.clock import NS_PER_S
+from gateway.core.point import Layout
+from gateway.pipeline.flow.calculated.replay.dating import date_results
+from gateway.pipeline.flow.calculated.replay.formulas import Known
+from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of
+from gateway.pipeline.flow.calculated.replay.review import Moment, Review
+from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, Change, change_at
+from gateway.pipeline.flow.calculated.virtual import VirtualTags
+from gateway.pipeline.flow.calculated.virtual_parts import PastStates, UpdateContext
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
+
+QUIET_NS: Final = 3 * NS_PER_S // 2  # without a replayed event: the replay has ended
+WAIT_NS_MAX: Final = 60 * NS_PER_S  # for devices that never become quiet
+_CHANGES_KEPT_ALONE: Final = 10  # of a tag that is combined with no other
+
+
+class Replay:
+    """Follows the calculated tags that have inputs with device times. It does no I/O."""
+
+    def __init__(self, calculated: VirtualTags, image: Image) -> None:
+        self.graph: Final = Graph(calculated.plan)
+        self._calculated: Final = calculated
+        self._image: Final = image
+        self._due: Final[dict[Result, tuple[int, int]]] = {}  # the oldest new event, and when waiting began
+        self._open: Final[dict[Result, int]] = {}  # the oldest event that lacks an input which is still out
+        self._replayed: Final[set[int]] = set()  # the times of the new events
+
+    # Configuration
+
+    def follow(self, layouts: Collection[Layout], *, replays: bool, arriving: Batch | None = None) -> None:
+        """Follow the tags that depend on these layouts. The image already has the batch `arriving`."""
+        columns: dict[Layout, list[int]] = {}
+        for node in self.graph.follow(layouts):
+            columns.setdefault(node.layout, []).append(node.column)
+        for layout in layouts:
+            self.graph.origins[layout].replays |= replays
+        if arriving is not None and arriving.layout in columns and not arriving.is_late:
+            columns[arriving.layout] = sorted(set(columns[arriving.layout]).difference(columns_of(arriving)))
+        for layout, new in columns.items():
+            for batch in self._image.snapshot(layout).current_batches(new):
+                self._record_results(batch)
+                for row, leaf in self._leaves_of(batch):
+                    leaf.track.add_current(batch, row, leaf.column)
+                    leaf.track.lose(batch.received_ns)  # its earlier changes were not recorded
+
+    def adopt(self, before: Replay) -> None:
+        """Keep the tracks of unchanged tags over a reload, and the events that wait to be combined."""
+        for layout, origin in before.graph.origins.items():
+            if origin.is_timed and layout in self._calculated.plan.read and not self.is_timed(layout):
+                self.follow([layout], replays=origin.replays)
+        for name, node in self.graph.nodes.items():
+            old = before.graph.nodes.get(name)
+            if isinstance(node, Leaf) and isinstance(old, Leaf) and node.layout is old.layout:
+                node.track.origin.busy_ns = old.track.origin.busy_ns
+                old.track.origin, node.track = node.track.origin, old.track
+            elif isinstance(node, Result) and isinstance(old, Result) and _is_same(node, old):
+                node.track = old.track
+                if old in before._due:
+                    self._due[node] = before._due[old]
+                if old in before._open:
+                    self._open[node] = before._open[old]
+        self._replayed.update(before._replayed)
+
+    def follows(self, layout: Layout) -> bool:
+        """Return whether `after` must see the batches of a layout."""
+        return layout in self.graph.leaves or layout in self.graph.results
+
+    def is_timed(self, layout: Layout) -> bool:
+        """Return whether `follow` was called for a layout."""
+        return (origin := self.graph.origins.get(layout)) is not None and origin.is_timed
+
+    def lose(self, device: str, tags: Collection[str] | None, wall_ns: int) -> None:
+        """Record that events of some or all tags of a device may be missing, up to now."""
+        for layout, leaves in self.graph.leaves.items():
+            for column, leaf in leaves.items() if layout.device == device else ():
+                if tags is None or layout.points[column].tag in tags:
+                    leaf.track.lose(wall_ns)
+
+    # Current values
+
+    def after(self, batch: Batch) -> Iterator[Batch]:
+        """As `VirtualTags.after`, but a result has the time of the event that changed it."""
+        self._record_results(batch)
+        for step in self._steps(batch):
+            events, is_replay = dict[Leaf, Change](), False
+            for row, leaf in self._leaves_of(step):
+                track, was_out = leaf.track, leaf.track.is_out
+                event = track.add_current(step, row, leaf.column)
+                if was_out and not track.is_out:
+                    self._on_return(leaf, step.monotonic_ns)
+                if event is not None:
+                    if not event.time_quality:
+                        events[leaf] = event
+                    if track.origin.replays and (was_out or event.time_ns < track.returned_ns):
+                        self._await_review(leaf, event, step.monotonic_ns)
+                        is_replay = True
+                if len(track.changes) > 2 * _CHANGES_KEPT_ALONE:
+                    self._trim(leaf)
+            for result in self._calculated.after(step):
+                if events:
+                    aware = self._calculated.plan.quality_aware
+                    date_results(result, events, self.graph, aware, is_replay=is_replay)
+                yield result
+
+    def _steps(self, batch: Batch) -> Iterable[Batch]:
+        """Divide events where a point repeats, as the calculation does, and replayed ones by their times."""
+        times = batch.source_time_ns
+        if batch.cause is not BatchCause.EVENT or batch.columns is None or batch.part is not None:
+            return (batch,)
+        rows = self._leaves_of(batch)
+        if len(rows) < 2 or times is None or not self.is_timed(batch.layout):
+            return (batch,)
+        is_replay = (
+            self.graph.origins[batch.layout].replays
+            and any(
+                leaf.track.is_out or (item_at(times, row) or 0) < leaf.track.returned_ns for row, leaf in rows
+            )
+            and all(leaf.is_countable(batch.values[row]) and item_at(times, row) for row, leaf in rows)
+        )
+        starts, seen, last_ns = [0], set[Leaf](), None
+        for row, leaf in rows:
+            if leaf in seen or (is_replay and seen and item_at(times, row) != last_ns):
+                starts.append(row)
+                seen.clear()
+            seen.add(leaf)
+            last_ns = item_at(times, row)
+        if len(starts) == 1:
+            return (batch,)
+        ends = [*starts[1:], len(batch.values)]
+        return [select_rows(batch, [*range(start, end)]) for start, end in zip(starts, ends, strict=True)]
+
+    def _leaves_of(self, batch: Batch) -> list[tuple[int, Leaf]]:
+        leaves = self.graph.leaves.get(batch.layout)
+        if leaves is None:
+            return []
+        return [(row, leaves[column]) for row, column in enumerate(columns_of(batch)) if column in leaves]
+
+    def _record_results(self, batch: Batch) -> None:
+        if (results := self.graph.results.get(batch.layout)) is not None:
+            for row, column in enumerate(columns_of(batch)):
+                if (result := results.get(column)) is not None:
+                    result.track.add(change_at(batch, row, column))
+                    if len(result.track.changes) > 2 * _CHANGES_KEPT_ALONE:
+                        self._trim(result)
+
+    def _on_return(self, leaf: Leaf, now_ns: int) -> None:
+        if leaf.track.origin.replays:
+            leaf.track.origin.busy_ns = now_ns
+            for user in leaf.users if self._open else ():
+                if user in self._open:
+                    self._make_due(user, self._open.pop(user), now_ns)
+
+    def _await_review(self, leaf: Leaf, event: Change, now_ns: int) -> None:
+        leaf.track.origin.busy_ns = now_ns
+        self._replayed.add(event.time_ns)
+        for user in leaf.users:
+            self._make_due(user, event.time_ns, now_ns)
+
+    def _make_due(self, result: Result, time_ns: int, now_ns: int) -> None:
+        oldest_ns, began_ns = self._due.get(result, (time_ns, now_ns))
+        self._due[result] = min(oldest_ns, time_ns), began_ns
+
+    def _trim(self, node: Leaf | Result) -> None:
+        users = node.users if isinstance(node, Leaf) else [node]
+        count = CHANGES_KEPT if any(len(user.leaves) > 1 for user in users) else _CHANGES_KEPT_ALONE
+        if len(node.track.changes) > 2 * count and not any(user in self._due for user in users):
+            node.track.trim(count)
+
+    # Older events
+
+    def after_late(self, late: Batch, *, is_message: bool) -> Iterator[Batch]:
+        """Record older events, and yield the results that need no other input.
+
+        With `is_message`, that includes the tags whose inputs are all in the batch, for the message's record.
+        """
+        groups: list[dict[Leaf, Change]] = []
+        for row, leaf in self._leaves_of(late):
+            event = change_at(late, row, leaf.column)
+            if event.is_event:
+                leaf.track.origin.replays = True
+                leaf.track.add_event(event, late.received_ns)
+            self._await_review(leaf, event, late.monotonic_ns)
+            is_same_time = groups and next(iter(groups[-1].values())).time_ns == event.time_ns
+            if not groups or leaf in groups[-1] or not (is_same_time or is_message):
+                groups.append({})
+            groups[-1][leaf] = event
+        moments = (self._moment_of(events, is_message=is_message) for events in groups)
+        yield from self._publish(moments, late.received_ns, late.monotonic_ns, counts_events=True)
+
+    def _moment_of(self, events: Mapping[Leaf, Change], *, is_message: bool) -> Moment:
+        newest = max(events.values(), key=lambda event: event.time_ns)
+        users = [
+            u for u in users_of(events) if len(u.leaves) == 1 or (is_message and u.leaves <= events.keys())
+        ]
+        states: dict[Node, Known] = {leaf: event.state for leaf, event in events.items()}
+        self.graph.evaluate(users, states)
+        results = {
+            user: state
+            for user in users
+            if (state := states[user]) is not None
+            and (is_message or (shown := user.track.at(newest.time_ns)) is None or shown.state != state)
+        }
+        return Moment(newest.time_ns if newest.is_event else None, events, results)
+
+    def skipped(self, late: Batch) -> list[int]:
+        """Return the columns of older events that tags with a memory do not use."""
+        return [leaf.column for row, leaf in self._leaves_of(late) if not leaf.is_countable(late.values[row])]
+
+    # Late results
+
+    def due(self, wall_ns: int, now_ns: int) -> Iterator[Batch]:
+        """Yield the late results of the replays that have ended. Call it about once a second."""
+        ready = {
+            result: oldest_ns
+            for result, (oldest_ns, began_ns) in self._due.items()
+            if now_ns - began_ns >= WAIT_NS_MAX
+            or all(now_ns - leaf.track.origin.busy_ns >= QUIET_NS for leaf in result.leaves)
+        }
+        combined = {r: at_ns for r, at_ns in ready.items() if len(r.leaves) > 1 and not r.has_memory}
+        if combined:
+            review = Review(self.graph, combined, self._replayed, self._calculated.plan.quality_aware)
+            yield from self._publish(review.moments(), wall_ns, now_ns, counts_events=False)
+        for result, oldest_ns in ready.items():
+            del self._due[result]
+            if result in combined and any(leaf.track.is_out for leaf in result.leaves):
+                self._open[result] = min(oldest_ns, self._open.get(result, oldest_ns))
+            yield from self._repeat_current(result, wall_ns, now_ns)
+        for node in {node for result in ready for node in (result, *result.leaves)}:
+            self._trim(node)
+        if not self._due:
+            self._replayed.clear()
+        elif ready:
+            oldest_ns = min(oldest_ns for oldest_ns, _ in self._due.values())
+            self._replayed.difference_update([at_ns for at_ns in self._replayed if at_ns < oldest_ns])
+
+    def _publish(
+        self, moments: Iterable[Moment], wall_ns: int, now_ns: int, *, counts_events: bool
+    ) -> Iterator[Batch]:
+        """Yield the results of each moment as older events, then the lasting changes, such as a count."""
+        context = UpdateContext(wall_ns, now_ns, BatchCause.HISTORY, BatchKind.EVENT)
+        past: list[PastStates] = []
+        for moment in moments:
+            by_layout: dict[Layout, list[Result]] = {}
+            for result in moment.results:
+                by_layout.setdefault(result.layout, []).append(result)
+            for layout, results in by_layout.items():
+                batch = Batch(
+                    layout=layout,
+                    columns=tuple([result.column for result in results]),
+                    values=tuple([moment.results[result][0] for result in results]),
+                    quality=tuple([moment.results[result][1] for result in results]),
+                    kind=BatchKind.EVENT,
+                    cause=BatchCause.HISTORY,
+                    is_late=True,
+                    source_time_ns=moment.time_ns,
+                    time_quality=moment.time_quality,
+                    received_ns=wall_ns,
+                    monotonic_ns=now_ns,
+                )
+                self._record_results(batch)
+                yield batch
+            if states := self._for_memories(moment, counts_events=counts_events):
+                past.append(states)
+        for batch in self._calculated.recall(past, context) if past else ():
+            if batch.is_late:
+                self._record_results(batch)
+            yield batch
+
+    def _for_memories(self, moment: Moment, *, counts_events: bool) -> PastStates | None:
+        """Return what the tags with a memory get of a moment, if anything."""
+        if not any(leaf.feeds_memory for leaf in moment.events):
+            return None
+        skipped = {leaf for leaf, event in moment.events.items() if not leaf.is_countable(event.state[0])}
+        changed = {
+            result.name: state
+            for result, state in moment.results.items()
+            if result.leaves.isdisjoint(skipped) and not state[1] & q.BAD
+        }
+        if counts_events:
+            changed |= {
+                leaf.name: event.state for leaf, event in moment.events.items() if leaf not in skipped
+            }
+        users = [user for user in users_of(moment.events) if user.has_memory]
+        # An input whose edges are counted keeps its current state: going back and forth would add edges.
+        edges = {source.tag for user in users for source in user.point.inputs if source.is_before}
+        others = {}
+        for node in {node for user in users for node in user.inputs} if moment.time_ns and changed else ():
+            if node.name not in changed and node.name not in edges and moment.time_ns:
+                leaves = node.leaves if isinstance(node, Result) else (node,)
+                then: dict[Node, Known] = {
+                    leaf: leaf.track.state_after(leaf.track.index_at(moment.time_ns)) for leaf in leaves
+                }
+                if (state := self.graph.state_of(node, then)) is not None:
+                    others[node.name] = state
+        return PastStates(moment.time_ns, moment.time_quality, changed, others) if changed else None
+
+    def _repeat_current(self, result: Result, wall_ns: int, now_ns: int) -> Iterator[Batch]:
+        """Repeat the current result if receivers or the history would otherwise end with a late one."""
+        track = result.track
+        if track.live is None or track.live.state == track.sent == track.changes[-1].state:
+            return
+        for batch in self._image.snapshot(result.layout).current_batches([result.column]):
+            batch.kind, batch.is_repeated, batch.recurrence = BatchKind.EVENT, True, Recurrence.STATE
+            if track.changes[-1].state != track.live.state:
+                batch.source_time_ns, batch.received_ns, batch.monotonic_ns = None, wall_ns, now_ns
+            yield batch
+
+
+def _is_same(new: Result, old: Result) -> bool:
+    return new.point.reload_key == old.point.reload_key

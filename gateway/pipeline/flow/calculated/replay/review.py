@@ -1,0 +1,107 @@
+"""Goes through the recorded changes of inputs in order, and finds the results that were not published."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from itertools import groupby
+from typing import Final, NamedTuple
+
+from gateway.core.quality import BAD, GOOD, Quality, worst
+from gateway.pipeline.flow.calculated.replay.formulas import UNKNOWN, Known
+from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of, with_inputs
+from gateway.pipeline.flow.calculated.replay.tracks import Change
+from gateway.pipeline.flow.calculated.virtual_evaluation import IN_TRANSIT_NS
+from gateway.pipeline.flow.expressions import ValueAndQuality
+
+
+class Moment(NamedTuple):
+    """Events with one time, and the late results that they give."""
+
+    time_ns: int | None
+    events: Mapping[Leaf, Change]
+    results: Mapping[Result, ValueAndQuality]
+
+    @property
+    def time_quality(self) -> Quality:
+        """The quality of the time."""
+        quality = GOOD
+        for event in self.events.values():
+            quality = worst(quality, event.time_quality)
+        return quality
+
+
+class Review:
+    """One pass over the changes. The caller publishes each moment before it takes the next."""
+
+    def __init__(
+        self, graph: Graph, since_ns: Mapping[Result, int], replayed: Collection[int], aware: Collection[str]
+    ) -> None:
+        """`replayed` has the times of the new events, and `aware` is `VirtualPlan.quality_aware`."""
+        self._graph: Final = graph
+        self._since_ns: Final = since_ns
+        self._replayed: Final = replayed
+        self._aware: Final = aware
+        self._results: Final = dict.fromkeys(with_inputs(since_ns))
+        self._states: Final[dict[Node, Known]] = {}
+
+    def moments(self) -> Iterator[Moment]:
+        """Yield the missing results, oldest first."""
+        start_ns, steps = min(self._since_ns.values()), list[tuple[int, Leaf, int]]()
+        for leaf in {leaf for result in self._since_ns for leaf in result.leaves}:
+            track, first = leaf.track, leaf.track.index_at(start_ns - 1)
+            self._states[leaf] = track.state_after(first)
+            steps += [(track.changes[n].time_ns, leaf, n) for n in range(first + 1, len(track.changes))]
+        self._graph.evaluate(self._results, self._states)
+        steps.sort(key=lambda step: (step[0], step[1].order, step[2]))
+        for time_ns, group in groupby(steps, key=lambda step: step[0]):
+            indexes: dict[Leaf, list[int]] = {}
+            for _, leaf, index in group:
+                indexes.setdefault(leaf, []).append(index)
+            yield from self._at(time_ns, indexes)
+
+    def _at(self, time_ns: int, indexes: Mapping[Leaf, list[int]]) -> Iterator[Moment]:
+        """Apply the changes of one time. A tag has several if its clock is too coarse for a pulse."""
+        states, rounds = self._states, max(map(len, indexes.values()))
+        users = [user for user in users_of(indexes) if user in self._results]
+        sent = {user: [each.state for each in user.track.exactly_at(time_ns)] for user in users if rounds > 1}
+        for number in range(rounds):
+            changes = {
+                leaf: leaf.track.changes[at[number]] for leaf, at in indexes.items() if number < len(at)
+            }
+            events = {leaf: change for leaf, change in changes.items() if change.is_event}
+            before = [states[user] for user in users]
+            states.update({leaf: event.state for leaf, event in events.items()})
+            self._graph.evaluate(users if events else (), states)
+            results = {}
+            for user, old in zip(users, before, strict=True):
+                if self._since_ns.get(user, time_ns + 1) <= time_ns and not user.leaves.isdisjoint(events):
+                    new = states[user]
+                    if new in sent.get(user, ()):
+                        sent[user].remove(new)
+                    elif new is None:
+                        shown = user.track.at(time_ns)
+                        if shown is not None and shown.is_late and not shown.state[1] & BAD:
+                            results[user] = UNKNOWN  # the previous late result must not seem to last
+                    elif new != old if rounds > 1 else self._is_missing(user, time_ns, old, new):
+                        results[user] = new
+            if results:
+                yield Moment(time_ns, events, results)
+        following: dict[Node, Known] = {leaf: leaf.track.state_after(at[-1]) for leaf, at in indexes.items()}
+        if any(states[leaf] != state for leaf, state in following.items()):
+            states.update(following)
+            self._graph.evaluate(users, states)
+
+    def _is_missing(self, result: Result, time_ns: int, old: Known, new: ValueAndQuality) -> bool:
+        track, shown = result.track, result.track.at(time_ns)
+        if shown is not None and shown.state == new:
+            return False
+        if time_ns not in self._replayed:
+            soon = track.at(time_ns + IN_TRANSIT_NS)  # a live result may have the time of its arrival
+            if time_ns < track.complete_ns or (soon is not None and not soon.is_event and soon.state == new):
+                return False
+        if new != old:
+            return True
+        # Without a change, only a wrong record is corrected. That of an outage is right.
+        if shown is None or (result.name in self._aware and not shown.is_late):
+            return False
+        return shown.is_late or not shown.state[1] & BAD
