@@ -31,6 +31,7 @@ devices:
       meter:  {at: 4, type: float}
       double: {expr: 2 * u, alarm: {high: 150}}
       starts: {expr: prev + (1 if trip and not prev(trip) else 0), start: 0}
+      group:  {expr: "any(trip, slow)", alarm: {when: true}}
       rise:   {expr: "prev + max(0, meter - prev(meter))", start: 0}
 """
 
@@ -81,7 +82,7 @@ def test_a_short_trip_raises_its_alarm_and_is_counted(tmp_path: Path, age_ns: in
         bay.rig.clock.now_ns += 300 * MS
         bay.put("trip", value=False, age_ns=age_ns)
         assert bay.activity("trip") == [True, False]
-        assert [state.is_acknowledged for state in bay.alarms_by_name().values()] == [False]
+        assert {state.is_acknowledged for state in bay.alarms_by_name().values()} == {False}
         assert (bay.value("trip"), bay.value("starts")) == (False, 1)
 
     run(main())
@@ -119,5 +120,20 @@ def test_the_delay_is_measured_with_the_times_of_older_events(
         bay.put("slow", value=True, age_ns=HOUR)
         bay.put("slow", value=False, age_ns=HOUR - seconds * S)
         assert bay.activity("slow") == expected
+
+    run(main())
+
+
+@pytest.mark.parametrize(("is_on", "expected"), [(False, [True, False]), (True, [True])])
+def test_a_late_result_raises_the_alarm_of_a_group_and_ends_none(
+    tmp_path: Path, *, is_on: bool, expected: list[bool]
+) -> None:
+    async def main() -> None:
+        bay = await Bay(FaultyFileSystem()).open(tmp_path)
+        bay.put("trip", value=is_on)
+        bay.put("trip", value=True, age_ns=HOUR)
+        bay.put("trip", value=False, age_ns=HOUR - S)
+        bay.rig.run_until(bay.rig.clock.now_ns + 4 * S)
+        assert bay.activity("group") == expected
 
     run(main())

@@ -72,10 +72,10 @@ class Graph:
 
     def follow(self, layouts: Collection[Layout]) -> list[Leaf | Result]:
         """Add the tags that are calculated from these layouts, with all inputs. Return the new nodes."""
-        count = len(self.nodes)
+        count, sources = len(self.nodes), frozenset(layouts)
         for layout in layouts:
             self.origins.setdefault(layout, Origin()).is_timed = True
-        wanted = {name for name, point in self._points.items() if not point.sources.isdisjoint(layouts)}
+        wanted = {name for name, point in self._points.items() if not point.sources.isdisjoint(sources)}
         for name, point in reversed(self._points.items()):
             if name in wanted and _is_triggered(point):
                 wanted.update(source.tag for source in point.inputs)

@@ -60,9 +60,10 @@ class Replay:
 
     def adopt(self, before: Replay) -> None:
         """Keep the tracks of unchanged tags over a reload, and the events that wait to be combined."""
-        for layout, origin in before.graph.origins.items():
-            if origin.is_timed and layout in self._calculated.plan.read and not self.is_timed(layout):
-                self.follow([layout], replays=origin.replays)
+        timed = [layout for layout in self._calculated.plan.read if before.is_timed(layout)]
+        self.follow(timed, replays=False)
+        for layout in timed:
+            self.graph.origins[layout].replays |= before.graph.origins[layout].replays
         for name, node in self.graph.nodes.items():
             old = before.graph.nodes.get(name)
             if isinstance(node, Leaf) and isinstance(old, Leaf) and node.layout is old.layout:

@@ -1,0 +1,155 @@
+"""Single cases of replayed events. test_replay_model.py has the random ones."""
+
+import pytest
+
+from gateway.core import quality as q
+from gateway.core.batch import BatchCause
+from tests.pipeline.flow.calculated.replay_rig import LOST, SITE, ReplayRig
+from tests.pipeline.flow.hub_rig import MS, S
+
+X, Y = {"x/a": False, "x/b": False, "x/u": 1.0}, {"y/a": False, "y/b": False}
+PULSES = [True, False, True, False]
+
+
+def started(text=SITE, **policy):
+    rig = ReplayRig(text, **policy)
+    rig.respond(X)
+    rig.respond(Y)
+    rig.scan(on=False)
+    rig.wait(5000)
+    return rig
+
+
+def replay(rig, values, cause=BatchCause.HISTORY, step_ns=S):
+    """Cut station x off, and replay values of x/a. Return their times."""
+    rig.lose(X)
+    times = [rig.now + S + number * step_ns for number in range(len(values))]
+    rig.wait(8000)
+    rig.scan(on=False)
+    rig.put([("x/a", value, at) for value, at in zip(values, times, strict=True)], cause)
+    rig.respond(X | {"x/a": values[-1]})
+    return times
+
+
+@pytest.mark.parametrize("cause", [BatchCause.HISTORY, BatchCause.EVENT])
+def test_the_trips_of_a_group_are_published_in_order_and_counted(cause):
+    rig = started()
+    times = replay(rig, PULSES, cause)
+    rig.wait(4000)
+    assert rig.late("own") == [(at, value, 0) for at, value in zip(times, PULSES, strict=True)]
+    assert rig.current("trips") == (2, 0)
+
+
+def test_pulses_that_are_shorter_than_a_tick_of_the_clock_are_published():
+    rig = started()
+    replay(rig, PULSES, step_ns=0)
+    rig.wait(4000)
+    assert [value for _, value, _ in rig.late("own")] == PULSES
+
+
+def test_a_polled_input_is_unknown_so_only_a_trip_settles_the_result():
+    rig = started()
+    on, off = replay(rig, [True, False])
+    rig.wait(4000)
+    assert rig.late("mixed") == [(on, True, 0), (off, None, LOST)]
+    assert rig.records("mixed")[-1][1:3] == (False, 0)
+
+
+def test_a_station_that_returns_later_completes_the_results():
+    rig = started()
+    rig.lose(Y)
+    on, off = replay(rig, [True, False])
+    rig.wait(20_000)
+    assert rig.late("group") == [(on, True, 0), (off, None, LOST)]
+    rig.respond(Y)
+    rig.wait(4000)
+    assert rig.late("group")[2:] == [(off, False, 0)]
+
+
+def test_a_response_that_differs_without_an_event_makes_the_outage_unknown():
+    rig = started()
+    rig.lose(Y)
+    on, off = replay(rig, [True, False])
+    rig.respond(Y | {"y/b": True})
+    rig.wait(4000)
+    assert rig.late("group") == [(on, True, 0), (off, None, LOST)]
+
+
+def test_after_a_start_the_response_tells_the_state_of_an_input_without_events():
+    rig = ReplayRig()
+    on, off = rig.now - 20 * S, rig.now - 10 * S
+    rig.put([("x/a", True, on), ("x/a", False, off)])
+    rig.respond(X)
+    rig.wait(4000)
+    assert rig.late("own") == [(on, True, 0), (off, False, 0)]
+
+
+def test_a_reload_loses_no_event_that_waits_for_the_end_of_the_replay():
+    rig = started()
+    on, off = replay(rig, [True, False])
+    rig.configure()
+    rig.wait(4000)
+    assert rig.late("own") == [(on, True, 0), (off, False, 0)]
+
+
+def test_a_long_replay_is_complete():
+    rig = started()
+    replay(rig, PULSES * 250, step_ns=MS)
+    rig.wait(4000)
+    assert (len(rig.late("own")), rig.current("trips")) == (1000, (500, 0))
+
+
+def test_a_live_trip_settles_nothing_while_another_input_is_bad():
+    rig = started()
+    rig.lose(Y)
+    rig.wait(2000)
+    rig.put([("x/a", True, rig.now - 5 * MS)])
+    rig.wait(4000)
+    assert (rig.current("group"), rig.late("group")) == ((None, LOST), [])
+
+
+@pytest.mark.parametrize("tag", ["own", "group", "mixed", "trips"])
+def test_a_live_result_has_the_time_of_its_event(tag):
+    rig = started()
+    rig.scan(on=False)
+    rig.put([("x/a", True, at := rig.now - 40 * MS)])
+    assert rig.records(tag)[-1] == (at, 1, 0, BatchCause.EVENT, True)
+
+
+def test_a_fast_clock_dates_no_result_that_the_next_scan_may_change():
+    rig = started()
+    rig.put([("x/a", True, rig.now + 30 * S)])
+    assert [rig.records(tag)[-1].has_device_time for tag in ("own", "mixed")] == [True, False]
+
+
+def test_a_replay_does_not_rewrite_a_test_of_quality():
+    rig = started(SITE + "      lost: {expr: 'not any(good(x/*))'}\n")
+    replay(rig, [True, False])
+    rig.wait(4000)
+    assert rig.late("lost") == []
+
+
+def test_an_overridden_input_hides_the_events_below_it():
+    rig = started(SITE + "      outer: {expr: own or y/a, result: bool}\n")
+    rig.hub.override({"bay/own": (False, q.UNCERTAIN | q.SUBSTITUTED)})
+    replay(rig, [True, False])
+    rig.wait(4000)
+    assert rig.late("own") == rig.late("outer") == []
+
+
+def test_a_count_uses_the_earlier_state_of_its_condition():
+    expr = "prev + (1 if x/a and not prev(x/a) and y/a else 0)"
+    rig = started(SITE + f"      armed: {{expr: {expr}, start: 0}}\n")
+    rig.put([("y/a", True, rig.now)])
+    on = rig.now + S
+    rig.wait(5000)
+    rig.put([("y/a", False, rig.now)])
+    rig.put([("x/a", True, on), ("x/a", False, on + S)], BatchCause.HISTORY)
+    assert rig.current("armed") == (1, 0)
+
+
+def test_a_site_without_device_times_records_nothing():
+    rig = started(replays_events=False)
+    rig.put([("x/a", True, None)])
+    assert rig.current("own") == (True, 0)
+    assert rig.hub.derived._replay is None
