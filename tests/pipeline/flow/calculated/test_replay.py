@@ -153,3 +153,10 @@ def test_a_site_without_device_times_records_nothing():
     rig.put([("x/a", True, None)])
     assert rig.current("own") == (True, 0)
     assert rig.hub.derived._replay is None
+
+
+@pytest.mark.xfail(strict=True, reason="late results wait in memory for the end of the replay")
+def test_the_trip_of_a_group_is_stored_together_with_its_event():
+    rig = started()
+    on, _ = replay(rig, [True, False])
+    assert (on, True, 0) in rig.late("own")

@@ -241,8 +241,9 @@ class Replay:
             if result in combined and any(leaf.track.is_out for leaf in result.leaves):
                 self._open[result] = min(oldest_ns, self._open.get(result, oldest_ns))
             yield from self._repeat_current(result, wall_ns, now_ns)
-        for node in {node for result in ready for node in (result, *result.leaves)}:
-            self._trim(node)
+            self._trim(result)
+        for leaf in {leaf for result in ready for leaf in result.leaves}:
+            self._trim(leaf)
         if not self._due:
             self._replayed.clear()
         elif ready:

@@ -76,7 +76,7 @@ class Review:
             for user, old in zip(users, before, strict=True):
                 if self._since_ns.get(user, time_ns + 1) <= time_ns and not user.leaves.isdisjoint(events):
                     new = states[user]
-                    if new in sent.get(user, ()):
+                    if new is not None and new in sent.get(user, ()):
                         sent[user].remove(new)
                     elif new is None:
                         shown = user.track.at(time_ns)
