@@ -111,6 +111,7 @@ outstation as a server:
   start-up, integrity, all classes, unsolicited responses, attributes: {status: done, how: "with opendnp3 as the master", proof: &system [tests/system/protocols/test_dnp3_outstation.py]}
   events come from the journal, survive SIGKILL, and reach each of several masters once: {status: done, how: "two opendnp3 masters; 10,000 events as fast as possible", proof: *system}
   master connections that are interrupted, unresponsive, delayed or replaced: {status: done, how: "many seeds in virtual time", proof: [tests/drivers/dnp3/wire/test_dnp3_served_storms.py]}
+  after a restart, a master ends with the state of the gateway: {status: done, how: "a law of the simulator, which has no server in a pair", proof: [tests/simulation/gateway/test_stories.py::test_a_saved_story_obeys_the_laws, tests/pipeline/flow/test_server_feed.py]}
   a class that no master reads does not delay the others; events dropped on disk are reported: {status: done, proof: *served}
   select before operate and direct operate, a status for every rejection, selections confirmed after the device confirms: {status: done, proof: [tests/system/protocols/test_bridges_dnp3.py, tests/system/protocols/test_dnp3_outstation.py]}
   late or wrong selections, repeated operations, missing confirmations: {status: done, proof: *served}

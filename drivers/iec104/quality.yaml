@@ -115,6 +115,7 @@ controlled station:
   counter reset: {status: exempt, why: "rejected, because the counters belong to the devices"}
   each freeze advances the sequence number of counters from other protocols: {status: done, proof: *served}
   a control centre gets each event once, also with a slow or corrected clock: {status: done, proof: [tests/simulation/gateway/test_stories.py::test_a_centre_gets_an_event_once_after_a_clock_correction, tests/pipeline/flow/test_server_feed.py]}
+  after a restart, a control centre ends with the state of the gateway: {status: done, how: "a law of the simulator, which has no server in a pair", proof: [tests/simulation/gateway/test_stories.py::test_a_saved_story_obeys_the_laws, tests/pipeline/flow/test_server_feed.py]}
   a set-point's mirror is sent between its confirmation and its termination: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_mirrors.py]}
   read, test command, end of initialisation: {status: done, proof: *served}
   clock synchronisation: {status: done, how: "rejected, or confirmed without setting the gateway's clock", proof: *served}

@@ -224,6 +224,7 @@ class Core:
             deliveries=self.deliveries,
             journal=store.journal,
             hub=self.hub,
+            clock=clock,
             worker=reading,
             ownerless=store.ownerless,
         )

@@ -132,6 +132,8 @@ class Reporter:
                 entry = self.feed.take() if buffer.capacity(number) > 0 else None
                 if entry is None:
                     break
+                if self.feed.is_new_period:
+                    self._last.clear()
                 self._queue_entry(entry)
                 continue
             events, event_class, only_last = self._pending.popleft()
@@ -208,9 +210,15 @@ class Reporter:
                 yield _PendingEvents(events, block.event_class, block.first.only_last)
 
     def _changed_positions(self, batch: Batch, block: Block, flags: Sequence[int]) -> Sequence[int]:
-        """Return the positions in a block that generate an event: all, except those within their deadband."""
+        """Return the positions in a block that generate an event: all, except those within their deadband.
+
+        A snapshot passes, because the master may have another value, such as the partner's.
+        """
         if block.deadbands is None:
             return range(len(block.rows))
+        if batch.kind is BatchKind.SNAPSHOT:
+            for served in block.shown:
+                self._last.pop(served, None)
         rows = enumerate(zip(block.shown, block.rows, flags, block.deadbands, strict=True))
         return [
             position

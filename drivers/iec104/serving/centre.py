@@ -421,5 +421,7 @@ class Client:
                 encoder.close()
                 break
             self._taken += 1
+            if feed.is_new_period:
+                encoder.parameters.forget_reports()
             encoder.add(entry)
         return encoder.pop_asdu()

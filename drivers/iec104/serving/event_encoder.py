@@ -188,8 +188,9 @@ class EventEncoder:
                 native_flags = native[row] if isinstance(native, tuple) else native
                 fields = served.elements(type_id, batch.values[row], own_quality, native_flags)
                 cause = self._cause(served, batch) if self._returns else _SPONTANEOUS
+                # a snapshot passes, because the centre may have another value, such as the partner's
                 if thresholds and not self.parameters.should_report(
-                    served, fields, is_awaited=cause != _SPONTANEOUS
+                    served, fields, is_awaited=cause != _SPONTANEOUS or batch.kind is BatchKind.SNAPSHOT
                 ):
                     continue
                 if has_time(type_id):

@@ -83,6 +83,10 @@ class Parameters:
         self._last[key] = fields
         return True
 
+    def forget_reports(self) -> None:
+        """Report the next value of each object, whatever its threshold."""
+        self._last.clear()
+
     def _set_active(self, key: _Key, *, is_on: bool) -> None:
         self._last.pop(key, None)  # the next value is always reported
         if is_on:

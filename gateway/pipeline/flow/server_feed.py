@@ -4,6 +4,9 @@ The journal also has rows that only restate a value: responses to interrogations
 gateway's time that keep the history in order. A control centre would log each as a further operation.
 The state that a driver finds at its start (`BatchCause.INTEGRITY`) may have the time of an event that an
 earlier run or the partner has sent. It is passed on with the gateway's time, like a state without a time.
+
+After a start or a reload, a response may have told the centre that a point has not been read yet. So no row
+is omitted because of one from before that, by the feed or by a server's deadband.
 """
 
 from __future__ import annotations
@@ -16,11 +19,13 @@ import msgspec
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence, columns_of
+from gateway.core.errors import LocalProtocolError
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.pipeline.flow.addressed_layout import AddressedLayout
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import DeliveryEntry, Outbox
+from gateway.pipeline.flow.outbox import DeliveryEntry, Outbox, Position
+from gateway.pipeline.flow.replayed_states import ReplayedStates
 from gateway.pipeline.flow.reporting.batch_rows import (
     expand_column,
     is_copy_of_misdated,
@@ -30,8 +35,26 @@ from gateway.pipeline.flow.reporting.batch_rows import (
 )
 
 _RESPONSES: Final = (BatchCause.INTERROGATION, BatchCause.INTEGRITY)
-_Row: TypeAlias = tuple[Layout, Value, Quality, int | None]
-"""A layout, and a value with its quality and native flags."""
+_Period: TypeAlias = tuple[int, bool]
+"""The epoch of a record, and whether it precedes the last start or reload."""
+_Row: TypeAlias = tuple[_Period, Layout, Value, Quality, int | None]
+"""A value with its quality and native flags."""
+
+
+class _NoOutbox:
+    """The source of an entry that is not in the journal."""
+
+    sent_bytes = 0
+    is_compressing = has_backlog = False
+
+    def hold(self, entry: DeliveryEntry) -> None:
+        entry.is_held = True
+
+    def acknowledge(self, entry: DeliveryEntry) -> None:
+        """Do nothing: no account has the entry."""
+
+    def requeue(self, entry: DeliveryEntry) -> None:
+        raise LocalProtocolError(f"a server must itself resend the events of {entry.batch.layout.device}")
 
 
 class ServerFeed(DeliveryQueue):
@@ -42,6 +65,11 @@ class ServerFeed(DeliveryQueue):
         self._last: Final[dict[str, _Row]] = {}  # by tag: the last row that was taken
         self._names: Final[dict[Layout, list[str]]] = {}
         self._ahead: DeliveryEntry | None = None  # taken from its outbox, but not yet by the server
+        self._period: _Period = (0, False)  # of the last entry
+        self.is_new_period = False  # the last entry must not be compared with those before it
+        # set by the gateway
+        self.configured_at: Position | None = None  # the last record before the start or the last reload
+        self.replayed: ReplayedStates | None = None
 
     def connect(self, lanes: Sequence[Sequence[Outbox]]) -> None:
         """Replace the outboxes, and forget the rows of the previous configuration."""
@@ -58,21 +86,37 @@ class ServerFeed(DeliveryQueue):
         """Return the next entry. It has no rows if all of them are omitted, and must still be finished."""
         entry, self._ahead = self._ahead or super().take(), None
         if entry is None:
-            return None
+            return self._correction()
         batch = entry.batch
-        if not _is_response(batch):
-            self._last.update(self._rows_of(batch))
-            return entry
-        if any(is_copy_of_misdated(batch, quality) for quality in set(batch.quality_column())):
+        is_response = _is_response(batch)
+        if is_response and any(
+            is_copy_of_misdated(batch, quality) for quality in set(batch.quality_column())
+        ):
             self._ahead = super().take()  # the original, unless the report filter has removed it
             if self._ahead is None and self.is_behind:
                 self._ahead = entry
                 return None
+        is_earlier = self.configured_at is not None and entry.position <= self.configured_at
+        period = entry.position[0], is_earlier
+        self.is_new_period, self._period = period != self._period, period
+        if is_earlier and self.replayed is not None:
+            self.replayed.record(batch)
+        if not is_response:
+            self._last.update(self._rows_of(batch))
+            return entry
         if len(rows := self._new_rows(batch)) < len(batch.values):
             entry.batch = _part(batch, rows)
         if entry.batch.cause is BatchCause.INTEGRITY:
             entry.batch = _without_times_of_states(entry.batch)
         return entry
+
+    def _correction(self) -> DeliveryEntry | None:
+        """Return events for the points that the backlog has left valid, although they have not been read."""
+        batch = None if self.replayed is None or self.is_behind else self.replayed.take_correction()
+        if batch is None:
+            return None
+        self._last.update(self._rows_of(batch))
+        return DeliveryEntry(_NoOutbox(), (0, 0), (0, 0), batch, "", is_historical=False)
 
     def _new_rows(self, batch: Batch) -> list[int]:
         """Return the rows of a response or a copy that tell the receiver something, and record them."""
@@ -96,7 +140,7 @@ class ServerFeed(DeliveryQueue):
         if names is None:
             names = self._names[layout] = [point.name for point in layout.points]
         values, native = batch.with_last_values().values, expand_column(batch.native, count)
-        rows = zip(repeat(layout), values, batch.quality_column(), native, strict=False)
+        rows = zip(repeat(self._period), repeat(layout), values, batch.quality_column(), native, strict=False)
         return zip(map(names.__getitem__, columns_of(batch)), rows, strict=False)
 
 
@@ -118,9 +162,9 @@ def _repeats(new: _Row, last: _Row | None) -> bool:
     """Return whether a row differs from the last one at most in its time. Copies have no native flags."""
     return (
         last is not None
-        and new[:2] == last[:2]
-        and q.of_value(new[2]) == q.of_value(last[2])
-        and new[3] in (None, last[3])
+        and new[:3] == last[:3]
+        and q.of_value(new[3]) == q.of_value(last[3])
+        and new[4] in (None, last[4])
     )
 
 

@@ -27,7 +27,7 @@ class Records:
 
     def take(self, _take_stored: object) -> DeliveryEntry | None:
         batch = self.batches.popleft() if self.batches else None
-        return batch and DeliveryEntry(self, (0, 0), (0, 0), batch, "", is_historical=False)
+        return batch and DeliveryEntry(self, (0, 0), (batch.epoch, batch.seq), batch, "", is_historical=False)
 
 
 def row(value: Value, cause: BatchCause = BatchCause.INTERROGATION, **more: Any) -> Batch:
@@ -35,9 +35,11 @@ def row(value: Value, cause: BatchCause = BatchCause.INTERROGATION, **more: Any)
     return Batch(layout=LAYOUT, values=(value,), cause=cause, **more)
 
 
-def sent(*batches: Batch | None) -> list[tuple[Value, int | None]]:
+def sent(
+    *batches: Batch | None, configured_at: tuple[int, int] | None = None
+) -> list[tuple[Value, int | None]]:
     feed = ServerFeed(lambda: None)
-    feed.relay = Records(batches)
+    feed.relay, feed.configured_at = Records(batches), configured_at
     entries = [entry for _ in range(2 * len(batches)) if (entry := feed.take())]
     assert len(entries) == len([*filter(None, batches)]), "every record needs an outcome"
     return [(value, time_ns) for entry in entries for _, value, _, time_ns in entry.batch.rows()]
@@ -54,6 +56,13 @@ def test_the_current_value_follows_an_event_that_was_really_older() -> None:
         (1, 5),
         (2, None),
     ]
+
+
+def test_the_first_state_after_a_start_or_a_reload_passes_once() -> None:
+    for epoch, configured_at in [(2, (2, 0)), (2, (2, 3)), (1, (1, 1))]:
+        queued = row(1, BatchCause.EVENT, source_time_ns=5, epoch=1, seq=1)
+        first, second = (row(1, epoch=epoch, seq=seq) for seq in (2, 3))
+        assert sent(queued, first, second, configured_at=configured_at) == [(1, 5), (1, None)]
 
 
 def test_equal_values_pass_if_they_say_something() -> None:

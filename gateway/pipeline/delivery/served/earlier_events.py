@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
+from gateway.core.clock import Clock
 from gateway.core.formatting import format_count
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.ownerless import KEEP_DAYS, Ownerless
@@ -26,6 +27,7 @@ from gateway.pipeline.plan.subscriptions import SERVER_PREFIX, consumer_name
 
 if TYPE_CHECKING:
     from gateway.pipeline.delivery.served.relay import Relay
+    from gateway.pipeline.flow.replayed_states import ReplayedStates
 
 _NAMED: Final = 5  # addresses that a notice lists
 
@@ -42,6 +44,7 @@ class EarlierEvents:
         deliveries: Deliveries,
         journal: Journal,
         hub: Hub,
+        clock: Clock,
         worker: Worker,
         ownerless: Ownerless,
     ) -> None:
@@ -49,11 +52,13 @@ class EarlierEvents:
         self._deliveries: Final = deliveries
         self._journal: Final = journal
         self._hub: Final = hub
+        self._clock: Final = clock
         self._ownerless: Final = ownerless
         self._store: Final = SetAsideEvents(
             filesystem, directory, worker=worker, counts=deliveries.ledger.counts, on_change=self._on_change
         )
         self._relays: Final[dict[str, Relay]] = {}  # by consumer name
+        self._replayed: Final[dict[str, ReplayedStates]] = {}  # by consumer name
         self._routes: Final[dict[tuple[str, tuple[int, ...], str, str], EventRoutes]] = {}
         self._servers: dict[str, str] = {}  # link names, by stream key
         self._notices: tuple[str, ...] | None = None
@@ -73,9 +78,15 @@ class EarlierEvents:
         self._on_change()
 
     def attach(self, consumer: str, feed: DeliveryQueue) -> None:
-        """Give the feed of a starting or continuing server its relay."""
+        """Give the feed of a starting or continuing server its relay, and mark its earlier records."""
         from gateway.pipeline.delivery.served.relay import Relay
+        from gateway.pipeline.flow.replayed_states import ReplayedStates
+        from gateway.pipeline.flow.server_feed import ServerFeed
 
+        if isinstance(feed, ServerFeed):
+            feed.configured_at = self._hub.position
+            if feed.replayed is None:
+                self._replayed[consumer] = feed.replayed = ReplayedStates(self._hub, self._clock, feed.wake)
         if consumer not in self._relays:
             self._relays[consumer] = feed.relay = Relay(
                 consumer.split(" ", 2)[2],
@@ -88,6 +99,7 @@ class EarlierEvents:
 
     def detach(self, consumer: str) -> None:
         """Remove the relay of a server that has stopped."""
+        self._replayed.pop(consumer, None)
         if (relay := self._relays.pop(consumer, None)) is not None:
             relay.is_attached = False
 
@@ -120,6 +132,8 @@ class EarlierEvents:
     def each_second(self) -> None:
         """Retry failed writes. Repeat the current values after late events, so that they come last."""
         self._store.flush()
+        for replayed in self._replayed.values():
+            replayed.each_second()
         for consumer, relay in self._relays.items():
             confirmed, relay.confirmed = relay.confirmed, 0
             if confirmed or self._hub.is_blocked():

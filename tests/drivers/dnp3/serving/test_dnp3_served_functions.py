@@ -265,6 +265,25 @@ expose:
     run(main())
 
 
+def test_a_deadband_never_hides_a_state_that_is_sent_again(tmp_path: Path) -> None:
+    """The gateway does that after a takeover, when the master has the partner's value."""
+    exposed = (
+        'expose: [{link: scada, points: {d1/double: {at: "ai:1", event_deadband: 999, event_class: 1}}}]\n'
+    )
+
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        await centre.rest(5)
+        centre.received_values.clear()
+        await centre.rest(5)
+        assert centre.events_of(32, 1) == []
+        for delivery in site.gateway._core.deliveries.every():
+            site.gateway._core.hub.resend(delivery.stream)
+        await centre.rest(5)
+        assert len(centre.events_of(32, 1)) == 1
+
+    run_with_server(tmp_path, work, exposed=exposed)
+
+
 def test_a_master_sets_deadbands(tmp_path: Path) -> None:
     exposed = """\
 expose:

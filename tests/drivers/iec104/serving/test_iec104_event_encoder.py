@@ -115,6 +115,19 @@ def test_a_threshold_never_hides_a_quality_or_the_loss_of_a_value() -> None:
     assert box.done == [2], "an entry with nothing to send is acknowledged immediately"
 
 
+def test_a_threshold_never_hides_the_state_after_a_takeover() -> None:
+    layout, objects = make_layout("float")
+    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
+    encoder.parameters.load(objects[0][0], 5.0, 1)
+    for value, kind in enumerate([BatchKind.SCAN, BatchKind.SCAN, BatchKind.SNAPSHOT]):
+        batch = Batch(layout=layout, values=(float(value),), kind=kind, received_ns=TIME_NS)
+        encoder.add(DeliveryEntry(Box(), (1, 0), (1, value), batch, "", is_historical=False))  # type: ignore[arg-type]  # as above
+    encoder.close()
+    pending = encoder.pop_asdu()
+    assert pending is not None
+    assert pending.asdu.columns[0] == (0.0, 2.0)
+
+
 def test_scan_is_grouped_by_type_and_events_keep_their_order() -> None:
     types = ("float", "single", "float", "single")
     scan, _, _ = encode_batches(types, {"values": (1.0, 0, 2.0, 1)})

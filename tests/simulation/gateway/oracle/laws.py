@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from tests.simulation.gateway.oracle import (
     alarms,
     bridges,
+    centres,
     changed_plant,
     changed_state,
     changed_values,
@@ -39,6 +40,7 @@ LAWS = (
     truth.readings_are_not_stale,
     truth.working_devices_are_alive,
     delivery.accepted_values_arrive,
+    centres.centres_end_with_the_state,
     delivery.accounts_balance,
     delivery.losses_are_reported,
     delivery.history_is_complete,

@@ -75,12 +75,13 @@ class Rtu(Device):
 
 
 class Master(EventClient):
-    """Other parts may submit requests to `session`, and then flush `line`."""
+    """Other parts may submit requests to `session`, and then flush `line`. No seed selects `deadband`."""
 
     name, port, share = "master", 20001, 0.25
 
     def configure(self, config: Config) -> None:
-        points = {tag: {"at": f"ai:{index}"} for index, tag in enumerate(self.tags)}
+        deadband = {"event_deadband": self.options["deadband"]} if "deadband" in self.options else {}
+        points = {tag: {"at": f"ai:{index}", **deadband} for index, tag in enumerate(self.tags)}
         self.add_server(config, {"driver": "dnp3", "role": "outstation"}, {"points": points})
 
     async def start(self) -> None:

@@ -14,12 +14,17 @@ from tests.simulation.gateway.peers.iec104 import Link, decode_floats, encode_fl
 from tests.simulation.gateway.trace import Value
 
 STOPDT_ACT = 0x13
+P_ME_NC_1 = 112
 WINDOW = 12  # the parameter k
 FIRST_SERVED = 1000
 
 
 class Station(Device):
-    """Objects 1 and 2 are the traced tags. Other parts may add floats to `outputs`, by address."""
+    """Objects 1 and 2 are the traced tags. Other parts may add floats to `outputs`, by address.
+
+    With the option `late`, which no seed selects, it takes that many seconds to respond after a restart of
+    the gateway.
+    """
 
     name, port, stale_s = "station", 2404, 35
 
@@ -57,6 +62,10 @@ class Station(Device):
             if function in {terms.STARTDT_ACT, STOPDT_ACT}:
                 self._is_started = function == terms.STARTDT_ACT
             if asdu:
+                if "late" in self.options and self.trace.runs[1:]:
+                    await asyncio.sleep(
+                        self.trace.runs[-1].from_s + self.options["late"] - self.world.now_s()
+                    )
                 self._respond(link, asdu[0], asdu[6:])
             self._send_events()
 
@@ -89,10 +98,14 @@ class Station(Device):
 
 
 class Centre(EventClient):
-    """Other parts may send on `link`. ASDUs other than measurements become notes `asdu`."""
+    """Other parts may send on `link`. ASDUs other than measurements become notes `asdu`.
+
+    With the option `threshold`, which no seed selects, it loads that deadband for each object, once in each run.
+    """
 
     name, port, share = "centre", 2405, 0.25
     link: Link | None = None
+    _loaded_run = 0
 
     def configure(self, config: Config) -> None:
         points = {tag: {"at": at, "type": "float"} for at, tag in enumerate(self.tags, FIRST_SERVED)}
@@ -101,6 +114,11 @@ class Centre(EventClient):
     async def talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         link = self.link = Link(writer)
         link.control(terms.STARTDT_ACT)
+        is_new_run, self._loaded_run = self._loaded_run != len(self.trace.runs), len(self.trace.runs)
+        for at, _ in enumerate(self.tags if "threshold" in self.options and is_new_run else (), FIRST_SERVED):
+            link.send(
+                P_ME_NC_1, 6, at.to_bytes(3, "little") + struct.pack("<fB", self.options["threshold"], 1)
+            )
         self.world.spawn(self._interrogate(link))
         while True:
             function, asdu = await link.read(reader)
