@@ -267,9 +267,13 @@ expose:
 
 def test_a_deadband_never_hides_a_state_that_is_sent_again(tmp_path: Path) -> None:
     """The gateway does that after a takeover, when the master has the partner's value."""
-    exposed = (
-        'expose: [{link: scada, points: {d1/double: {at: "ai:1", event_deadband: 999, event_class: 1}}}]\n'
-    )
+    exposed = """\
+expose:
+  - link: scada
+    points:
+      d1/double: {at: "ai:1", event_deadband: 999, event_class: 1}
+      d1/count: {at: "ctr:0"}
+"""
 
     async def work(site: OutstationSite, centre: ControlCentre) -> None:
         await centre.rest(5)
