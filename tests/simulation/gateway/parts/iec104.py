@@ -100,7 +100,7 @@ class Station(Device):
 class Centre(EventClient):
     """Other parts may send on `link`. ASDUs other than measurements become notes `asdu`.
 
-    With the option `threshold`, which no seed selects, it loads that deadband for each object, once in each run.
+    With the option `threshold`, which no seed selects, it loads that for each object, once in each run.
     """
 
     name, port, share = "centre", 2405, 0.25
