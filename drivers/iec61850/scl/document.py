@@ -57,7 +57,7 @@ _CHILDREN: Final = {
 _ATTRIBUTES: Final = frozenset(
     {"name", "desc", "type", "id", "inst", "prefix", "lnClass", "lnType", "ldName", "iedName", "apName"}
     | {"manufacturer", "ldInst", "lnInst", "doName", "daName", "fc", "ix", "datSet", "buffered", "indexed"}
-    | {"max", "entryID", "cdc", "bType", "count", "ord"}
+    | {"max", "entryID", "cdc", "bType", "count", "ord", "transient"}
 )
 _WITH_TEXT: Final = frozenset({"P", "Val", "EnumVal"})
 _USED_VALUES: Final = frozenset({"ctlModel", "SIUnit", "multiplier", "d"})

@@ -223,7 +223,9 @@ class _Device:
                 if tag is None or tag.keys["type"] in {"bits", "string"}:
                     self._job.remark(node.element, f"the control {reference} has no state, and is skipped")
                 else:
-                    tag.keys["write"] = tags.write_keys(tag.keys["type"], model)
+                    tag.keys["write"] = tags.write_keys(
+                        tag.keys["type"], model, node.type.members[name].element
+                    )
 
     def _instance(self, block: Block) -> int | None:
         """Return the instance that the user says is the gateway's. A free one may still have an owner."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
+from drivers.iec61850.scl.document import Element
 from drivers.iec61850.scl.servers import Node
 from drivers.iec61850.scl.templates import MEASURED, Leaf
 
@@ -23,6 +24,8 @@ _STATES: Final = ("stVal", "valWTr.posVal", "mxVal.f", "mxVal.i")  # what a cont
 _MAIN_ENDING: Final = re.compile(r"\.(stVal|(cVal\.)?mag\.f)$")
 _MULTIPLIERS: Final = frozenset({"", "n", "µ", "μ", "m", "c", "d", "da", "h", "k", "M", "G", "T"})
 _ENUM_NAMES_MAX: Final = 32
+# Resets and triggers, such as LEDRs, RsStat and RcdTrg. Many files do not mark them as transient.
+_MOMENTARY: Final = re.compile(r"(Rst?|Reset)([A-Z]\w*)?\d*|\w+(Rst?|Reset|Clr|Trg)\d*")
 
 
 def _attribute(leaf: Leaf) -> str:
@@ -87,8 +90,10 @@ def tag_keys(node: Node, leaf: Leaf, reference: str) -> dict[str, Any]:
     return keys
 
 
-def write_keys(kind: str, control_model: str) -> dict[str, str]:
-    """Return the `write` of a tag of this `type`."""
+def write_keys(kind: str, control_model: str, data_object: Element) -> dict[str, str]:
+    """Return the `write` of a tag of this `type`. `data_object` is the control's `DO` element."""
+    if kind == "bool" and (data_object.flag("transient") or _MOMENTARY.fullmatch(data_object["name"])):
+        return {}  # its stVal stays false, so a read-back would fail
     keys = {"within": "10s"} if kind in {"double", "step"} else {}
     # With normal security, a relay also confirms an operation that then fails. A step has no target value.
     if "enhanced" not in control_model and kind != "step":

@@ -83,6 +83,27 @@ def test_named_control_becomes_writable(model, write):
     assert {name: keys["write"] for name, keys in tags.items() if "write" in keys} == {BREAKER: write}
 
 
+@pytest.mark.parametrize(
+    ("name", "attribute", "write"),
+    [
+        ("LEDRs", "", {}),
+        ("RsStat", "", {}),
+        ("RcdTrg", "", {}),
+        ("Ack", 'transient="true"', {}),
+        ("SPCSO1", "", {"verify": "readback"}),
+        ("RsvOn", "", {"verify": "readback"}),
+    ],
+)
+def test_reset_is_not_read_back(name, attribute, write):
+    changes = [
+        ('<DO name="Pos"', f'<DO {attribute} name="Pos"'),
+        ('"Pos"', f'"{name}"'),
+        ("Dbpos", "BOOLEAN"),
+    ]
+    tags = tags_of(imported(*changes, ('cdc="DPC"', 'cdc="SPC"'), controls=f"LD0/CSWI1.{name}"))
+    assert tags[f"LD0.CSWI1.{name}"]["write"] == write
+
+
 def test_match_selects_values_outside_reports():
     tags = tags_of(imported(match="*.Beh.*, */PHPTOC1.*"))
     assert list(tags) == ["LD0.LLN0.Beh", TRIP, "LD0.PHPTOC1.Op.neut"]
