@@ -75,11 +75,15 @@ class CommandService(Protocol):
         selection: str = "",
         role: Role | None = None,
         action: Action = SET,
+        on_accepted: Callable[[], None] | None = None,
     ) -> CommandResult:
         """Validate, audit and execute one command. The result is final.
 
         `selection` is the id that `select` returned. The command must be for the same point and value. `role`
         is the requesting user's role, or None for a program that the configuration allows.
+
+        `on_accepted` is called if the device accepts the command and finishes it later, as a moving switch
+        does. Pass it to tell the sender so. A failure after that raises a system alarm.
         """
         ...
 

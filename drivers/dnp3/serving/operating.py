@@ -66,7 +66,7 @@ class Operator:
         self.crowded = 0  # points rejected because too many were in progress
 
     def handle(self, request: RequestReceived) -> None:
-        """Handle a control request. The response is sent once every point's outcome is known."""
+        """Handle a control request. The response is sent once every point has a status."""
         count = sum(len(header.indexes) for header in request.objects)
         too_many = Status.TOO_MANY_OBJECTS if count > CONTROLS_MAX else None
         if self.in_progress + count > IN_PROGRESS_MAX:
@@ -133,10 +133,20 @@ class Operator:
     async def _operate(
         self, request: RequestReceived, controls: Sequence[Control], selections: list[str]
     ) -> None:
-        """Operate the points in sequence, each with its own status."""
+        """Operate the points in sequence, each with its own status.
+
+        Each starts when the one before has finished. The response is sent once the last is accepted.
+        """
         statuses: list[Status] = []
         is_direct = request.function != Function.OPERATE
         ids = iter(selections)
+        has_responded = False
+
+        def respond_early() -> None:
+            nonlocal has_responded
+            has_responded = True
+            self._respond(request, [*statuses, Status.SUCCESS])
+
         try:
             for control in controls:
                 if isinstance(control, Status):
@@ -157,11 +167,13 @@ class Operator:
                     issuer=self._issuer,
                     selection=next(ids, ""),
                     action=control.action,
+                    on_accepted=respond_early if len(statuses) == len(controls) - 1 else None,
                 )
                 statuses.append(self._status(result, served))
         finally:
             self.in_progress -= len(controls)
-            self._respond(request, statuses + [Status.UNDEFINED] * (len(controls) - len(statuses)))
+            if not has_responded:
+                self._respond(request, statuses + [Status.UNDEFINED] * (len(controls) - len(statuses)))
 
     async def _audit_rejection(self, control: ReceivedControl) -> Status:
         point = control.served.point

@@ -397,6 +397,7 @@ class StationCommands(DeviceCommands[Target, Action]):
                 self._unanswered[key] = asdu.columns
             if first[0] is not Reply.DONE or not has_end:
                 return first, _DONE
+            self.report_acceptance()
             return first, await _wait_for_reply(pending.end, target.timeout_ns)
         finally:
             if self._line is not None:

@@ -211,15 +211,23 @@ class CommandHandler:
     async def _send_to_device(
         self, asdu: Asdu, served: ServedObject, value: Value, action: Action, selection: Selection | None
     ) -> bool:
-        """Execute a command, confirm it according to its outcome, and return whether it was executed.
+        """Execute and confirm a command, and return whether it was executed.
 
-        The confirmation is negative if the device rejected it or did not respond.
+        The confirmation is negative if the device rejected it or did not respond. If the device accepts it
+        and fails later, the confirmation is positive and the termination negative.
         """
         point, key = served.point, (served.common_address, served.address)
         self._returns.pop(key, None)  # keep the newest entry last
         # record it now, because the change may arrive before the confirmation
         self._returns[key] = self._now_ns()
         result: CommandResult | None = None
+        is_confirmed = False
+
+        def confirm() -> None:
+            nonlocal is_confirmed
+            is_confirmed = True
+            self._reply(asdu, Cause.ACTIVATION_CONFIRMATION)
+
         try:
             result = await self._command_service.command(
                 point.device,
@@ -228,14 +236,17 @@ class CommandHandler:
                 issuer=self._issuer,
                 selection="" if selection is None else selection.id,
                 action=action,
+                on_accepted=confirm,
             )
         finally:
             self.in_progress -= 1
             is_done = result is not None and result.outcome in _DONE
-            reason = _reason(result)
-            self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_done, reason=reason)
             if not is_done:
+                cause = Cause.ACTIVATION_TERMINATION if is_confirmed else Cause.ACTIVATION_CONFIRMATION
+                self._reply(asdu, cause, negative=True, reason=_reason(result))
                 self._returns.pop(key, None)
+            elif not is_confirmed:
+                confirm()
         return is_done
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from drivers.iec61850.client.relay import Relay
@@ -31,6 +31,7 @@ class Target:
         assert self.tag.write is not None
         self.write: Final = self.tag.write
         self.reference: Final = Reference.parse(self.tag.field_output(), relay.model.ied)
+        self.control: Final = self.reference.variable("CO")  # the same for all tags of one control
         self.model = 0  # ctlModel; 0 while the control cannot be operated
         self.types = DataType(data.STRUCTURE)  # the object's members under CO
         self.problem = ""
@@ -68,12 +69,41 @@ class _Pending(NamedTuple):
 class Controls(kit.DeviceCommands[Target, int]):
     """The commands of one link. A selection is its ctlNum, which the operation repeats."""
 
-    def __init__(self, client: Client, clock: kit.Clock, request_read: Callable[[Target], None]) -> None:
+    def __init__(
+        self,
+        client: Client,
+        clock: kit.Clock,
+        request_read: Callable[[Target], None],
+        targets: Iterable[Target],
+    ) -> None:
         self._client: Final = client
         self._clock: Final = clock
         self._request_read: Final = request_read
         self._number = 0
         self._pending: Final[dict[Name, _Pending]] = {}  # by the control's variable
+        # What one tag says about its control holds for all tags of that control.
+        self._switches: Final[set[Name]] = set()
+        self._unchecked: Final[set[Name]] = set()
+        for target in targets:
+            if target.tag.is_switch:
+                self._switches.add(target.control)
+            if not target.write.interlock:
+                self._unchecked.add(target.control)
+
+    def conflict(self, target: Target, running: Target) -> str | None:
+        """Return why `target` cannot be operated during a command to `running`, or None.
+
+        Two controls may move at once only if the relay checks the interlocking of both.
+        """
+        if target.control == running.control:
+            return f"a command for the same control, {running.reference}, is in progress"
+        unchecked = next((one for one in (target, running) if one.control in self._unchecked), None)
+        if unchecked is None or target.relay is not running.relay:
+            return None
+        return (
+            f"a command for {running.reference} is in progress, and {unchecked.reference} has "
+            "`interlock: false`"
+        )
 
     def on_information(self, names: Sequence[Name | None], values: bytes) -> None:
         """Handle a LastApplError or a command termination. Raises ValueError."""
@@ -127,7 +157,7 @@ class Controls(kit.DeviceCommands[Target, int]):
 
     def waits(self, target: Target) -> bool:
         """Return whether a command waits for its turn. Switchgear must not move late."""
-        return not target.tag.is_switch and super().waits(target)
+        return target.control not in self._switches and super().waits(target)
 
     def needs_selection(self, target: Target) -> bool:
         """Return whether the relay's control model has a selection."""
@@ -154,7 +184,8 @@ class Controls(kit.DeviceCommands[Target, int]):
 
     async def cancel(self, target: Target, value: Value, selection: int) -> None:
         """Cancel a selection. If that fails, the relay's own timeout ends it."""
-        if not kit.has_lost_role():
+        # During another tag's command to this control, a Cancel could stop the switch halfway.
+        if not kit.has_lost_role() and target.control not in self._pending:
             with contextlib.suppress(ServiceError, LinkError, ValueError):
                 await self._client.write(
                     target.variable("Cancel"), self._encode(target, "Cancel", value, selection)
@@ -193,7 +224,7 @@ class Controls(kit.DeviceCommands[Target, int]):
     async def _send(
         self, command: Command, target: Target, service: str, number: int
     ) -> CommandResult | None:
-        variable = target.reference.variable("CO")
+        variable = target.control
         if not target.model:
             return command.result(Outcome.REJECTED, target.problem, cause=RejectionCause.DEVICE)
         if variable in self._pending:
@@ -218,6 +249,8 @@ class Controls(kit.DeviceCommands[Target, int]):
                 await self._client.request(mms.read([target.variable("SBO")]), _check_selected, is_withdrawn)
             else:
                 await self._client.write(target.variable(service), value, is_withdrawn)
+            if has_end or (service == "Oper" and target.write.verify == "readback"):
+                self.report_acceptance()
             return await self._await_end(command, pending) if has_end else None
         except UnsentError as error:
             if is_withdrawn():

@@ -31,7 +31,6 @@ HELD: Final = kit.QueueLimit(
 )
 LOSSES: Final = "gaps in reports"
 _STORAGE_CHECK_S: Final = 0.2
-_COMMANDS_AT_ONCE: Final = 1
 
 
 class Relays(Protocol):
@@ -100,14 +99,18 @@ class Iec61850Driver:
             for tag, model in relay.tags.items()
             if model.write is not None
         }
-        self._controls: Final = Controls(self.client, clock, self._read_back)
+        self._controls: Final = Controls(self.client, clock, self._read_back, self._targets.values())
+        controls: dict[str, set[mms.Name]] = {device: set() for device in self._relays}
+        for (device, _), target in self._targets.items():
+            controls[device].add(target.control)
         self._executor: Final = kit.CommandExecutor(
             self._controls,
             self._targets,
-            at_once=dict.fromkeys(self._relays, _COMMANDS_AT_ONCE),
+            at_once={device: max(len(names), 1) for device, names in controls.items()},
             bounds=(COMMANDS, SELECTIONS),
             clock=clock,
             peer="relay",
+            conflict=self._controls.conflict,
         )
         self.execute: Final = self._executor.execute
         self.validate_command: Final = self._executor.validate_command

@@ -165,6 +165,7 @@ class SimulatedValues:
         selection: str = "",
         role: Role | None = None,  # noqa: ARG002 - the simulator does no authorisation
         action: Action = SET,
+        on_accepted: Callable[[], None] | None = None,  # noqa: ARG002 - a command finishes at once
     ) -> CommandResult:
         """Fix the tag at the commanded value, or one step from its position. A pulse latches it."""
         if action.operation in _STEPS:

@@ -12,6 +12,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
+from gateway.core import acceptance
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RejectionCause
@@ -20,6 +21,7 @@ from gateway.core.point import Value
 from gateway.kit.aliases import MethodAliases
 from gateway.kit.line_queue import URGENCY, Urgency
 from gateway.kit.writes.command_slots import CommandSlots
+from gateway.kit.writes.conflicts import Conflicts
 from gateway.kit.writes.read_back import ReadBack, Verification
 
 SELECTIONS_MAX: Final = 256
@@ -93,6 +95,13 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
         """
         raise NotImplementedError
 
+    def report_acceptance(self) -> None:
+        """Call this within `operate` if the device has accepted the command, and will finish it later.
+
+        The IEC 104 and DNP3 servers then respond at once. Other senders wait for the final result.
+        """
+        acceptance.report_acceptance()
+
     def discard_selection(self, target: TargetT, selection: SelectionT) -> None:
         """Discard an unused selection without sending anything to the device."""
 
@@ -140,12 +149,15 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
         clock: Clock,
         peer: str = "device",
         setting: str = "",
+        conflict: Callable[[TargetT, TargetT], str | None] | None = None,
     ) -> None:
         """Create an executor for `targets`, which are keyed by device and tag.
 
         `at_once` is each device's limit of commands in flight, and `setting` the configuration key for it.
         `bounds` comes from `command_limits`. `peer` is the term for a device in messages.
+        `conflict(target, running)` returns why `target` cannot start during a command to `running`, or None.
         """
+        self._conflicts: Final = None if conflict is None else Conflicts(conflict, clock=clock)
         self._commands: Final = commands
         self._make_slots: Final = partial(CommandSlots, clock=clock, setting=setting)
         self._slots: dict[str, CommandSlots] = {}
@@ -170,7 +182,7 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
         all_slots, (commands, selections) = self._slots.values(), self._bounds
         in_flight, rejected = (
             sum(slots.in_flight for slots in all_slots),
-            sum(slots.rejected for slots in all_slots),
+            sum(slots.rejected for slots in all_slots) + (self._conflicts.rejected if self._conflicts else 0),
         )
         return (
             commands.at(in_flight, sum(slots.limit for slots in all_slots), rejected),
@@ -226,7 +238,7 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
                 return rejection
             return await self._operate(command, target, selection, on_sent)
         finally:
-            self._slots[command.device].leave()
+            self._leave(command, target)
             URGENCY.set(urgency)
 
     async def select(self, command: Command) -> CommandResult:
@@ -242,7 +254,7 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
         try:
             select_result = await self._commands.select(command, target)
         finally:
-            self._slots[command.device].leave()
+            self._leave(command, target)
             URGENCY.set(urgency)
         if isinstance(select_result, CommandResult):
             return select_result.of_selection()
@@ -270,7 +282,23 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.VALUE)
         if reason := self._commands.check_action(target, command):
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.OPERATION)
-        return await self._slots[command.device].enter(command, waits=waits)
+        if self._conflicts is None:
+            return await self._slots[command.device].enter(command, waits=waits)
+        if (rejection := await self._conflicts.enter(command, target, waits=waits)) is not None:
+            return rejection
+        has_slot = False
+        try:
+            rejection = await self._slots[command.device].enter(command, waits=waits)
+            has_slot = rejection is None
+        finally:
+            if not has_slot:
+                self._conflicts.leave(target)
+        return rejection
+
+    def _leave(self, command: Command, target: TargetT) -> None:
+        self._slots[command.device].leave()
+        if self._conflicts is not None:
+            self._conflicts.leave(target)
 
     def _discard(self, target: TargetT, selection: SelectionT | None) -> None:
         if selection is not None:

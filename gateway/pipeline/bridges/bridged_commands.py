@@ -53,6 +53,7 @@ class BridgedCommandService:
         selection: str = "",
         role: Role | None = None,
         action: Action = SET,
+        on_accepted: Callable[[], None] | None = None,
     ) -> CommandResult:
         """Execute a command, redirected to the underlying tag if the point has an inverse mapping."""
         if self._is_held(device, tag):
@@ -63,7 +64,14 @@ class BridgedCommandService:
                 return await self._reject(converted, issuer)
             device, tag, value = inverse.device, inverse.tag, converted[0]
         return await self._commands.command(
-            device, tag, value, issuer=issuer, selection=selection, role=role, action=action
+            device,
+            tag,
+            value,
+            issuer=issuer,
+            selection=selection,
+            role=role,
+            action=action,
+            on_accepted=on_accepted,
         )
 
     async def command_all(

@@ -19,6 +19,7 @@ from gateway.core.command import (
     RejectionCause,
 )
 from gateway.core.contracts.abilities import implements
+from gateway.core.health.components import Component
 from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.pair.duty import Duty
 from gateway.core.point import Layout, Point, Value
@@ -134,6 +135,10 @@ class CommandDispatcher(MonitoredPart):
             failures=self._gatekeeper.failures.recent(),
         )
 
+    def components(self) -> Iterable[Component]:
+        """Return a component while a command has recently failed after its acceptance."""
+        return self._gatekeeper.failures.components()
+
     def levels(self) -> tuple[QueueLevel, ...]:
         """Return the current sizes and limits of the command queues."""
         return (
@@ -199,11 +204,18 @@ class CommandDispatcher(MonitoredPart):
         policy: Policy = _NO_AGE_LIMIT,
         role: Role | None = None,
         action: Action = SET,
+        on_accepted: Callable[[], None] | None = None,
     ) -> CommandResult:
         """Execute a write from a client of one of the gateway's servers, and return the result."""
         parsed = _parsed_command(device, tag, value, issued_ns, action)
         return await self.execute(
-            parsed, issuer=issuer, arrival=arrival, policy=policy, selection=selection, role=role
+            parsed,
+            issuer=issuer,
+            arrival=arrival,
+            policy=policy,
+            selection=selection,
+            role=role,
+            on_accepted=on_accepted,
         )
 
     async def command_all(
@@ -229,10 +241,11 @@ class CommandDispatcher(MonitoredPart):
         selection: str = "",
         on_progress: Callable[[CommandResult], None] = lambda _result: None,
         role: Role | None = None,
+        on_accepted: Callable[[], None] | None = None,
     ) -> CommandResult:
         """Execute a parsed command, or audit a rejected request, and return the result.
 
-        See `Gatekeeper.execute` for `on_progress` and `CommandService.command` for `role`.
+        See `Gatekeeper.execute` for `on_progress` and `CommandService.command` for `role` and `on_accepted`.
         """
         if role is not None and isinstance(parsed, ParsedCommand):
             target = f"{parsed.device}/{parsed.tag}"
@@ -270,6 +283,7 @@ class CommandDispatcher(MonitoredPart):
                 policy=policy,
                 selection=selection,
                 role=role,
+                on_accepted=on_accepted,
             )
         self._submissions.record_last(parsed, result)
         return result

@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.core.acceptance import awaiting_acceptance
 from gateway.core.command import (
     Command,
     CommandResult,
@@ -75,6 +76,7 @@ class Execution:
         route: CommandTarget,
         on_progress: Progress,
         selected: OpenSelection | None = None,
+        on_accepted: Callable[[], None] | None = None,
     ) -> CommandResult:
         """Audit a queued command, send it at its turn, and audit and return its result."""
         command = queue_entry.command
@@ -84,7 +86,18 @@ class Execution:
             rejected = audit_failure(str(error))  # part of the audit line may have reached the disk
         if rejected is not None:
             return await self.abandon(command, rejected.result(command), selected)
-        (result,) = await self.send([command], route, partial(on_progress, command.result(Outcome.SENT)))
+        is_sender_told = False
+
+        def tell_sender() -> None:
+            nonlocal is_sender_told
+            if on_accepted is not None:
+                is_sender_told = True
+                on_accepted()
+
+        on_sent = partial(on_progress, command.result(Outcome.SENT))
+        (result,) = await self.send([command], route, on_sent, tell_sender)
+        if is_sender_told and not result.outcome.is_confirmed:
+            self._ledger.failures.record_unfinished(command, result)
         await self._ledger.finish(command, result)
         return result
 
@@ -145,7 +158,11 @@ class Execution:
         return None
 
     async def send(
-        self, commands: Sequence[Command], route: CommandTarget, on_sent: Callable[[], None]
+        self,
+        commands: Sequence[Command],
+        route: CommandTarget,
+        on_sent: Callable[[], None],
+        on_accepted: Callable[[], None] | None = None,
     ) -> list[CommandResult]:
         """Have the driver execute one write. The results are final, even if the driver raises.
 
@@ -163,10 +180,11 @@ class Execution:
         HOLDS_ROLE.set(lambda: is_in_term(gate, term))
         INHIBITION.set(late_check(gate, self._admission.inhibition))
         try:
-            if len(commands) > 1 and implements(route, CombiningTarget):
-                returned = await self._call_combining(route, commands)
-            else:
-                returned = [await self._call_driver(route, commands[0], on_sent)]
+            with awaiting_acceptance(on_accepted):
+                if len(commands) > 1 and implements(route, CombiningTarget):
+                    returned = await self._call_combining(route, commands)
+                else:
+                    returned = [await self._call_driver(route, commands[0], on_sent)]
             pairs = list(zip(commands, returned, strict=True))
         except Exception as error:
             facts = {"target": commands[0].target, "id": commands[0].id}

@@ -164,6 +164,7 @@ class Gatekeeper:
         arrival: Arrival,
         policy: Policy,
         selection: str = "",
+        on_accepted: Callable[[], None] | None = None,
     ) -> CommandResult:
         """Execute a parsed message, using the shorter of its own and the rule's time to live."""
         command = self.command(parsed, issuer=issuer, policy=policy, selection=selection)
@@ -173,6 +174,7 @@ class Gatekeeper:
             on_progress,
             arrival=msgspec.structs.replace(arrival, has_own_id=parsed.id is not None),
             policy=msgspec.structs.replace(policy, ttl_ns=effective_ttl_ns(policy, parsed.ttl_ns)),
+            on_accepted=on_accepted,
         )
 
     async def execute(
@@ -183,12 +185,13 @@ class Gatekeeper:
         *,
         arrival: Arrival | None = None,
         policy: Policy | None = None,
+        on_accepted: Callable[[], None] | None = None,
     ) -> CommandResult:
         """Validate, audit, queue and execute a command, and return its final result.
 
         `on_progress` receives ACCEPTED once the id is on disk, with what the command is waiting for, and SENT
         once the device has confirmed if a read-back follows. If `route` raises, the outcome is UNKNOWN,
-        because the command may have been sent.
+        because the command may have been sent. `on_accepted` is as in `CommandService.command`.
         """
         admission, ledger = self._admission, self._ledger
         arrival, policy = arrival or Arrival(), policy or Policy()
@@ -212,7 +215,9 @@ class Gatekeeper:
             if (unclaimed := await ledger.claim(known, queue_entry.command, arrival)) is not None:
                 known.result = await self._execution.abandon(command, unclaimed, selected)
             else:
-                known.result = await self._execution.run(queue_entry, route, on_progress, selected)
+                known.result = await self._execution.run(
+                    queue_entry, route, on_progress, selected, on_accepted
+                )
         except BaseException:
             known.result = interrupted_result(queue_entry)
             raise

@@ -114,6 +114,7 @@ class Submissions:
         policy: Policy,
         selection: str = "",
         role: Role | None = None,
+        on_accepted: Callable[[], None] | None = None,
     ) -> Awaitable[CommandResult]:
         """Have the gatekeeper execute a command or a group."""
         if isinstance(parsed, ParsedGroup):
@@ -122,7 +123,14 @@ class Submissions:
             )
         route = self.route_of(parsed.device)
         return self._gatekeeper.execute_parsed(
-            parsed, route, on_progress, issuer=issuer, arrival=arrival, policy=policy, selection=selection
+            parsed,
+            route,
+            on_progress,
+            issuer=issuer,
+            arrival=arrival,
+            policy=policy,
+            selection=selection,
+            on_accepted=on_accepted,
         )
 
     def route_of(self, device: str) -> CommandTarget:

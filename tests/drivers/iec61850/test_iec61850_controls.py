@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from drivers.iec61850.wire import data
-from gateway.core.command import Outcome
+from gateway.core.command import Command, Outcome
 from gateway.core.encoding import ber
 from gateway.core.pair.late_inhibition import INHIBITION
-from tests.drivers.iec61850.relay_rig import BREAKER, TAGS, feeder, running
+from tests.drivers.iec61850.relay_rig import BREAKER, TAGS, feeder, in_loop, running, until
 
 pytestmark = pytest.mark.integration
 
@@ -108,3 +108,52 @@ def test_inhibit_after_the_selection_cancels_it(tmp_path):
     finally:
         INHIBITION.reset(token)
     assert relay.written() == ["SBOw", "Cancel"]
+
+
+def with_set_point():
+    """Return a relay that never terminates a command, and the tag of its second control."""
+    relay = feeder(model=3)
+    relay.add(at := "Q1CTRL/GGIO1.ISCSO1.stVal", "int")
+    relay.add_control("Q1CTRL/GGIO1.ISCSO1", at, 3)
+    relay.faults["Oper"] = "no termination"
+    return relay, {"at": at[2:], "type": "int", "write": {}}
+
+
+@pytest.mark.parametrize(
+    ("write", "outcome", "early", "sent"),
+    [
+        ({}, Outcome.UNKNOWN, 2, 2),
+        ({"interlock": False}, Outcome.UNKNOWN, 1, 2),
+        ({"at": "CTRL/CSWI1.Pos"}, Outcome.REJECTED, 1, 1),
+    ],
+    ids=["is sent at once", "waits without interlocking", "never waits for its own switch"],
+)
+@in_loop
+async def test_number_during_a_switching_command(write, outcome, early, sent, tmp_path):
+    relay, tag = with_set_point()
+    async with running(tmp_path, relay, tags=TAGS | {"level": tag | {"write": write}}) as site:
+        commands = [asyncio.create_task(site.command(*each)) for each in [("breaker", 2), ("level", 1)]]
+        await until(lambda: len(relay.writes) == early)
+        await site.driver.client.names(None)  # whatever was due has been sent before this
+        assert len(relay.writes) == early
+        for count in range(1, sent + 1):
+            await until(lambda count=count: len(relay.writes) >= count)
+            await site.driver.client.names(None)
+            site.driver._controls.on_lost()  # ends the wait for the termination
+        assert (await asyncio.gather(*commands))[1].outcome is outcome
+        assert len(relay.writes) == sent
+
+
+@in_loop
+async def test_unused_selection_is_not_cancelled_while_its_switch_moves(tmp_path):
+    relay = feeder()
+    relay.faults["Oper"] = "no termination"
+    async with running(tmp_path, relay, tags=TAGS | {"again": TAGS["breaker"] | {"write": {}}}) as site:
+        keys = {"id": "s", "device": "feeder", "issuer": "test", "received_ns": 0}
+        selection = Command(**keys, tag="again", value=1, deadline_monotonic_ns=2**62)
+        assert (await site.driver.select(selection)).outcome is Outcome.ACCEPTED
+        moving = asyncio.create_task(site.command("breaker", 2))
+        await until(lambda: "Oper" in relay.written())
+        await site.driver.cancel("s")
+        assert relay.written() == ["SBOw", "SBOw", "Oper"]
+        moving.cancel()

@@ -31,6 +31,7 @@ class Commands:
         selection: str = "",
         role: Role | None = None,
         action: Action = SET,
+        on_accepted: object = None,
     ) -> CommandResult:
         self.seen.append(("command", device, tag, value, issuer, selection, role))
         return CommandResult(id="c", outcome=Outcome.SENT)

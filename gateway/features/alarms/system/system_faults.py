@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.config.site import Site
+from gateway.core.acceptance import UNFINISHED_COMMANDS
 from gateway.core.alarms import AlarmPriority, link_source, site_source, uplink_source
 from gateway.core.clock import NS_PER_S
 from gateway.core.contracts.pulses import HELD_PULSES
@@ -133,7 +134,8 @@ def _fault_of(verdict: Verdict, site: Site) -> SystemFault | None:
         return SystemFault(source=uplink_source(name), part=UPLINK_PART, code="degraded", text=text)
     priority = AlarmPriority.HIGH if is_down else AlarmPriority.MEDIUM
     code = component_code(name)
-    after_ns = 0 if (kind, name) == (ComponentKind.SERVICE, HELD_PULSES) else HOLD_NS  # an output may be on
+    # An output may be on, or a switch may have stopped halfway.
+    after_ns = 0 if kind is ComponentKind.SERVICE and name in {HELD_PULSES, UNFINISHED_COMMANDS} else HOLD_NS
     return SystemFault(
         source=site.name, part=kind.value, code=code, text=text, priority=priority, after_ns=after_ns
     )

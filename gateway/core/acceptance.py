@@ -1,0 +1,36 @@
+"""Lets a driver report that a device has accepted a command that it has not finished yet.
+
+A disconnector travels for longer than a control centre waits for a response. Servers therefore respond at
+the acceptance, while all other senders wait for the final result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Final
+
+# The service that is degraded after such a command has failed. Its alarm has no delay.
+UNFINISHED_COMMANDS: Final = "unfinished-commands"
+
+# Not a parameter, because the signature of `CommandTarget.execute` is released.
+_LISTENERS: Final[ContextVar[list[Callable[[], None]] | None]] = ContextVar("acceptance", default=None)
+
+
+@contextmanager
+def awaiting_acceptance(on_accepted: Callable[[], None] | None) -> Iterator[None]:
+    """Call `on_accepted` at most once, if the driver that runs in this block reports an acceptance."""
+    listeners = [] if on_accepted is None else [on_accepted]
+    token = _LISTENERS.set(listeners)
+    try:
+        yield
+    finally:
+        listeners.clear()  # a task that was started meanwhile has a copy of the context
+        _LISTENERS.reset(token)
+
+
+def report_acceptance() -> None:
+    """Report that the device has accepted the command. Call it within `execute`."""
+    if listeners := _LISTENERS.get():
+        listeners.pop()()
