@@ -69,6 +69,7 @@ reports:
 
 controls:
   four control models, causes of rejections, and terminations: {status: done, proof: [tests/drivers/iec61850/test_iec61850_controls.py]}
+  a moving switch blocks only itself: {status: done, proof: [tests/system/test_slow_switches.py, tests/drivers/iec61850/test_iec61850_controls.py]}
   set-points that have both an integer and a float: {status: todo, kind: not-planned, why: "the command is rejected, because the integer's scale is not read"}
 
 SCL import:
@@ -77,6 +78,8 @@ SCL import:
   exports of vendors' tools: {status: done, proof: [tests/drivers/iec61850/scl/test_scl_corpus.py]}
 
 behind the IEC 104 and DNP3 servers:
+  a response at the acceptance, and a termination or an alarm at the end: {status: done, proof: [tests/system/test_slow_switches.py]}
+  an alarm for a switch that was moving when the gateway stopped: {status: todo, kind: not-planned, why: "the command's end is unknown; the control centre sees the position after the start"}
   events and commands across a cut line, a kill and a takeover: {status: done, proof: [tests/features/redundancy/test_pair_substation.py]}
   unsent events in order after a takeover:
     status: todo

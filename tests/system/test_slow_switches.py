@@ -142,7 +142,7 @@ class Bay:
         return await self.machine.call(lambda: service.command(*tag.split("/"), CLOSED, issuer="test"))
 
     async def iec104(self, tag):
-        """Close a switch. Return the cause of each response within 30 s, and whether it took the travel time."""
+        """Close a switch. Return each response's cause, and whether it came after the travel."""
         reader, writer = await asyncio.open_connection("127.0.0.1", 2404)
         with closing(writer):
             writer.write(bytes.fromhex("680407000000"))
@@ -164,7 +164,7 @@ class Bay:
 
     @asynccontextmanager
     async def master(self):
-        """Yield a function that closes switches in one DNP3 request, and returns the statuses and the delay."""
+        """Yield a function that closes switches in one DNP3 request. It returns statuses and delay."""
         reader, writer = await asyncio.open_connection("127.0.0.1", 20000)
         sequence = 0
 
