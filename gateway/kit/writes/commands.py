@@ -98,7 +98,7 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
     def report_acceptance(self) -> None:
         """Call this within `operate` if the device has accepted the command, and will finish it later.
 
-        The IEC 104 and DNP3 servers then respond at once. Other senders wait for the final result.
+        Servers for control centres then respond at once. Other senders wait for the final result.
         """
         acceptance.report_acceptance()
 
