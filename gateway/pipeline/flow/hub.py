@@ -242,8 +242,14 @@ class Hub:
 
     # Implementation of `Sink`
 
-    def put(self, batch: Batch) -> Receipt:
-        """Number, journal and deliver a batch, and update the image."""
+    # a keyword-only default slows each call
+    def put(self, batch: Batch, is_ordered: bool = False) -> Receipt:  # noqa: FBT001, FBT002
+        """Number, journal and deliver a batch, and update the image.
+
+        `is_ordered` means that `source_times` has already checked it.
+        """
+        if is_ordered:
+            self._times.ordered = batch
         return self._routes[batch.layout](batch)
 
     def dispatch(self, batch: Batch) -> Receipt:

@@ -24,6 +24,7 @@ class TimeChecks:
         self._clock: Final = clock
         self._marks_time: Final = marks_time
         self.source_times: Final = SourceTimes(clock)
+        self.ordered: Batch | None = None  # a batch that `source_times` must not check again
         self.unsynchronised_ns = -1  # the latest monotonic time at which a batch was marked
 
     def route(self, layout: Layout, later: Route) -> Route:
@@ -35,7 +36,7 @@ class TimeChecks:
             if batch.part is not None and not batch.values:  # it only ends a scan
                 return later(batch)
             if (batch.source_time_ns is not None or layout in timelines) and not is_ordered:
-                parts = source_times.process(batch)
+                parts = None if batch is self.ordered else source_times.process(batch)
                 if parts is not None:
                     return joint_receipt([check(part, is_ordered=True) for part in parts])
             if batch.time_quality:
