@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Value
-from gateway.core.quality import BAD, INVALID, NOT_YET_READ, UNCERTAIN, Quality, of_value, worst
+from gateway.core.quality import BAD, CONFIG_FAULT, INVALID, NOT_YET_READ, UNCERTAIN, Quality, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_parts import (
@@ -274,6 +274,8 @@ class Evaluator:
         context: UpdateContext,
     ) -> tuple[Value, Quality]:
         """Run a tag's detector. Only good inputs are passed to it, so that it does not learn from others."""
+        if tag.point.names or tag.point.needs_previous_sample:  # a detector has no `prev`, `dt` or `now`
+            return None, BAD | CONFIG_FAULT
         if quality:
             detector.interrupt()
             return None, worst(quality, BAD)

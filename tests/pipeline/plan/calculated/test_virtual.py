@@ -17,6 +17,7 @@ from gateway.core.quality import (
     BAD,
     CLOCK_NOT_SYNCHRONISED,
     COMM_LOST,
+    CONFIG_FAULT,
     DISAGREE,
     INVALID,
     NOT_YET_READ,
@@ -440,3 +441,14 @@ def test_input_of_an_unsupported_type_is_reported_with_its_type(
 )
 def test_boolean_functions_need_no_explicit_result_type(expr: str, type_: str) -> None:
     assert VirtualTag(expr=expr).value_type().value == type_
+
+
+@pytest.mark.parametrize("argument", ["pump-1/u * dt", "pump-1/u - prev(pump-1/u)", "pump-1/u + now"])
+def test_a_detector_of_an_expression_with_memory_is_bad_and_stops_nothing(
+    tmp_path: Path, argument: str
+) -> None:
+    plant = ConfiguredHub(tmp_path, f"smooth: {{expr: despike({argument})}}", "twice: {expr: 2 * pump-1/u}")
+    for value in range(9):
+        plant.read("pump-1", value, 2, True)
+    assert plant.current("hall/smooth") == (None, BAD | CONFIG_FAULT)
+    assert plant.current("hall/twice") == (16.0, 0)
