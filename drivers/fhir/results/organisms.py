@@ -33,6 +33,11 @@ _PARENT: Final = "urn:edge-gateway:parent-result"  # its value is `code|sub-ID|t
 _PARENT_NUMBERS: Final = {PLACER: "urn:edge-gateway:parent-placer", FILLER: "urn:edge-gateway:parent-filler"}
 _SUB_ID: Final = {"text": "Observation sub-ID"}
 _SEPARATORS: Final = re.compile(r"[&^]")  # the parts of a sub-ID are components in OBX-4, and not in OBR-26
+_WORD: Final = re.compile(r"[^\W_]+")
+_OTHER_PANEL: Final = (
+    "found a panel that would replace that of another organism, because OBR-26.2 does not tell them "
+    "apart: give it its own number in OBR-3 and ORC-3"
+)
 
 
 class _Candidate(NamedTuple):
@@ -51,6 +56,12 @@ async def link_organisms(state: PendingState) -> None:
         panels = await _stored_panels(reports, state) | panels
     candidates = {address: await _candidates(address, panel, state) for address, panel in panels.items()}
     organisms = {address: _organism(panel, candidates[address]) for address, panel in panels.items()}
+    for address, panel in panels.items():
+        if state.is_written(address) and "id" in panel:
+            organism = next(
+                (item.result for item in candidates[address] if item.address == organisms[address]), {}
+            )
+            await _require_same_name(address, organism, panels, state)
     for address, panel in panels.items():
         members = [state.address(target) for target in targets(panel, "result")]
         for candidate in {item.address: item for item in candidates[address]}.values():
@@ -72,10 +83,26 @@ def _require_same_panel(panel: Resource, organism: str) -> None:
     """Reject a panel that has the identifiers of another organism's, because only their texts differ."""
     sub_id = _parent(panel)[1]
     if organism and not _SEPARATORS.split(sub_id)[0] and not is_corrected(panel):
-        raise UpdateRejectedError(
-            "found a panel that would replace that of another organism, because OBR-26.2 does not tell them "
-            "apart: give it its own number in OBR-3 and ORC-3"
-        )
+        raise UpdateRejectedError(_OTHER_PANEL)
+
+
+async def _require_same_name(
+    address: str, organism: Resource, panels: Mapping[str, Resource], state: PendingState
+) -> None:
+    """Reject a panel without a sub-ID that would replace one with another text, even if that has no link."""
+    panel = panels[address]
+    _, sub_id, text = _parent(panel)
+    if not text or _SEPARATORS.split(sub_id)[0]:
+        return
+    stored = await state.lookup.read(address) or {}
+    former = _parent(stored)[2]
+    sent = {_normalised(_parent(other)[2]) for key, other in panels.items() if state.is_written(key)}
+    if not former or _normalised(former) in sent:
+        return
+    members = set(targets(organism, "hasMember"))
+    is_renamed = not members.isdisjoint(targets(stored, "result"))
+    if not is_renamed and (members or not is_corrected(panel)):  # with members, it has another panel
+        raise UpdateRejectedError(_OTHER_PANEL)
 
 
 async def _stored_panels(reports: Mapping[str, Resource], state: PendingState) -> dict[str, Resource]:
@@ -158,6 +185,8 @@ def _organism(panel: Resource, candidates: list[_Candidate]) -> str:
         fitting = [item for item in fitting if item in named]
     elif text and not sub_id:
         return ""
+    elif text:
+        fitting = [item for item in fitting if _may_name(text, item.result)]
     addresses = {item.address for item in fitting}
     return addresses.pop() if len(addresses) == 1 else ""
 
@@ -186,11 +215,25 @@ def _codes(result: Resource) -> set[str]:
     return {str(coding.get("code")) for coding in codings}
 
 
-def _names(result: Resource) -> set[str]:
+def _may_name(text: str, result: Resource) -> bool:
+    """Return whether the text of a panel, which may be `code&text&system`, agrees with an organism."""
+    parts, names = _SEPARATORS.split(text)[:2], _names(result, ("display",))
+    if not names or not _names(result).isdisjoint(map(_normalised, parts)):
+        return True
+    return any(_is_same_name(part, name) for part in parts for name in names)
+
+
+def _is_same_name(first: str, second: str) -> bool:
+    """Return whether two names start with the same words, which may be abbreviated as in "E. coli"."""
+    pairs = list(zip(_WORD.findall(first.casefold()), _WORD.findall(second.casefold()), strict=False))
+    return bool(pairs) and all(ours.startswith(theirs) or theirs.startswith(ours) for ours, theirs in pairs)
+
+
+def _names(result: Resource, keys: tuple[str, ...] = ("display", "code")) -> set[str]:
     texts = [result.get("valueString")]
     for concept in objects(result.get("valueCodeableConcept")):
-        texts += [concept.get("text"), *(coding.get("display") for coding in objects(concept.get("coding")))]
-        texts += [coding.get("code") for coding in objects(concept.get("coding"))]
+        texts += [concept.get("text")]
+        texts += [coding.get(key) for coding in objects(concept.get("coding")) for key in keys]
     return {_normalised(text) for text in texts if isinstance(text, str)}
 
 

@@ -94,3 +94,54 @@ def test_a_panel_that_would_replace_that_of_another_organism_is_rejected() -> No
     first, second = (panel(number, {26: f"600-7^^{name}"}) for number, name in NAMES.items())
     history = History(*messages(culture() + first))
     assert "another organism" in history.rejection(feed("R01", *culture(), *second, at=1))
+
+
+@pytest.mark.parametrize(
+    ("text", "is_linked"),
+    [
+        ("K. pneumoniae", True),
+        ("Klebsiella", True),
+        ("KLEBSIELLA PNEUMONIAE (ESBL)", True),
+        ("56415008&Klebsiella pneumoniae&SCT", True),
+        ("K", True),
+        ("Streptococcus pneumoniae", False),
+        ("Klebsiella oxytoca", False),
+        ("Kingella", False),
+    ],
+)
+def test_the_text_of_a_panel_must_fit_its_isolate(text: str, is_linked: bool) -> None:
+    names = {"1": "Escherichia coli", "2": "Klebsiella pneumoniae"}
+    history = History(*messages(culture(names), panel("2", {26: f"600-7^2^{text}"})))
+    assert linked(history) == ({"Klebsiella pneumoniae": ["R"]} if is_linked else {})
+
+
+def test_an_organism_without_a_name_is_found_by_its_number() -> None:
+    coded = [line.replace("K^Klebsiella^L", "56415008^^SCT") for line in culture()]
+    results = History(*messages(coded, panel("2"))).resources_of_type("Observation")
+    (organism,) = (result for result in results if "hasMember" in result)
+    assert organism["valueCodeableConcept"]["coding"][0]["code"] == "56415008"
+
+
+def test_an_isolate_that_is_corrected_to_another_species_loses_the_panel() -> None:
+    corrected = culture({"1": "Staphylococcus", "2": "Klebsiella"}, status="C")
+    assert linked(History(*messages(culture() + panel("1"), corrected))) == {}
+
+
+@pytest.mark.parametrize("before", [[], culture({"1": "ECO", "2": "KPN"})], ids=["no culture", "other names"])
+def test_a_panel_without_a_link_is_not_replaced_by_that_of_another_organism(before: list[str]) -> None:
+    first, second = (panel(number, {26: f"600-7^^{name}"}) for number, name in NAMES.items())
+    history = History(*messages(before + first, before + first))
+    assert "another organism" in history.rejection(feed("R01", *second, at=2))
+
+
+def test_the_correction_of_a_second_panel_does_not_replace_the_first() -> None:
+    first, second = (panel(number, {26: f"600-7^^{name}"}) for number, name in NAMES.items())
+    history = History(*messages(culture() + first + second))
+    corrected = [line.replace("|F|", "|C|").removesuffix("|F") for line in second]
+    assert "another organism" in history.rejection(feed("R01", corrected[0], corrected[1] + "|C", at=1))
+
+
+def test_a_panel_without_a_sub_id_follows_its_identified_organism() -> None:
+    rods = culture({"1": "Rods"}, status="P") + panel("1", {25: "P", 26: "600-7^^Rods"})
+    final = culture({"1": "Escherichia"}) + panel("1", {26: "600-7^^Escherichia"})
+    assert linked(History(*messages(rods, final))) == {"Escherichia": ["S"]}
