@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 import unicodedata
+from itertools import product
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource, objects_in
@@ -25,7 +26,8 @@ def compare_details(patient: Resource, record: Resource) -> Match:
     is_imprecise = born != stored_born and not _has_other_birth_date(patient, record)
     if not (ours and theirs and born) or is_imprecise:
         return Match.POSSIBLE
-    return Match.SAME if born == stored_born and not ours.isdisjoint(theirs) else Match.DIFFERENT
+    is_same = born == stored_born and not ours.isdisjoint(theirs)
+    return Match.SAME if is_same and not _has_other_second_name(patient, record) else Match.DIFFERENT
 
 
 def has_other_name_and_birth_date(patient: Resource, record: Resource) -> bool:
@@ -89,6 +91,16 @@ def _full_names(patient: Resource) -> set[tuple[str, str]]:
         for name in objects_in(patient, "name")
     )
     return {pair for pair in pairs if all(pair)}
+
+
+def _has_other_second_name(patient: Resource, record: Resource) -> bool:
+    """Return whether both have second given names that differ, as twins do. An initial fits its name."""
+    ours, theirs = (
+        [_folded(given or "") for name in objects_in(person, "name") for given in name.get("given", [])[1:2]]
+        for person in (patient, record)
+    )
+    pairs = list(product(ours, theirs))
+    return bool(pairs) and not any(one.startswith(other) or other.startswith(one) for one, other in pairs)
 
 
 def _first(texts: object) -> str:

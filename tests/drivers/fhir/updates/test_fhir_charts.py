@@ -554,12 +554,13 @@ def test_patients_are_linked_and_unlinked() -> None:
     assert links() == []
 
 
-def image(issuer: str, warnings: list[str], **systems: str) -> Any:
+def image(issuer: str, warnings: list[str], details: dict[str, str] | None = None, **systems: str) -> Any:
     attributes = {
         "PatientID": "A",
         "IssuerOfPatientID": issuer,
         "StudyInstanceUID": "1.2.3",
         "Modality": "CT",
+        **(details or {}),
     }
     document, zone = (
         Document.of("dicom", DICOM.example(attributes)),
@@ -584,3 +585,11 @@ def test_an_image_without_an_issuer_is_not_matched_but_warns() -> None:
     assert len(history.resources_of_type("Patient")) == 2
     assert "IssuerOfPatientID" in warnings[0]
     assert "`documents.systems`" in warnings[0]
+
+
+def test_an_image_that_contradicts_the_stored_patient_is_rejected() -> None:
+    history = History(image("HOSP", [], {"PatientName": "Müller^A", "PatientBirthDate": "19700101"}))
+    history.accept(image("HOSP", [], {"PatientName": "MUELLER^A", "PatientBirthDate": "19800101"}))
+    history.accept(image("HOSP", [], {"PatientName": "OTHER^B"}))
+    stranger = image("HOSP", [], {"PatientName": "OTHER^B", "PatientBirthDate": "19800101"})
+    assert "PatientBirthDate" in history.rejection(stranger)

@@ -237,3 +237,13 @@ def test_a_sender_without_an_authority_is_told_about_systems(number, facility, s
     zone = SourceZone(on_map_warning=warnings.append)
     translator("hl7/hl7-to-fhir", **systems).forward(Document.of("hl7v2", text.encode()), zone)
     assert ["`documents.systems`" in warning for warning in warnings] == [True] * warns
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(
+    ("first", "second", "records"),
+    [("BABY^A", "BABY^B", 2), ("ANNA^M.", "ANNA^Maria", 1), ("ANNA", "ANNA^MARIA", 1)],
+)
+def test_twins_are_told_apart_by_their_second_given_names(first, second, records, order):
+    twins = [{**ANNA, 5: f"TWIN^{first}"}, {**ANNA, 3: "7", 4: "9", 5: f"TWIN^{second}"}]
+    assert len(History(*map(adt, twins[::order])).resources_of_type("Patient")) == records

@@ -136,6 +136,18 @@ def test_cancelling_a_visit_withdraws_only_its_diagnoses(start: str, end: str, r
     assert [result["status"] for result in history.resources_of_type("Observation")] == ["final"]
 
 
+@pytest.mark.parametrize(
+    ("events", "status"),
+    [(["A04"], "in-progress"), (["A01", "A21"], "onleave"), (["A04", "A03"], "finished")],
+)
+def test_cancelling_a_pending_admission_leaves_a_visit_that_has_started(
+    events: list[str], status: str
+) -> None:
+    sent = [feed(event, VISIT, dg1("D"), at=minute) for minute, event in enumerate(events)]
+    history = sent_twice(*sent, feed("A14", VISIT, at=5), feed("A27", VISIT, at=6))
+    assert (history.visits(), chart(history)) == ([status], ["V1 D listed"])
+
+
 def test_a_new_admission_brings_back_only_the_diagnoses_that_it_states() -> None:
     history = sent_twice(
         feed("A01", VISIT, dg1("D"), dg1("E")), feed("A11", VISIT, at=1), feed("A01", VISIT, dg1("E"), at=2)
