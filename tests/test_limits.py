@@ -39,7 +39,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.uplink.mqtt.retain_pacer.RetainPacer._unretained": "at most one entry for each topic",
     "drivers.iec61850.tools.report_block.SimulatedBlock.entries": "_ENTRIES_MAX, its maxlen",
     "drivers.snmp.rates.Rate._marks": "_MARKS_PER_WINDOW and two more",
-    "gateway.pipeline.flow.outbox.Outbox._chunk": "one read of READ_BYTES_MAX, consumed before the next read",
+    "gateway.pipeline.flow.outboxes.outbox.Outbox._chunk": "one read of READ_BYTES_MAX, used before the next",
     "gateway.uplink.batching.pending.PendingRows._requests": "the parts of one batch, counted as in flight",
     "gateway.pipeline.journal.jobs.Jobs._waiting": "one thinning job per lane, and only in virtual time",
     "gateway.disk.writer.Writer.latencies_ns": "a ring buffer for percentiles: no data is lost",
@@ -92,8 +92,8 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.features.records.message_recorder.MessageRecorder._waiting": (
         "WAITING_MAX, then the oldest is stored and counted as incomplete"
     ),
-    "gateway.features.alarms.alarm.ChangeWindow._samples": "SAMPLES_MAX for each rate alarm",
-    "gateway.features.alarms.flood.FloodCounter._steps": "ten-second buckets covering ten minutes",
+    "gateway.features.alarms.evaluation.alarm.ChangeWindow._samples": "SAMPLES_MAX for each rate alarm",
+    "gateway.features.alarms.evaluation.flood.FloodCounter._steps": "ten-second buckets covering ten minutes",
     "gateway.aio.thread_queue.DaemonQueue._calls": "its owner waits for each call",
     "gateway.features.documents.transfer_audit.AuditTrail._waiting": (
         "WAITING_MAX, then further records are only counted"

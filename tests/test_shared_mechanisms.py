@@ -34,7 +34,7 @@ MECHANISMS = {
         "gateway/core/batch.py",  # `Batch.time_ns`
         "gateway/pipeline/journal/boots.py",  # sets it
         "gateway/pipeline/delivery/served/relay.py",  # copies it
-        "gateway/pipeline/flow/server_feed.py",  # copies it to a part of the batch
+        "gateway/pipeline/flow/outboxes/server_feed.py",  # copies it to a part of the batch
         "gateway/pipeline/delivery/served/set_aside.py",  # stores it
     ),
     r"csv\.(?:reader|DictReader)\(": (

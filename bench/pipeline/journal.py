@@ -31,7 +31,7 @@ from gateway.core.point import Layout, Priority
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import SegmentRecord
 from gateway.pipeline.delivery.deliveries import unacknowledged_ranges
-from gateway.pipeline.flow.outbox import Outbox, Replay
+from gateway.pipeline.flow.outboxes.outbox import Outbox, Replay
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.journal import Journal

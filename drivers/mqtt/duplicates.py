@@ -27,7 +27,7 @@ from gateway.core.samples import Sample
 from gateway.disk.atomic_file import PlainFile
 from gateway.disk.state_file import AS_BYTES, StateFile
 from gateway.kit.history_pages import query_page
-from gateway.pipeline.flow.receipts import ManualReceipt, joint_receipt
+from gateway.pipeline.flow.streams.receipts import ManualReceipt, joint_receipt
 
 # Limit (MQTT): Messages of one device with `format: gateway` that are remembered to detect duplicates.
 # Beyond: A duplicate of an older message is stored again, as an older event.

@@ -44,7 +44,7 @@ from gateway.core.clock import Clock
 from gateway.core.driver import CompiledServer, PastValues
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 SUBSCRIPTION_IDS: Final = 1 << 31
 """The modulus for the first subscription ID, which is derived from the clock so that a client does not

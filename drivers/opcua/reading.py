@@ -33,7 +33,7 @@ from gateway.core.point import Layout
 from gateway.core.role import Role
 from gateway.core.snapshot import Snapshot
 from gateway.core.tasks import Launch
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 # Limit (OPC UA): Nodes in one Read request to the server.
 # Beyond: `BadTooManyOperations`.

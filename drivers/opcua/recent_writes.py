@@ -18,7 +18,7 @@ from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Layout
 from gateway.core.snapshot import reading_of
 from gateway.core.values.written_values import WrittenValues
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 WAIT_S: Final = 2.0
 """Maximum time that a Read waits for devices."""

@@ -45,8 +45,8 @@ from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import ServerEventLog
 from gateway.core.tasks import Launch
 from gateway.core.values.written_values import WrittenValues
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 # Limit (OPC UA): Size of one request to the server.
 # Beyond: The connection is closed with `BadTcpMessageTooLarge`.

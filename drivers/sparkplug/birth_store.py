@@ -14,7 +14,7 @@ from gateway.core.errors import StorageError
 from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_file import StateFile, as_json
-from gateway.pipeline.flow.receipts import ManualReceipt
+from gateway.pipeline.flow.streams.receipts import ManualReceipt
 
 _log = logging.getLogger("gateway.sparkplug")
 

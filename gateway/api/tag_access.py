@@ -21,7 +21,7 @@ from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.role import Role
 from gateway.core.values.conversion import step_operation
 from gateway.core.values.point_kind import PointKind
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.translate.command_value import (
     InvalidPayloadError,

@@ -24,7 +24,7 @@ if TYPE_CHECKING:  # for annotations only
 
 
 class EventFeed(Protocol):
-    """The gateway's side of a `gateway.pipeline.flow.delivery_queue.DeliveryQueue`, which servers create."""
+    """The gateway's side of a `DeliveryQueue`, which servers create."""
 
     wake: Callable[[], None]
 

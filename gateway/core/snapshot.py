@@ -97,9 +97,9 @@ class Snapshot:
         self._parts: list[Batch] = []  # not merged yet: at most PARTS_MAX, and no more rows than points
         self._rows = 0  # total number of rows in `_parts`
         self.change = 0
-        # by served column, while it has no value; see `gateway.pipeline.flow.last_values`
+        # by served column, while it has no value; see `gateway.pipeline.flow.streams.last_values`
         self.last_values: Mapping[int, Value] | None = None
-        self.state_columns: frozenset[int] = frozenset()  # see `gateway.pipeline.flow.device_states`
+        self.state_columns: frozenset[int] = frozenset()  # see `gateway.pipeline.flow.values.device_states`
         # called with each batch; they must only record it
         self.watchers: tuple[Callable[[Batch], None], ...] = ()
 

@@ -237,8 +237,8 @@ from gateway.kit.writes.command_slots import CommandSlots
 from gateway.kit.writes.commands import CommandExecutor, DeviceCommands, command_limits
 from gateway.kit.writes.read_back import ReadBack
 from gateway.kit.writes.write_outcome import OnSending, WriteError, write_outcome
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox_entry import DeliveryEntry
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
 from gateway.pipeline.flow.reporting.deadbands import deadband_of
 from gateway.terminal.json_output import emit, json_option
 from gateway.terminal.options import DURATION

@@ -7,8 +7,8 @@ from typing import TypeVar
 
 from gateway.config.site import Site
 from gateway.core.point import Layout
-from gateway.pipeline.flow.addressed_layout import AddressedLayout
-from gateway.pipeline.flow.image import stale_after_ns
+from gateway.pipeline.flow.outboxes.addressed_layout import AddressedLayout
+from gateway.pipeline.flow.values.image import stale_after_ns
 
 T = TypeVar("T")
 

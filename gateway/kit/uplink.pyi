@@ -25,9 +25,9 @@ from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.core.tasks import Launch
 from gateway.kit.http.web_client import WebClient, WebCredentials
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox_entry import DeliveryEntry
-from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection, RejectionScope
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, RejectedStore, Rejection, RejectionScope
 from gateway.pipeline.flow.uplink import (
     ChecksLayouts,
     CommandMessage,

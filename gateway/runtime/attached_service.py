@@ -27,7 +27,7 @@ from gateway.core.ports import CommandListener
 from gateway.core.service import HEALTHY, HoldsDeviceConnections, MonitoredPart, Service, ServiceHealth
 from gateway.disk.format_marks import check_part
 from gateway.pipeline.flow.service import FlowService, Subscription
-from gateway.pipeline.flow.stream import Subscriber
+from gateway.pipeline.flow.streams.stream import Subscriber
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.status.levels import queue_metric_families
 

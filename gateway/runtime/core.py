@@ -59,9 +59,9 @@ from gateway.pipeline.delivery.stored_rules import StoredRules
 from gateway.pipeline.flow.calculated.counters import SPANS, CounterFile
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.hub_plan import HubPlan
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.quiet_values import QuietValues
 from gateway.pipeline.flow.service import Subscription
+from gateway.pipeline.flow.streams.quiet_values import QuietValues
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.calculated.last_value_plan import plan_last_values
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.history_rule import STREAM as HISTORY_STREAM

@@ -11,8 +11,8 @@ from gateway.core.driver import AdaptingLink, CompiledLink, ScanningLink
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, NOT_YET_READ
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.batch_rows import item_at
+from gateway.pipeline.flow.values.image import Image
 
 
 class DiscardedValues:

@@ -30,8 +30,8 @@ from gateway.disk.padding import PADDING_BYTES
 from gateway.disk.record import Position
 from gateway.disk.state_directory import FIRST_EPOCH, HISTORY_LIMITS, LOCK, OWNERLESS
 from gateway.disk.writer import State
-from gateway.pipeline.flow.receipts import joint_receipt
-from gateway.pipeline.flow.spool import Spool
+from gateway.pipeline.flow.outboxes.spool import Spool
+from gateway.pipeline.flow.streams.receipts import joint_receipt
 from gateway.pipeline.journal.journal import Journal, Recovery
 from gateway.pipeline.journal.lanes.lane import StreamBatch
 from gateway.pipeline.journal.levels import levels as journal_levels

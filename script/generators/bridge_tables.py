@@ -18,7 +18,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.bridges.route import Route
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 
 CONVERSIONS = Path(__file__).parents[2] / "docs/reference/bridge-conversions.md"
 TABLE_QUALITIES = (

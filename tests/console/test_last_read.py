@@ -12,7 +12,7 @@ from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import GOOD, STALE, UNCERTAIN
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 
 
 def test_browsers_get_the_arrival_of_each_unsolicited_value():

@@ -14,7 +14,7 @@ from gateway.core.command import Command
 from gateway.core.point import Layout
 from gateway.core.values.raw_conversion import INCOMPLETE, element_quality
 from gateway.kit.messages.values import to_structure, with_quality
-from gateway.pipeline.flow.scaled_target import ScaledTarget
+from gateway.pipeline.flow.conversion.scaled_target import ScaledTarget
 from gateway.pipeline.plan.calculated.expressions import compile_expressions
 from gateway.pipeline.plan.kinds import kinds
 

@@ -12,7 +12,7 @@ from gateway.core.changes.stepwise_succession import StepwiseSuccession
 from gateway.core.changes.tag_matching import match_tags
 from gateway.core.identity import Identities, IdentityEntry, Uids, match
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.renamed_layout import renamed_layout
+from gateway.pipeline.flow.outboxes.renamed_layout import renamed_layout
 
 NAMES = "abcd"
 

@@ -37,7 +37,7 @@ OTHER_WRITERS = {
         "gateway/cluster/storage/search/index.py",
         "gateway/disk/rewrite.py",
         "gateway/disk/writer.py",
-        "gateway/features/alarms/run_marks.py",
+        "gateway/features/alarms/saving/run_marks.py",
         "gateway/features/documents/storage/disk_reserve.py",
         "gateway/features/documents/storage/side_database.py",
         "gateway/features/documents/storage/spool.py",

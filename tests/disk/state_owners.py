@@ -71,7 +71,7 @@ OWNERS = (
     Owner("gateway/uplink/sparkplug/dead_store.py", "sparkplug/host.dead", use.dead_devices),
     Owner("gateway/uplink/sparkplug/dead_store.py", "sparkplug/host.deferred", use.dead_devices),
     Owner("drivers/memory/store.py", "memory/ca978112ca1bbdcafac231b39a23dc4d", use.memory, raises=True),
-    Owner("gateway/features/alarms/storage.py", "alarms", use.alarms, raises=True),
+    Owner("gateway/features/alarms/saving/storage.py", "alarms", use.alarms, raises=True),
     Owner("gateway/features/documents/storage/unfinished.py", "journal/replays", use.replays, raises=True),
     Owner("gateway/features/shadows/storage.py", "shadows", use.shadows, raises=True),
     Owner("gateway/pipeline/commands/interventions.py", "interventions", use.overrides, raises=True),

@@ -35,7 +35,7 @@ from gateway.core.role import Role
 from gateway.core.service import BacklogEntry
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.ownerless import Ownerless
-from gateway.features.alarms.storage import AlarmStorage
+from gateway.features.alarms.saving.storage import AlarmStorage
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.patients.register import PatientRegister
 from gateway.features.documents.rollback import DocumentRollback, Routed

@@ -30,7 +30,7 @@ from gateway.cluster.wire.frames import ClientHello, encode_frame
 from gateway.config.load import load
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.health.admission import FIRST_REQUEST_NS, RESERVE_FACTOR
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.aio.memory import until

@@ -2,9 +2,9 @@
 
 from gateway.core import quality as q
 from gateway.core.point import Priority
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
+from gateway.pipeline.flow.values.image import Image
 from gateway.runtime.discarded_values import DiscardedValues
 from tests.pipeline.flow.hub_rig import layout
 from tests.pipeline.flow.source_time_rig import SourceTimeRig

@@ -273,7 +273,7 @@ def test_features_that_do_not_load_are_warnings(tmp_path: Path) -> None:
 
 SUBSCRIBER = """
 from gateway.api.ports import Configuration
-from gateway.pipeline.flow.stream import ReportPolicy, Stream
+from gateway.pipeline.flow.streams.stream import ReportPolicy, Stream
 def create(ports):
     def connect(self, section):
         columns = dict.fromkeys(ports.host(Configuration).compiled().layouts, (0,))

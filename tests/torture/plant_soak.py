@@ -29,7 +29,7 @@ from gateway.features.demo.whole_plant.checker import Checker
 from gateway.features.demo.whole_plant.simulators import simulators_of
 from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.stream_reports import StreamReports
+from gateway.pipeline.flow.streams.stream_reports import StreamReports
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.disk.small import SmallDisk

@@ -19,7 +19,7 @@ from drivers.dnp3.wire.objects import Objects, range_objects, single
 from drivers.dnp3.wire.points import static_objects
 from drivers.dnp3.wire.terms import Flag, Indications, Qualifier
 from gateway.core.point import Layout
-from gateway.pipeline.flow.point_in_time import PointInTimeView, SnapshotGetter
+from gateway.pipeline.flow.values.point_in_time import PointInTimeView, SnapshotGetter
 
 COUNTER: Final = 20
 FROZEN_COUNTER: Final = 21

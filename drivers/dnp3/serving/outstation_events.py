@@ -24,7 +24,7 @@ from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.point import Value
 from gateway.core.ports import FrozenCounter, ServerEventLog
 from gateway.core.quality import Quality
-from gateway.pipeline.flow.resettable_counters import COUNTER_RESTARTED
+from gateway.pipeline.flow.calculated.resettable_counters import COUNTER_RESTARTED
 
 _SINGLE: Final = 3  # g41v3
 

@@ -43,7 +43,7 @@ from gateway.core.clock import Clock
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.kit.centre_time import CentreTime
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 
 _log = logging.getLogger("gateway.dnp3")
 _NO_INDICATIONS: Final = Indications(0)

@@ -25,9 +25,9 @@ from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout
 from gateway.core.quality import Quality
 from gateway.kit.centre_time import CentreTime
-from gateway.pipeline.flow.addressed_layout import AddressedLayout
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.server_feed import ServerFeed
+from gateway.pipeline.flow.outboxes.addressed_layout import AddressedLayout
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
 
 WINDOW: Final = 1000  # events in memory per class and master; the rest stay in the journal
 EVENTS: Final = QueueLimit(

@@ -16,7 +16,7 @@ from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.core.values.conversion import Conversion
 from gateway.core.values.point_kind import PointKind
-from gateway.pipeline.flow.resettable_counters import COUNTER_RESTARTED
+from gateway.pipeline.flow.calculated.resettable_counters import COUNTER_RESTARTED
 
 # a plant has many values but few distinct qualities
 _all_flags: Final = lru_cache(maxsize=4096)(quality_to_flags)

@@ -24,8 +24,8 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.driver import LinkReport
 from gateway.core.frames import FrameLog
 from gateway.core.ports import ServerEventLog
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 CLOCK_CHECK_S: Final = 1.0  # interval for checking whether the time is needed
 COMMANDS: Final = QueueLimit(

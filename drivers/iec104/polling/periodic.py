@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.pipeline.flow.image import stale_after_ns
+from gateway.pipeline.flow.values.image import stale_after_ns
 
 CHECK_EVERY_NS: Final = 1_000_000_000
 # values closer together than this belong to one burst and do not indicate a period

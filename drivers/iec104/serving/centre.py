@@ -46,7 +46,7 @@ from gateway.core.ports import CommandService
 from gateway.core.quality import Quality
 from gateway.core.tasks import Launch
 from gateway.kit.parse_error_log import ParseErrorLog
-from gateway.pipeline.flow.server_feed import ServerFeed
+from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
 
 _log = logging.getLogger("gateway.iec104")
 

@@ -27,7 +27,7 @@ from gateway.core.batch import Batch, BatchKind, columns_of
 from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 
 Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
 """Layout column → the information objects that expose the point."""

@@ -35,7 +35,7 @@ from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.point import Layout
 from gateway.kit.centre_time import CentreTime
 from gateway.pipeline.commands.checks import seconds
-from gateway.pipeline.flow.point_in_time import PointInTimeView, SnapshotGetter
+from gateway.pipeline.flow.values.point_in_time import PointInTimeView, SnapshotGetter
 
 _log = logging.getLogger("gateway.iec104")
 

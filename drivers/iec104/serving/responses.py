@@ -11,7 +11,7 @@ import msgspec
 from drivers.iec104.serving.served import Chunk, can_carry_quality
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import COUNTER_SEQUENCE_MASK
-from gateway.pipeline.flow.point_in_time import PointInTimeView
+from gateway.pipeline.flow.values.point_in_time import PointInTimeView
 
 
 class PendingResponse(msgspec.Struct, eq=False):

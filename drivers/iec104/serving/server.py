@@ -39,8 +39,8 @@ from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.disk.exchange import read_or_log, write_atomic
 from gateway.kit.parse_error_log import ParseErrorLog
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 SELECTION_CHECK_NS: Final = 1_000_000_000  # interval between checks for expired selections
 

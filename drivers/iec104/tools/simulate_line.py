@@ -21,7 +21,7 @@ from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError
 from gateway.kit.simulate.stations import listener_factory
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 PRIVATE_ADDRESS: Final = HostPort("127.0.0.1", 0)
 

@@ -31,7 +31,7 @@ from gateway.core.quality import (
 from gateway.core.snapshot import Snapshot
 from gateway.core.values.conversion import Conversion, is_current
 from gateway.core.values.point_kind import PointKind
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 _PAGE_SHIFT: Final = 7  # pages of 128 items, so that a request checks only a few
 _HAS_DATA: Final = 1  # state of an item with data; higher states are shifted exception codes

@@ -29,8 +29,8 @@ from gateway.core.point import Value
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.core.values.written_values import WrittenValues
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 # Limit (Listeners): Tags written by one request to the Modbus server.
 # Beyond: Exception 3; nothing is written.

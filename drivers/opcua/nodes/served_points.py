@@ -22,7 +22,7 @@ from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.core.values.conversion import Conversion
 from gateway.core.values.point_kind import PointKind
-from gateway.pipeline.flow.image import stale_after_ns
+from gateway.pipeline.flow.values.image import stale_after_ns
 
 HIDDEN: Final = 0
 STALE_QUALITY: Final = q.UNCERTAIN | q.STALE  # quality of a value that is too old

@@ -23,7 +23,7 @@ from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.role import Role
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 NODE_INTERVAL_NS: Final = 1_000_000_000  # minimum sampling interval for anything other than a tag's value
 _INVALID_TARGET: Final = frozenset(

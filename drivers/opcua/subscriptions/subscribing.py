@@ -25,8 +25,8 @@ from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.clock import Clock
 from gateway.core.tasks import Launch
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
 from gateway.pipeline.flow.scans.schedule import GRID_NS
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 SCANS_NS: Final = 10_000_000  # time allowed for scans that start at the same instant
 ACKNOWLEDGEMENTS_MAX: Final = 10_000

@@ -27,7 +27,7 @@ from gateway.core.command import AgeProof, Arrival, CommandResult, Policy, Rejec
 from gateway.core.role import Role
 from gateway.core.values.written_values import WrittenValues
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.translate.commands.command import (
     STATUS_CODES,
     ParsedCommand,

@@ -1,4 +1,4 @@
 """Alarms according to ISA-18.2: evaluation, acknowledgement, shelving, history and notifications.
 
-Start with `feature`, then `service`; `alarm` is the state machine of one alarm.
+Start with `feature`, then `service`; `evaluation` has the state machine of an alarm.
 """

@@ -19,7 +19,7 @@ FEATURE: Final = Feature(
     routes=dict.fromkeys(("/v1/alarms", "/api/v1/alarms", "/api/v1/notifications"), "routes.api:routes"),
     pages=("pages:PAGES",),
     change_plan="removal:consequences",
-    shared_tables="sharing:tables",
+    shared_tables="pair.sharing:tables",
     collections=(
         Collection(
             kind="recipient",
@@ -67,7 +67,7 @@ FEATURE: Final = Feature(
             stage=Stage.BEFORE_LINKS,
         ),
     ),
-    topics="messages:topics",
+    topics="operating.messages:topics",
     probes="notifications.probes:recipients",
     connections="notifications.connection_tests:connections",
 )

@@ -19,10 +19,10 @@ from gateway.core.aggregates.time_spans import GapEffect
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmValue, link_source, uplink_source
 from gateway.core.formatting import exact
 from gateway.core.point import Layout, Point, ValueType
-from gateway.features.alarms.alarm import AlarmSpec, Limit, NoData, Rate, State
 from gateway.features.alarms.config import ActiveListSpec, alarms_section
-from gateway.features.alarms.no_data import Source
-from gateway.pipeline.flow.image import stale_after_ns
+from gateway.features.alarms.evaluation.alarm import AlarmSpec, Limit, NoData, Rate, State
+from gateway.features.alarms.evaluation.no_data import Source
+from gateway.pipeline.flow.values.image import stale_after_ns
 
 _NO_OVERRIDES: Final = AlarmCondition.model_validate({})
 

@@ -41,7 +41,7 @@ class _Translator(msgspec.Struct, frozen=True):
     site: str
 
     def __call__(self) -> Callable[..., list[tuple[bytes, bytes]]]:
-        from gateway.features.alarms.events import AlarmMessages  # only a running gateway needs it
+        from gateway.features.alarms.publishing.events import AlarmMessages  # only a running gateway needs it
 
         return AlarmMessages(self.rule, {"gateway": self.gateway, "site": self.site}).messages
 

@@ -27,28 +27,33 @@ from gateway.core.service import ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.ownerless import Ownerless
-from gateway.features.alarms.alarm import ClockReading
-from gateway.features.alarms.events import AlarmEvents, is_quality_change
-from gateway.features.alarms.history import AlarmChange, AlarmHistory
-from gateway.features.alarms.layout_alarms import LayoutAlarms
-from gateway.features.alarms.named_actions import NamedActions
-from gateway.features.alarms.no_data import LayoutState, NoDataWatch
-from gateway.features.alarms.operator_actions import OperatorActions
-from gateway.features.alarms.ownership import AlarmOwners, with_current_owners
-from gateway.features.alarms.pair_state import PairState
+from gateway.features.alarms.evaluation.alarm import ClockReading
+from gateway.features.alarms.evaluation.layout_alarms import LayoutAlarms
+from gateway.features.alarms.evaluation.no_data import LayoutState, NoDataWatch
+from gateway.features.alarms.evaluation.register import AlarmRegister
+from gateway.features.alarms.evaluation.reported import FAULTS_MAX, ReportedFaults, fault_spec
+from gateway.features.alarms.operating.named_actions import NamedActions
+from gateway.features.alarms.operating.operator_actions import OperatorActions
+from gateway.features.alarms.operating.search import AlarmSearch
+from gateway.features.alarms.operating.views import AlarmViews
 from gateway.features.alarms.payloads import AlarmList, AlarmRequest, AlarmsDone
 from gateway.features.alarms.plan import AlarmPlan, PlannedLayout
-from gateway.features.alarms.receivers import AlarmReceivers
-from gateway.features.alarms.register import AlarmRegister
+from gateway.features.alarms.publishing.events import AlarmEvents, is_quality_change
+from gateway.features.alarms.publishing.receivers import AlarmReceivers
+from gateway.features.alarms.publishing.restatement import AbsentFault, Restatement
+from gateway.features.alarms.publishing.sequence_clock import SequenceClock
 from gateway.features.alarms.removal import listed_as
-from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults, fault_spec
-from gateway.features.alarms.restatement import AbsentFault, Restatement
-from gateway.features.alarms.run_marks import RunMarks
-from gateway.features.alarms.saver import AlarmSaver
-from gateway.features.alarms.search import AlarmSearch
-from gateway.features.alarms.sequence_clock import SequenceClock
-from gateway.features.alarms.storage import AlarmStorage, SavedAlarms, informed_receivers, is_last_published
-from gateway.features.alarms.views import AlarmViews
+from gateway.features.alarms.saving.history import AlarmChange, AlarmHistory
+from gateway.features.alarms.saving.ownership import AlarmOwners, with_current_owners
+from gateway.features.alarms.saving.pair_state import PairState
+from gateway.features.alarms.saving.run_marks import RunMarks
+from gateway.features.alarms.saving.saver import AlarmSaver
+from gateway.features.alarms.saving.storage import (
+    AlarmStorage,
+    SavedAlarms,
+    informed_receivers,
+    is_last_published,
+)
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.service import FlowService, Subscription
 

@@ -26,7 +26,7 @@ from gateway.features.records.progress import Progress
 from gateway.features.records.reader import Moment, ReadResult
 from gateway.features.records.recorder import RETRY_DELAYS_S, STORAGE_CHECK_S, Recorder, RecorderPorts
 from gateway.features.records.trigger_file import TriggerState
-from gateway.pipeline.flow.messages import Message
+from gateway.pipeline.flow.streams.messages import Message
 
 
 def _is_retained(moment: Moment) -> bool:

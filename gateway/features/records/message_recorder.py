@@ -33,7 +33,7 @@ from gateway.features.records.trigger_file import (
     TriggerState,
 )
 from gateway.features.records.trigger_levels import expect_history, follow, take_expected
-from gateway.pipeline.flow.messages import Message, newest_time
+from gateway.pipeline.flow.streams.messages import Message, newest_time
 
 # Limit (Records): Triggers from messages that wait for the other tags of one record.
 # Beyond: The oldest is published with the values that it has, and is reported as incomplete.

@@ -10,7 +10,7 @@ from gateway.core import quality as q
 from gateway.core.point import Value
 from gateway.features.records.fresh_read import Sample
 from gateway.features.records.plan import Column, RecordPlan, Source
-from gateway.pipeline.flow.messages import Message, newest_time
+from gateway.pipeline.flow.streams.messages import Message, newest_time
 
 ABSENT: Final = Sample(None, q.BAD | q.STALE)
 MANUAL: Final = q.SUBSTITUTED | q.BLOCKED

@@ -22,7 +22,7 @@ from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.format_marks import NewerFormatError
-from gateway.pipeline.flow.receipts import COMMITTED, ManualReceipt, joint_receipt
+from gateway.pipeline.flow.streams.receipts import COMMITTED, ManualReceipt, joint_receipt
 
 # Senders stop when too many messages are unacknowledged, so a record that waits longer is saved as it is.
 HOLD_S: Final = 0.25

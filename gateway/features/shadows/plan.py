@@ -18,7 +18,7 @@ from gateway.features.shadows.config import shadow_topic, shadows_of
 from gateway.features.shadows.shadow import SyncedTag
 from gateway.features.shadows.storage import Owner
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.plan.planners import PlanInput, Planner
 
 STREAM = "sync"

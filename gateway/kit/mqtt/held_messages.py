@@ -24,7 +24,7 @@ from gateway.core.clock import Clock
 from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import replace_file
 from gateway.kit.mqtt.subscriber import Delivery
-from gateway.pipeline.flow.receipts import ManualReceipt
+from gateway.pipeline.flow.streams.receipts import ManualReceipt
 
 # Limit (MQTT): Messages of a link that wait for their discovered devices or Sparkplug tags to be added.
 # Beyond: Further messages of these devices are dropped and counted.

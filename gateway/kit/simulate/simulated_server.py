@@ -24,12 +24,12 @@ from gateway.core.command import (
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.role import Role
 from gateway.kit.simulate.simulated_values import ValueGenerator
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.outbox import Outbox, Position, Replay
-from gateway.pipeline.flow.point_in_time import SnapshotGetter
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import Outbox, Position, Replay
+from gateway.pipeline.flow.outboxes.stored_backlog import StoredRecord
 from gateway.pipeline.flow.reporting.report import Reporter, ReportPolicy
-from gateway.pipeline.flow.stored_backlog import StoredRecord
+from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 _END: Final[Position] = (1 << 32, 0)  # after every real position, so there is nothing to read
 _STEPS: Final = {Operation.RAISE: 1, Operation.LOWER: -1}

@@ -13,7 +13,7 @@ from gateway.core.point import INTERNAL_PREFIX, NUMBER_TYPES, Layout, Point, Val
 from gateway.core.quality import LEVEL_MASK, REPLACED, Quality, of_value
 from gateway.core.values.conversion import Conversion
 from gateway.core.values.point_kind import DOUBLE_OFF, DOUBLE_ON, PointKind
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 
 TARGET_STREAM: Final = "bridge targets"
 # Values of a `quality` tag; 1 is uncertain.

@@ -16,7 +16,7 @@ from gateway.config.resolve.field_points import FieldPoints
 from gateway.core.changes.removal import name_list
 from gateway.core.point import Point, Value, ValueType
 from gateway.pipeline.commands.interventions import Intervention, Kind
-from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, OverrideValue, mark_substituted
+from gateway.pipeline.flow.values.overrides import OUT_OF_SERVICE, OverrideValue, mark_substituted
 from gateway.pipeline.translate.stored_units import convert_stored, is_unit_changed
 
 _RECENT_PLACES: Final = 15  # remembered in addition to the first

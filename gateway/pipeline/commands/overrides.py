@@ -42,7 +42,7 @@ from gateway.pipeline.commands.override_requests import (
 from gateway.pipeline.commands.override_targets import OverrideTargets, Target
 from gateway.pipeline.commands.sharing import OverrideSharing, Release
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.overrides import OverrideValue
+from gateway.pipeline.flow.values.overrides import OverrideValue
 from gateway.pipeline.translate.payload import rfc3339
 from gateway.pipeline.views.interventions import (
     EVERY_TAG,

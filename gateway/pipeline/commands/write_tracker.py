@@ -22,7 +22,7 @@ from gateway.core.ports import CommandTarget
 from gateway.core.snapshot import LatestReading, Snapshot
 from gateway.core.values.conversion import is_current
 from gateway.core.values.written_values import is_same_value
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 
 _PAUSE_SHARE_MAX: Final = 0.25  # of `within`: the pauses between reads double up to this
 

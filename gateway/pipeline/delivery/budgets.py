@@ -22,7 +22,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.delivery.budget import ALARM_AT, BudgetMeter, BudgetUse
 from gateway.pipeline.delivery.throttling import ThrottlingLevel
-from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.reporting.downsampling import Downsampler
 from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.pipeline.views.source import BudgetStatus

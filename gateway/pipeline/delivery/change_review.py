@@ -11,7 +11,7 @@ from gateway.core.changes.outline import Succession
 from gateway.core.formatting import format_count
 from gateway.pipeline.delivery.assignment import Assignment, assign
 from gateway.pipeline.delivery.deliveries import Deliveries
-from gateway.pipeline.flow.renamed_layout import REMOVED_SUFFIX
+from gateway.pipeline.flow.outboxes.renamed_layout import REMOVED_SUFFIX
 from gateway.pipeline.plan.consumers import BufferLimits, Consumer, DeliveryFacts
 from gateway.pipeline.plan.subscriptions import Subscription
 

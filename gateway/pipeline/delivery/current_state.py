@@ -10,7 +10,7 @@ from gateway.core.point import Priority
 from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
 from gateway.pipeline.delivery.resend_pause import ResendPause
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.stream_reports import ResendScope
+from gateway.pipeline.flow.streams.stream_reports import ResendScope
 from gateway.pipeline.plan.receivers import Receiver
 
 

@@ -26,10 +26,10 @@ from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.delivery.stored_rules import StoredRules
 from gateway.pipeline.delivery.stranded import StrandedBacklogs
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.outbox import Cursor as OutboxCursor
-from gateway.pipeline.flow.outbox import Outbox, Position
-from gateway.pipeline.flow.spool import Spool
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.outboxes.outbox import Cursor as OutboxCursor
+from gateway.pipeline.flow.outboxes.outbox import Outbox, Position
+from gateway.pipeline.flow.outboxes.spool import Spool
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.journal import Journal

@@ -6,8 +6,8 @@ import logging
 from contextlib import closing
 from typing import Final
 
-from gateway.pipeline.flow.outbox import Background, Position
-from gateway.pipeline.flow.stored_backlog import StoredBacklog
+from gateway.pipeline.flow.outboxes.outbox import Background, Position
+from gateway.pipeline.flow.outboxes.stored_backlog import StoredBacklog
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.reader import Record

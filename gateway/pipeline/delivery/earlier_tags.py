@@ -27,7 +27,7 @@ from gateway.core.samples import UNSTORED_SEQ_MIN
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
 from gateway.disk.state_file import StateFile, as_json
-from gateway.pipeline.flow.renamed_layout import as_recorded, renamed_layout
+from gateway.pipeline.flow.outboxes.renamed_layout import as_recorded, renamed_layout
 
 _log = logging.getLogger("gateway.rules")
 

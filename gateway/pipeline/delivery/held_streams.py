@@ -24,7 +24,7 @@ from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.delivery.assignment import Assignment, held_name
 from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import LANES, by_lane

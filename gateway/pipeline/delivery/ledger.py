@@ -13,8 +13,8 @@ from gateway.core.health.accounting import Account, DropReason, ReceiverKind, Re
 from gateway.core.point import Priority
 from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.delivery.stored_consumers import StoredConsumers
-from gateway.pipeline.flow.outbox import Outbox
-from gateway.pipeline.flow.spool import Spool
+from gateway.pipeline.flow.outboxes.outbox import Outbox
+from gateway.pipeline.flow.outboxes.spool import Spool
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.losses import Loss, LossCause

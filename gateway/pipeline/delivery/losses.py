@@ -28,7 +28,7 @@ from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.marker_files import MarkerFiles
 from gateway.disk.state_directory import LOSSES, UNSAVED_LOSSES
-from gateway.pipeline.flow.outbox import Background
+from gateway.pipeline.flow.outboxes.outbox import Background
 
 _log = logging.getLogger("gateway.losses")
 

@@ -11,7 +11,7 @@ import msgspec
 from gateway.core.clock import Clock
 from gateway.core.formatting import rfc3339
 from gateway.pipeline.delivery.network_link_state import NetworkLinkClassifier, NetworkLinkState
-from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.pipeline.views.network_links import LineInterval, LineView
 from gateway.pipeline.views.source import BudgetStatus

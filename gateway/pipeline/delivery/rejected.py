@@ -34,9 +34,9 @@ from gateway.pipeline.delivery.rejected_changes import (
 from gateway.pipeline.delivery.rejected_counts import RejectedCounts
 from gateway.pipeline.delivery.rejected_queue import RetryQueue
 from gateway.pipeline.delivery.rejected_topics import RejectedTopic
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.outbox_entry import EntrySource
-from gateway.pipeline.flow.rejected import RejectedMessage, Rejection, RejectionScope
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox_entry import EntrySource
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, Rejection, RejectionScope
 
 if TYPE_CHECKING:
     from gateway.pipeline.delivery.rejected_file import RejectedFile

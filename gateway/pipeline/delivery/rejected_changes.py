@@ -10,8 +10,8 @@ import msgspec
 
 from gateway.core.clock import NS_PER_S
 from gateway.core.health.accounting import DropReason
-from gateway.pipeline.flow.outbox import Position
-from gateway.pipeline.flow.rejected import RejectedMessage
+from gateway.pipeline.flow.outboxes.outbox import Position
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage
 
 RecordKey: TypeAlias = tuple[str, Position]
 """The buffer name and the position of a record."""

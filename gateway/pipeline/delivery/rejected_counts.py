@@ -8,8 +8,8 @@ from typing import Final
 
 from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.pipeline.delivery.rejected_changes import RecordKey, RemovedMessage
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.rejected import RejectedMessage
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage
 
 
 class RejectedCounts:

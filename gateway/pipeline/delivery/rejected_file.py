@@ -23,7 +23,7 @@ from gateway.pipeline.delivery.rejected_changes import (
     RemovedMessage,
     SavedTopic,
 )
-from gateway.pipeline.flow.rejected import RejectedMessage
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage
 
 _log = logging.getLogger("gateway.uplink")
 

@@ -10,7 +10,7 @@ from typing import Final
 from gateway.core.clock import Clock
 from gateway.pipeline.delivery.rejected_changes import Read
 from gateway.pipeline.delivery.rejected_topics import RejectedTopic, RetrySchedule
-from gateway.pipeline.flow.rejected import RejectedMessage, Rejection, RejectionScope
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, Rejection, RejectionScope
 
 _log = logging.getLogger("gateway.uplink")
 

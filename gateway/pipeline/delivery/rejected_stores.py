@@ -18,7 +18,7 @@ from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
 from gateway.pipeline.delivery.rejected import RejectedMessages
 from gateway.pipeline.delivery.rejected_changes import RejectedBuffer
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.outbox_entry import EntrySource
+from gateway.pipeline.flow.outboxes.outbox_entry import EntrySource
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.plan.subscriptions import is_keep_configured
 

@@ -18,8 +18,8 @@ from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_file import StateFile, as_json
+from gateway.pipeline.flow.calculated.resettable_counters import Count, CounterBlock, ResettableCounters
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.resettable_counters import Count, CounterBlock, ResettableCounters
 
 _log = logging.getLogger("gateway.counters")
 FILE: Final = "tallies"

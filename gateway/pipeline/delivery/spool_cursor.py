@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from gateway.core.point import Priority
 from gateway.disk.record import Position
-from gateway.pipeline.flow.spool import Spool
+from gateway.pipeline.flow.outboxes.spool import Spool
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.journal import Journal
 

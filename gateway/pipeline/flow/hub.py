@@ -20,18 +20,11 @@ from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.expressions import BlockExpressions
-from gateway.pipeline.flow.frozen_values import FrozenValues
+from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 from gateway.pipeline.flow.hub_plan import EarlierState, HubPlan
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.last_values import LastValues
-from gateway.pipeline.flow.messages import MessageObservers
-from gateway.pipeline.flow.outbox import Outbox
-from gateway.pipeline.flow.overrides import OverrideValue
-from gateway.pipeline.flow.receipts import COMMITTED, joint_receipt
+from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.scans.scan_throttle import ScanThrottle
-from gateway.pipeline.flow.sequencer import Counters, Journal, PendingReports, Sequencer
 from gateway.pipeline.flow.stages.ageing import Ageing
 from gateway.pipeline.flow.stages.conversions import Conversions
 from gateway.pipeline.flow.stages.derived_tags import DerivedTags
@@ -41,10 +34,17 @@ from gateway.pipeline.flow.stages.recording import Recording
 from gateway.pipeline.flow.stages.routes import Routes, Stage
 from gateway.pipeline.flow.stages.time_checks import TimeChecks
 from gateway.pipeline.flow.stages.whole_messages import MessageParts, WholeMessages
-from gateway.pipeline.flow.staleness import Staleness
-from gateway.pipeline.flow.stream import Stream, Subscriber
-from gateway.pipeline.flow.stream_reports import BLOCKED_WAIT_NS, StreamReports
+from gateway.pipeline.flow.streams.last_values import LastValues
+from gateway.pipeline.flow.streams.messages import MessageObservers
+from gateway.pipeline.flow.streams.receipts import COMMITTED, joint_receipt
+from gateway.pipeline.flow.streams.sequencer import Counters, Journal, PendingReports, Sequencer
+from gateway.pipeline.flow.streams.stream import Stream, Subscriber
+from gateway.pipeline.flow.streams.stream_reports import BLOCKED_WAIT_NS, StreamReports
 from gateway.pipeline.flow.times import unsynchronised
+from gateway.pipeline.flow.values.frozen_values import FrozenValues
+from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.flow.values.overrides import OverrideValue
+from gateway.pipeline.flow.values.staleness import Staleness
 
 HOLD_NS_MAX: Final = 20_000_000
 

@@ -8,15 +8,15 @@ import msgspec
 
 from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.resettable_counters import ResettableCounters
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.expressions import BlockExpressions
+from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 from gateway.pipeline.flow.hub_view import Windows
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.last_values import LastValuePlan
-from gateway.pipeline.flow.overrides import OverrideValue
-from gateway.pipeline.flow.resettable_counters import ResettableCounters
-from gateway.pipeline.flow.stream import Stream, Subscriber
+from gateway.pipeline.flow.streams.last_values import LastValuePlan
+from gateway.pipeline.flow.streams.stream import Stream, Subscriber
 from gateway.pipeline.flow.times.source_times import TimePolicy
+from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.flow.values.overrides import OverrideValue
 
 
 class HubPlan(msgspec.Struct, frozen=True, kw_only=True):

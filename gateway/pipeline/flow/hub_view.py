@@ -10,8 +10,8 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import Receipt
 from gateway.core.quality import Quality
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.staleness import Staleness
+from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.flow.values.staleness import Staleness
 
 
 class Windows(Protocol):

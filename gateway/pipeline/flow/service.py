@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Protocol, TypeAlias, runtime_checkable
 
 from gateway.core.service import Section_contra, Service
-from gateway.pipeline.flow.stream import Stream, Subscriber
+from gateway.pipeline.flow.streams.stream import Stream, Subscriber
 
 Subscription: TypeAlias = tuple[Stream, Sequence[Subscriber]]
 """A stream (points and report policy) and its subscribers."""

@@ -27,10 +27,10 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.outbox import Outbox, Position
-from gateway.pipeline.flow.rejected import RejectedStore
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.outboxes.outbox import Outbox, Position
+from gateway.pipeline.flow.outboxes.rejected import RejectedStore
+from gateway.pipeline.flow.streams.stream import Stream
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.translate.commands.command import RejectedCommand
 from gateway.pipeline.translate.commands.command_group import ParsedMessage
 

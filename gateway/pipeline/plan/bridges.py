@@ -31,7 +31,7 @@ from gateway.pipeline.bridges.route import (
 )
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.plan.flow_graph import shortest_path
 from gateway.pipeline.plan.subscriptions import to_report_policy
 

@@ -36,9 +36,9 @@ from gateway.pipeline.bridges.route import BridgePlan
 from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.rules import check_commands
 from gateway.pipeline.commands.writables import Writables
+from gateway.pipeline.flow.calculated.resettable_counters import CounterBlock
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.resettable_counters import CounterBlock
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.flow.uplink import ChecksLayouts, CompiledUplink
 from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.plan.bridges import compile_bridges

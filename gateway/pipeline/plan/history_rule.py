@@ -17,7 +17,7 @@ from gateway.config.server_events import event_point
 from gateway.config.site import Site
 from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.plan.presentation import with_current_labels
 from gateway.pipeline.plan.subscriptions import LANES, Subscription, as_tuple, by_lane, subscriptions_of

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from gateway.core.driver import CompiledLink, MessageLink, ReportingLink, ScanningLink
 from gateway.core.point import Layout
+from gateway.pipeline.flow.calculated.resettable_counters import CounterBlock
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.resettable_counters import CounterBlock
 
 
 def message_layouts(links: Iterable[CompiledLink]) -> set[Layout]:

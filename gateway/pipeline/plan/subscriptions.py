@@ -14,7 +14,7 @@ from gateway.config.server_events import server_events
 from gateway.config.site import LinkSpec, PublishRule, Site
 from gateway.config.site_section import EventRule
 from gateway.core.point import Layout, Priority
-from gateway.pipeline.flow.outbox import Replay
+from gateway.pipeline.flow.outboxes.outbox import Replay
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts

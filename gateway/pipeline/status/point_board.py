@@ -11,7 +11,7 @@ from gateway.core.clock import Clock
 from gateway.core.point import Value
 from gateway.core.quality import BAD, LEVEL_MASK, STALE, UNCERTAIN, Quality, is_bad, worst
 from gateway.core.snapshot import LatestReading, View
-from gateway.pipeline.flow.image import stale_after_ns
+from gateway.pipeline.flow.values.image import stale_after_ns
 from gateway.pipeline.views.source import PointCounts, Points, PointView, point_view
 
 _Seen = dict[str, tuple[Value, Quality, str, int]]  # point → value, quality, neutral reason, change counter

@@ -13,8 +13,8 @@ from gateway.core.health.components import STALL_NS, ComponentState
 from gateway.core.point import Layout
 from gateway.core.snapshot import View, reading_of
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import stale_after_ns
 from gateway.pipeline.flow.reporting.batch_rows import item_at
+from gateway.pipeline.flow.values.image import stale_after_ns
 from gateway.pipeline.status.point_board import current_quality
 from gateway.pipeline.status.tag_inputs import TagInputs
 from gateway.pipeline.status.verdicts import Verdict

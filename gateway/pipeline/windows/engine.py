@@ -15,7 +15,7 @@ from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Layout, Value
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
 from gateway.pipeline.flow.calculated.counters import Count
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.windows.clock_steps import is_long
 from gateway.pipeline.windows.continuation import Continuation, Group, tags_to_save
 from gateway.pipeline.windows.group import SpanGroup

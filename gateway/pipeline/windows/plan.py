@@ -15,7 +15,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.pipeline.flow.calculated.virtual_plan import StateKey, VirtualPoint
-from gateway.pipeline.flow.expressions import TagExpression, ValueAndQuality
+from gateway.pipeline.flow.conversion.expressions import TagExpression, ValueAndQuality
 from gateway.pipeline.translate.expressions.expression import Kind, compile_expression
 from gateway.pipeline.windows.stored_arguments import Derived
 

@@ -15,9 +15,9 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import PARTIAL
 from gateway.pipeline.flow.calculated.span_series import evaluate
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
-from gateway.pipeline.flow.expressions import ValueAndQuality
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.flow.reporting.batch_rows import item_at
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.windows.group import SpanGroup
 from gateway.pipeline.windows.late import LateGroup
 

@@ -15,7 +15,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, Quality, of_value
 from gateway.core.values.raw_conversion import element_quality
-from gateway.pipeline.flow.expressions import TagExpression
+from gateway.pipeline.flow.conversion.expressions import TagExpression
 
 
 class Derived(NamedTuple):

@@ -15,8 +15,8 @@ from gateway.core.pair.duty import Output, OutputGate
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.batch_rows import item_at
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import Link
 from gateway.runtime.connections.failed_driver import ClosedDriver
 from gateway.runtime.displacement import Displacement

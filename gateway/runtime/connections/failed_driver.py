@@ -13,7 +13,7 @@ from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.driver import CompiledLink, DeviceReport, LinkReport, LinkState
 from gateway.core.point import Layout
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 
 
 class FailedDriver:

@@ -31,7 +31,7 @@ from gateway.core.health.rates import RATE_SAMPLES, Rates, StateTimes
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, DEVICE_FAILURE, INVALID, NOT_YET_READ, Quality
 from gateway.core.service import MonitoredPart
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import CompiledSite, Link
 from gateway.pipeline.status.late_scans import LateScans, watch_late_scans
 from gateway.pipeline.status.reports import Reports

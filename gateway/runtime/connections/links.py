@@ -45,8 +45,8 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import CommandTarget, Sink
 from gateway.core.quality import GOOD, STALE, UNCERTAIN, Quality
 from gateway.core.snapshot import LatestReading
-from gateway.pipeline.flow.image import stale_after_ns
 from gateway.pipeline.flow.times.source_times import TimePolicy
+from gateway.pipeline.flow.values.image import stale_after_ns
 from gateway.pipeline.plan.compiled import CompiledSite, Link, fingerprint, has_same_settings
 from gateway.pipeline.plan.disabled import DEVICE_DISABLED, DisabledLink
 from gateway.runtime.connections.failed_driver import ClosedDriver, DisabledDriver, FailedDriver
@@ -370,7 +370,7 @@ class Links(LinkMonitor):
         expressions = self._compiled.expressions
         if not (expressions.writes or expressions.conversions):
             return target
-        from gateway.pipeline.flow.scaled_target import ScaledTarget
+        from gateway.pipeline.flow.conversion.scaled_target import ScaledTarget
 
         return ScaledTarget(target, expressions.writes, expressions.tags, expressions.conversions)
 

@@ -13,7 +13,7 @@ from gateway.core.contracts.gated_driver import TakingOverDriver, UsesGate
 from gateway.core.driver import LinkDriver
 from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.core.ports import Sink
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import Link
 from gateway.runtime.connections.exclusive_link import ExclusiveLink
 

@@ -14,7 +14,7 @@ from gateway.core.contracts.abilities import implements
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
 from gateway.core.pair.duty import Output, OutputGate
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.uplink import RetainsMessages, TakesDocuments, Uplink, UplinkFeed, UplinkReport
 from gateway.runtime.displacement import Displacement
 

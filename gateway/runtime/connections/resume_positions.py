@@ -23,7 +23,7 @@ from gateway.core.point import Priority
 from gateway.core.ports import Receipt
 from gateway.kit.commit_acknowledger import CommitAcknowledger
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.receipts import COMMITTED
+from gateway.pipeline.flow.streams.receipts import COMMITTED
 from gateway.runtime.store import Store
 
 _log = logging.getLogger("gateway.links")

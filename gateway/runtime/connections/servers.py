@@ -41,10 +41,10 @@ from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.served.addresses import ServedAddresses
 from gateway.pipeline.delivery.served.earlier_events import EarlierEvents
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.service import FlowService, Subscription
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.subscriptions import consumer_name
 from gateway.pipeline.status.history import HistoryService

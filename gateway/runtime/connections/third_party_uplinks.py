@@ -16,7 +16,7 @@ from gateway.config.site import UplinkSpec
 from gateway.core.bounded import QueueLevel
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
-from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.uplink import TakesDocuments, Uplink, UplinkFeed, UplinkReport
 
 _log = logging.getLogger("gateway.uplink")

@@ -33,7 +33,7 @@ from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.rejected_stores import RejectedStores
 from gateway.pipeline.delivery.sending_policy import SendingPolicy
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.outbox import Position
+from gateway.pipeline.flow.outboxes.outbox import Position
 from gateway.pipeline.flow.service import FlowService
 from gateway.pipeline.flow.uplink import (
     CompiledUplink,

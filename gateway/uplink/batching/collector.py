@@ -9,8 +9,8 @@ import msgspec
 
 from gateway.config.site import PublishRule
 from gateway.core.batch import BatchCause
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import DeliveryEntry, Outbox
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Outbox
 from gateway.pipeline.flow.uplink import Routes, UplinkFeed
 from gateway.uplink.batching.pending import PendingRows
 from gateway.uplink.batching.sink import Record, Row, Sink

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Generic, TypeVar
 
-from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, RejectedStore, Rejection
 from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.batching.pending import Item, Origin
 from gateway.uplink.batching.sink import Row, Sink

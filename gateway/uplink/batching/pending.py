@@ -7,8 +7,8 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 
 from gateway.aio.environment import current_environment
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.rejected import RejectedMessage
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage
 from gateway.uplink.batching.sink import BatchRejectedError, Row, RowRejection, Sink
 
 T = TypeVar("T")

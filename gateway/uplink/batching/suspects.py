@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from typing import Final, Generic, TypeAlias, TypeVar
 
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.uplink.batching.pending import Item, Origin, Outcomes, PendingRows
 from gateway.uplink.batching.sink import BatchRejectedError, Row, Sink
 

@@ -17,7 +17,7 @@ from gateway.core.bounded import QueueLevel
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.driver import LinkState
 from gateway.core.errors import GatewayError
-from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, RejectedStore, Rejection
 from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, UplinkFeed, UplinkReport
 from gateway.uplink.batching.collector import Collector
 from gateway.uplink.batching.config import BatchingModel

@@ -12,8 +12,8 @@ from gateway.config.site import Site, UplinkSpec
 from gateway.core.bounded import QueueLevel
 from gateway.core.driver import LinkState
 from gateway.core.errors import Problem, StorageError
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.uplink import Counters, UplinkFeed, UplinkPorts, UplinkReport
 from gateway.uplink.undeliverable import UndeliverableRecords, drop_unrouted
 

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 from gateway.core.batch import Batch, BatchKind, Recurrence
 from gateway.core.clock import NS_PER_MS, NS_PER_S
 from gateway.core.quality import STALE, Quality
-from gateway.pipeline.flow.device_states import is_current
 from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
+from gateway.pipeline.flow.values.device_states import is_current
 
 _RETENTION_MIN_NS: Final = 3600 * NS_PER_S  # the shortest that InfluxDB allows
 

@@ -9,7 +9,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.kit.mqtt.wire.publisher import PendingPublish
 from gateway.kit.mqtt.wire.reasons import UNCLEAR, describe
 from gateway.kit.mqtt.wire.session import ClientSession, State
-from gateway.pipeline.flow.rejected import Rejection, RejectionScope
+from gateway.pipeline.flow.outboxes.rejected import Rejection, RejectionScope
 from gateway.uplink.congestion_window import CongestionWindow
 from gateway.uplink.rate_limiter import RateLimiter
 

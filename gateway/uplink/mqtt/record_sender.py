@@ -13,9 +13,9 @@ from gateway.core.batch import BatchCause
 from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout
 from gateway.kit.mqtt.wire.session import ClientSession
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import DeliveryEntry, Position
-from gateway.pipeline.flow.rejected import RejectedStore, Rejection
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Position
+from gateway.pipeline.flow.outboxes.rejected import RejectedStore, Rejection
 from gateway.pipeline.flow.uplink import Route, Routes
 from gateway.uplink.mqtt.retain_pacer import RetainPacer
 from gateway.uplink.mqtt.retained import RetainedTopics

@@ -14,7 +14,7 @@ from gateway.kit.mqtt.wire.events import Rejected, TooLarge
 from gateway.kit.mqtt.wire.publisher import REPEATED, PendingPublish
 from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
 from gateway.kit.mqtt.wire.session import ClientSession
-from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection, RejectionScope
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, RejectedStore, Rejection, RejectionScope
 from gateway.uplink.mqtt.document_messages import DocumentMessage
 from gateway.uplink.mqtt.hangups import HANG_UP, Denials, Hangups
 from gateway.uplink.mqtt.record_sender import RecordSender

@@ -25,9 +25,9 @@ from gateway.kit.mqtt.wire.events import (
 from gateway.kit.mqtt.wire.packets import Subscription
 from gateway.kit.mqtt.wire.reasons import ReasonCode
 from gateway.kit.mqtt.wire.session import State
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import Outbox
-from gateway.pipeline.flow.rejected import RejectedMessage
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import Outbox
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage
 from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, Routes, UplinkFeed, UplinkPorts, UplinkReport
 from gateway.pipeline.translate.one_topic import METHOD_RESPONSES
 from gateway.uplink.bandwidth import Bandwidth

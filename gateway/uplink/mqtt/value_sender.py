@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Final
 
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.rejected import RejectedMessage
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage
 from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.mqtt.broker import BrokerConnection
 from gateway.uplink.mqtt.document_messages import DocumentMessage

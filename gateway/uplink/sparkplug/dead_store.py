@@ -18,8 +18,8 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import SegmentRecord
 from gateway.disk.state_file import AS_BYTES, StateFile, as_json
-from gateway.pipeline.flow.outbox import Position
-from gateway.pipeline.flow.renamed_layout import as_recorded
+from gateway.pipeline.flow.outboxes.outbox import Position
+from gateway.pipeline.flow.outboxes.renamed_layout import as_recorded
 from gateway.pipeline.journal.codec import LAYOUT_ID_BYTES, decode_batch, encode_batch
 from gateway.pipeline.journal.layout_codec import Layouts, layout_content
 from gateway.uplink.sparkplug.deferred import DeferredBatches, Key

@@ -15,8 +15,8 @@ from gateway.core.batch import Batch
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.health.accounting import RecordCounts
 from gateway.core.ordered_set import OrderedSet
-from gateway.pipeline.flow.outbox import DeliveryEntry, Position
-from gateway.pipeline.flow.outbox_entry import EntrySource
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Position
+from gateway.pipeline.flow.outboxes.outbox_entry import EntrySource
 
 DEFERRED_MAX: Final = 10_000
 DEFERRED: Final = QueueLimit(

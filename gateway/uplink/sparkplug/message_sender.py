@@ -9,9 +9,9 @@ from typing import Final
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.kit.mqtt.wire.session import State
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.rejected import RejectedStore
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.rejected import RejectedStore
 from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.congestion_window import CongestionWindow
 from gateway.uplink.mqtt.broker import BrokerConnection

@@ -12,8 +12,8 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ, STALE, SUBSTITUTED
 from gateway.kit.sparkplug.wire.columns import BirthRow
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import DeliveryEntry, Position
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Position
 from gateway.uplink.sparkplug.deferred import DeferredBatches
 from gateway.uplink.sparkplug.newest import NewestPublished
 from gateway.uplink.sparkplug.plant import STOP_REASON, Plant

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from gateway.config.site import PublishRule
 from gateway.core.point import Layout
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 
 Reported: TypeAlias = Iterable[tuple[Stream, PublishRule | None]]
 """Streams, each paired with its publish rule."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from gateway.pipeline.flow.outbox import DeliveryEntry, Position
-from gateway.pipeline.flow.outbox_entry import EntrySource
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Position
+from gateway.pipeline.flow.outboxes.outbox_entry import EntrySource
 
 _NEVER: Position = (0, 0)
 

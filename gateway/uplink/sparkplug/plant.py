@@ -18,7 +18,7 @@ from gateway.core.quality import (
 )
 from gateway.kit.sparkplug.wire.columns import BirthRow
 from gateway.kit.sparkplug.wire.node import NodeMetrics
-from gateway.pipeline.flow.outbox import Position
+from gateway.pipeline.flow.outboxes.outbox import Position
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.flow.uplink import UplinkFeed, UplinkPorts
 

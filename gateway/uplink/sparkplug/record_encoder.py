@@ -10,9 +10,9 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.health.accounting import DropReason
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.rejected import RejectedStore, Rejection, RejectionScope
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.rejected import RejectedStore, Rejection, RejectionScope
 from gateway.pipeline.flow.reporting.batch_rows import select_rows
 from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.mqtt.hangups import HANG_UP

@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from typing import Final, cast
 
 from gateway.core.clock import NS_PER_S
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.outbox_entry import EntrySource
-from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox_entry import EntrySource
+from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, RejectedStore, Rejection
 from gateway.pipeline.journal.layout_codec import Layouts
 from gateway.uplink.mqtt.hangups import HANG_UP, Denials
 from gateway.uplink.sparkplug.dead_store import decode_records, encode_records

@@ -13,7 +13,7 @@ from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_file import StateFile, as_json
-from gateway.pipeline.flow.outbox import Position
+from gateway.pipeline.flow.outboxes.outbox import Position
 
 _log = logging.getLogger("gateway.uplink")
 

@@ -12,7 +12,7 @@ from typing import Final
 from gateway.core.batch import Batch
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.point import Layout
-from gateway.pipeline.flow.outbox import DeliveryEntry, Outbox, Position
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Outbox, Position
 from gateway.uplink.sparkplug.sent_records import SentRecords
 
 # Limit (Sparkplug): Sent records that are kept in case the primary host has failed.

@@ -11,10 +11,10 @@ from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout, Point
 from gateway.kit.sparkplug.wire.node import EdgeNode
 from gateway.kit.sparkplug.wire.topics import MessageType
-from gateway.pipeline.flow.outbox import DeliveryEntry
-from gateway.pipeline.flow.outbox_entry import EntrySource
-from gateway.pipeline.flow.rejected import Rejection
-from gateway.pipeline.flow.renamed_layout import as_recorded
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox_entry import EntrySource
+from gateway.pipeline.flow.outboxes.rejected import Rejection
+from gateway.pipeline.flow.outboxes.renamed_layout import as_recorded
 
 _NAMED_TAGS: Final = 3  # tags that a reason lists by name
 

@@ -33,8 +33,8 @@ from gateway.kit.mqtt.wire.session import State
 from gateway.kit.sparkplug.wire.columns import NO_NAMES
 from gateway.kit.sparkplug.wire.commands import MetricCommand, RejectedMetric
 from gateway.kit.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, UplinkFeed, UplinkPorts, UplinkReport
 from gateway.uplink.mqtt.broker import BrokerConnection, build_report
 from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor

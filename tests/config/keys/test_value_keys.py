@@ -24,7 +24,7 @@ from gateway.core.values.raw_conversion import element_quality
 from gateway.core.values.scale import Scale
 from gateway.kit.messages.dry_run import field_steps
 from gateway.kit.messages.payloads import decode_payload
-from gateway.pipeline.flow.raw_values import BlockConversions
+from gateway.pipeline.flow.conversion.raw_values import BlockConversions
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.estimates.dry_run import DryRun
 from gateway.pipeline.plan.kinds import kinds

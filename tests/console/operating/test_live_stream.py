@@ -11,7 +11,7 @@ from gateway.api.management.tags.change_subscription import IDLE_TIMEOUT_S
 from gateway.api.management.tags.live import LiveChanges
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from tests.aio.memory import LoopClock
 from tests.console.console_in_memory import (
     Gateway,

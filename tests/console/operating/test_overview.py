@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from gateway.features.alarms.search import AlarmPage
+from gateway.features.alarms.operating.search import AlarmPage
 from tests.console.console_in_memory import Gateway, console, send_request
 from tests.console.status_samples import MACHINE, NO_TAGS, STATUS, component
 

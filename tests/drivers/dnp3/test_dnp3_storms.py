@@ -24,7 +24,7 @@ from drivers.dnp3.wire.events import Event, Unconfirmed
 from gateway.config.load import load
 from gateway.core.errors import StorageFull
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.history_rule import history_streams
 from gateway.runtime.store import Store

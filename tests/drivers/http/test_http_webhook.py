@@ -12,7 +12,7 @@ from gateway.aio.tls import verifying_context
 from gateway.core import quality as q
 from gateway.core.batch import Recurrence
 from gateway.kit.messages import selection
-from gateway.pipeline.flow.receipts import COMMITTED
+from gateway.pipeline.flow.streams.receipts import COMMITTED
 from gateway.pipeline.plan.compiled import compile_site
 from tests.drivers.http.http_rig import TOKEN, WEBHOOK, in_virtual_time, load_site, reasons, running
 from tests.drivers.http.webhook_sender import BEARER, connected, read_response, request, send

@@ -12,7 +12,7 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import Freeze, command
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause, TypeId
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
 from tests.drivers.iec104.dissector import clean, dissect
 from tests.drivers.iec104.driver_rig import CON, TERM, run_with_server, spontaneous

@@ -19,7 +19,7 @@ from gateway.aio.server.listener import EvictionPolicy, Limits
 from gateway.config.load import ConfigErrors, load
 from gateway.core.command import CommandResult, Outcome, PartResult, RejectionCause
 from gateway.core.point import Value
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.address_table import address_table
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
 from gateway.pipeline.plan.estimates.costs import server_lines

@@ -21,7 +21,7 @@ from gateway.core.quality import describe
 from gateway.core.samples import Sample
 from gateway.kit.messages.payloads import PAYLOAD_BYTES_MAX
 from gateway.kit.mqtt.subscriber import Delivery
-from gateway.pipeline.flow.receipts import COMMITTED, joint_receipt
+from gateway.pipeline.flow.streams.receipts import COMMITTED, joint_receipt
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.pipeline.plan.site_errors import errors_in

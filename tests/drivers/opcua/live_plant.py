@@ -14,7 +14,7 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Priority
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.status.history import HistoryService
 from tests.config.kinds import kinds

@@ -16,7 +16,7 @@ from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.command import Assignment, CommandResult, Outcome, RejectionCause
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
 from tests.config.kinds import kinds
 

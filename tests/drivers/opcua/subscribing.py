@@ -13,7 +13,7 @@ from drivers.opcua.subscriptions.subscriptions import Subscriptions
 from drivers.opcua.wire.binary import read_count, read_data_value
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 
 MS = 1_000_000
 WALL_NS = 1_700_000_000 * 10**9  # wall-clock time at monotonic time 0

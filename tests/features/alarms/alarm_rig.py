@@ -15,9 +15,9 @@ from gateway.core.alarms import AlarmState
 from gateway.core.point import Priority
 from gateway.features.alarms.plan import AlarmPlan
 from gateway.features.alarms.service import AlarmService
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.disk.faulty import FaultyFileSystem

@@ -13,9 +13,9 @@ from gateway.api.management.router import Router
 from gateway.api.management.wire import TagInfo
 from gateway.api.request import Caller, Request
 from gateway.core.role import Role
+from gateway.features.alarms.operating.search import FILTER_CHARACTERS_MAX, PAGE_MAX
 from gateway.features.alarms.payloads import RecipientStatus
 from gateway.features.alarms.routes.list_routes import AlarmListRoutes
-from gateway.features.alarms.search import FILTER_CHARACTERS_MAX, PAGE_MAX
 from tests.console.console_in_memory import Gateway, console, send_request
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import BASE_CONFIG, SITE, STATE, AlarmRig, compile_config
@@ -160,7 +160,10 @@ def test_acknowledge_all_leaves_what_the_operator_has_not_seen(tmp_path):
     asyncio.run(main())
 
 
-@reaches("gateway.features.alarms.search.PAGE_MAX", "gateway.features.alarms.search.FILTER_CHARACTERS_MAX")
+@reaches(
+    "gateway.features.alarms.operating.search.PAGE_MAX",
+    "gateway.features.alarms.operating.search.FILTER_CHARACTERS_MAX",
+)
 def test_bad_requests_acknowledge_nothing(tmp_path):
     async def main():
         site = await AlarmRoutesRig().start(tmp_path)

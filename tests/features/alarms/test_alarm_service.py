@@ -13,9 +13,9 @@ from gateway.core.alarms import AlarmPriority, Fault
 from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST, DISABLED
 from gateway.features.alarms.config import alarms_section
-from gateway.features.alarms.events import AlarmMessages
 from gateway.features.alarms.payloads import AlarmList, AlarmsDone
 from gateway.features.alarms.plan import AlarmPlan
+from gateway.features.alarms.publishing.events import AlarmMessages
 from gateway.features.alarms.routes.api import routes
 from tests.api.v1_rig import make_ports, make_router, send
 from tests.disk.faulty import Crash, FaultyFileSystem

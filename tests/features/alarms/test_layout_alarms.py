@@ -11,9 +11,9 @@ from gateway.core.alarms import AlarmState
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, COMM_LOST, UNCERTAIN
-from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Limit, Rate, State
-from gateway.features.alarms.layout_alarms import LayoutAlarms, reading_at
-from gateway.features.alarms.register import AlarmRegister
+from gateway.features.alarms.evaluation.alarm import AlarmSpec, ClockReading, Limit, Rate, State
+from gateway.features.alarms.evaluation.layout_alarms import LayoutAlarms, reading_at
+from gateway.features.alarms.evaluation.register import AlarmRegister
 
 S = 1_000_000_000
 LOST = BAD | COMM_LOST

@@ -16,7 +16,7 @@ import pytest
 from gateway.config.load import check
 from gateway.core.samples import EPOCHS_SPARE
 from gateway.features.alarms.config import alarms_section
-from gateway.features.alarms.storage import SavedAlarms, informed_receivers
+from gateway.features.alarms.saving.storage import SavedAlarms, informed_receivers
 from gateway.pipeline.plan.kinds import kinds
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.peers.broker import BrokerConnection

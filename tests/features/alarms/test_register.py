@@ -9,12 +9,12 @@ import pytest
 
 from gateway.core.alarms import REMOVED_COMMENT, AlarmAction, AlarmPriority, AlarmState
 from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ
-from gateway.features.alarms.actions import Request, rejection_reason, state_changes
-from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Limit, Reading
-from gateway.features.alarms.flood import WINDOW_NS
+from gateway.features.alarms.evaluation.alarm import AlarmSpec, ClockReading, Limit, Reading
+from gateway.features.alarms.evaluation.flood import WINDOW_NS
+from gateway.features.alarms.evaluation.register import AlarmRegister
+from gateway.features.alarms.operating.actions import Request, rejection_reason, state_changes
+from gateway.features.alarms.operating.views import AlarmViews
 from gateway.features.alarms.payloads import alarm_view, state_name
-from gateway.features.alarms.register import AlarmRegister
-from gateway.features.alarms.views import AlarmViews
 
 S = 1_000_000_000
 LOST = Reading(quality=BAD | COMM_LOST)

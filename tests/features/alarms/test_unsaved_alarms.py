@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from gateway.core.alarms import Fault
 from gateway.core.errors import StorageError
-from gateway.features.alarms.events import WAITING_MAX
 from gateway.features.alarms.plan import AlarmPlan
+from gateway.features.alarms.publishing.events import WAITING_MAX
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import AlarmRig, compile_config
 from tests.simulation.gateway.machine import Machine

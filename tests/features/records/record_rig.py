@@ -20,9 +20,9 @@ from gateway.features.records.recorder import RecorderPorts
 from gateway.features.records.service import Records
 from gateway.features.records.trigger_file import TriggerFile
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from tests.config.kinds import kinds
 from tests.config.loading import written

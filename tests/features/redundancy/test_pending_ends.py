@@ -14,8 +14,8 @@ import pytest
 from msgspec.structs import replace
 
 from gateway.core.alarms import AlarmState
-from gateway.features.alarms.pair_state import End
-from gateway.features.alarms.pending_ends import PendingEnds
+from gateway.features.alarms.pair.pending_ends import PendingEnds
+from gateway.features.alarms.saving.pair_state import End
 from gateway.features.alarms.service import AlarmService
 from gateway.pipeline.status.status import Status
 from tests.features.redundancy.figures_rig import site

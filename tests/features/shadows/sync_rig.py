@@ -21,8 +21,8 @@ from gateway.features.shadows.api import DesiredValueRequest
 from gateway.features.shadows.plan import SyncPlan
 from gateway.features.shadows.service import SyncService
 from gateway.pipeline.commands.write_tracker import WriteTracker
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.uplink import CommandMessage
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.translate.commands.command import ParsedCommand

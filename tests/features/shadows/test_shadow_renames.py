@@ -9,7 +9,7 @@ import pytest
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.ownerless import KEEP_DAYS, Ownerless
 from gateway.features.shadows.plan import SyncPlan
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from tests.config.editing.edit_rig import edit
 from tests.config.editing.edit_rig import operation as op
 from tests.features.shadows.sync_rig import SyncRig, compile_config

@@ -16,7 +16,7 @@ from gateway.pipeline.bridges.active_route import EDGES_MAX
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.bridges.comparison import TRIES_MAX
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.bridges import compile_bridges
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds

@@ -18,7 +18,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.commands.interventions import FILE, Intervention, InterventionFile, Interventions
 from gateway.pipeline.commands.interventions import Kind as Done
 from gateway.pipeline.commands.override_targets import OverrideTargets
-from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, mark_substituted
+from gateway.pipeline.flow.values.overrides import OUT_OF_SERVICE, mark_substituted
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.pipeline.flow.hub_rig import Rig, S, layout, stream
 

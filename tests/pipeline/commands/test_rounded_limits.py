@@ -11,7 +11,7 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Outcome
 from gateway.pipeline.commands.writables import Writables
-from gateway.pipeline.flow.scaled_target import ScaledTarget
+from gateway.pipeline.flow.conversion.scaled_target import ScaledTarget
 from gateway.pipeline.plan.calculated.expressions import compile_expressions
 from gateway.pipeline.plan.kinds import kinds
 from tests.kit.recording_sink import RecordingSink

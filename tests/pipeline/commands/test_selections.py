@@ -13,7 +13,7 @@ import pytest
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Value
 from gateway.pipeline.commands.selections import CANCEL_S, SELECTION_NS, SELECTIONS_MAX
-from gateway.pipeline.flow.scaled_target import ScaledTarget
+from gateway.pipeline.flow.conversion.scaled_target import ScaledTarget
 from gateway.pipeline.translate.commands.command import ParsedCommand
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, GatekeeperRig, LoopClock, Route
 from tests.support.declared_limits import reaches

@@ -10,7 +10,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.command import Command, Outcome
 from gateway.pipeline.commands.write_tracker import WriteTracker
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway

@@ -9,7 +9,7 @@ import pytest
 from drivers.can.writable import Writable
 from drivers.dnp3.control import Output, output_value
 from drivers.iec104.polling.command import Target, set_point_value
-from gateway.pipeline.flow.scaled_target import ScaledTarget
+from gateway.pipeline.flow.conversion.scaled_target import ScaledTarget
 
 
 @pytest.mark.parametrize(

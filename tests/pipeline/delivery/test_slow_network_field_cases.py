@@ -12,9 +12,9 @@ import pytest
 
 from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST, GOOD
-from gateway.pipeline.flow.outbox import Replay
+from gateway.pipeline.flow.outboxes.outbox import Replay
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.rate_limiter import RateLimiter
 from tests.pipeline.flow import hub_rig

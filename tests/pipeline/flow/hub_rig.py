@@ -10,9 +10,9 @@ from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Layout, Point, Priority, Value, ValueType
 from gateway.core.ports import Receipt as CommitReceipt
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
+from gateway.pipeline.flow.values.image import Image
 
 MS = 1_000_000
 S = 1_000_000_000

@@ -10,8 +10,8 @@ from gateway.core.batch import Batch
 from gateway.core.health.accounting import RecordCounts
 from gateway.core.point import Priority
 from gateway.pipeline.delivery.spool_cursor import SpoolCursor, safe_position
-from gateway.pipeline.flow.outbox import DeliveryEntry, Outbox, Position, Replay
-from gateway.pipeline.flow.spool import Spool
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Outbox, Position, Replay
+from gateway.pipeline.flow.outboxes.spool import Spool
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.reader import Reader
 from tests.disk.faulty import FaultyFileSystem

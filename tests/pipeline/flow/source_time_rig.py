@@ -6,7 +6,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Priority, Value
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.flow.times.source_times import TimePolicy
 from tests.pipeline.flow.hub_rig import Rig, S, layout
 

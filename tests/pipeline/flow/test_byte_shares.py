@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.pipeline.flow.byte_shares import ByteShares
-from gateway.pipeline.flow.outbox import Outbox, Replay
+from gateway.pipeline.flow.outboxes.byte_shares import ByteShares
+from gateway.pipeline.flow.outboxes.outbox import Outbox, Replay
 
 
 class Sender:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD
-from gateway.pipeline.flow.expressions import TagExpression
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.last_values import LastValuePlan, LastValues, ServedExpression
+from gateway.pipeline.flow.conversion.expressions import TagExpression
+from gateway.pipeline.flow.streams.last_values import LastValuePlan, LastValues, ServedExpression
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.translate.expressions import expression
 
 COUNT = 200

@@ -24,8 +24,8 @@ from gateway.core.quality import (
     STALE,
     UNCERTAIN,
 )
-from gateway.pipeline.flow.expressions import BlockExpressions, TagExpression
-from gateway.pipeline.flow.scaled_target import ScaledTarget
+from gateway.pipeline.flow.conversion.expressions import BlockExpressions, TagExpression
+from gateway.pipeline.flow.conversion.scaled_target import ScaledTarget
 from gateway.pipeline.translate.expressions.expression import KIND_OF, compile_expression
 from gateway.pipeline.translate.expressions.expression_inverse import invert
 

@@ -8,9 +8,9 @@ import pytest
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind
-from gateway.pipeline.flow.overrides import mark_substituted
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.staleness import Staleness
+from gateway.pipeline.flow.values.overrides import mark_substituted
+from gateway.pipeline.flow.values.staleness import Staleness
 from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.hub_rig import Rig, S
 from tests.pipeline.flow.source_time_rig import LOST, SourceTimeRig

@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Priority, ValueType
-from gateway.pipeline.flow.expressions import BlockExpressions, TagExpression
+from gateway.pipeline.flow.conversion.expressions import BlockExpressions, TagExpression
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.translate.expressions.expression import Kind as Kind_
 from gateway.pipeline.translate.expressions.expression import compile_expression
 from tests.pipeline.flow.hub_rig import MS, Rig, S, layout, stream

@@ -10,7 +10,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.compact_values import compact
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 
 
 def layout() -> Layout:

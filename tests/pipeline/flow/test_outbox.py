@@ -12,7 +12,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from gateway.pipeline.flow.outbox import DeliveryEntry, Position, Replay
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Position, Replay
 from tests.pipeline.flow.outbox_rig import Setup, SpillSetup, positions
 
 WINDOW = 8  # in records of two values each; small, so that the tests reach the limit
@@ -29,9 +29,9 @@ class Delivery(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.limits = [
-            mock.patch("gateway.pipeline.flow.outbox.WINDOW_VALUES_MAX", 2 * WINDOW),
-            mock.patch("gateway.pipeline.flow.outbox.HOLES_MAX", HOLES),
-            mock.patch("gateway.pipeline.flow.outbox.READ_BYTES_MAX", 300),
+            mock.patch("gateway.pipeline.flow.outboxes.outbox.WINDOW_VALUES_MAX", 2 * WINDOW),
+            mock.patch("gateway.pipeline.flow.outboxes.outbox.HOLES_MAX", HOLES),
+            mock.patch("gateway.pipeline.flow.outboxes.outbox.READ_BYTES_MAX", 300),
         ]
         for limit in self.limits:
             limit.start()
@@ -304,7 +304,7 @@ def test_backlog_from_earlier_runs_is_never_reported_as_zero() -> None:
 
 
 def test_a_window_that_overflows_is_read_from_the_journal_in_order() -> None:
-    with mock.patch("gateway.pipeline.flow.outbox.WINDOW_VALUES_MAX", 20):
+    with mock.patch("gateway.pipeline.flow.outboxes.outbox.WINDOW_VALUES_MAX", 20):
         setup = Setup(Replay())
         setup.outbox.online()
         for _ in range(100):

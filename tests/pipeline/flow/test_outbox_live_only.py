@@ -12,7 +12,7 @@ import pytest
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
 from gateway.core.health.accounting import DropReason
-from gateway.pipeline.flow.outbox import DeliveryEntry, Replay
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Replay
 from tests.pipeline.flow.outbox_rig import Setup
 from tests.pipeline.journal.support import LAYOUT
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gateway.core.health.accounting import DropReason, ReceiverKind
-from gateway.pipeline.flow.outbox import Replay
+from gateway.pipeline.flow.outboxes.outbox import Replay
 from gateway.pipeline.journal.losses import LossCause
 from gateway.uplink.sparkplug.deferred import DeferredBatches
 from gateway.uplink.sparkplug.unconfirmed import UnconfirmedDeliveries

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.point_in_time import PointInTimeView
+from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.flow.values.point_in_time import PointInTimeView
 
 COUNT = 3
 LAYOUT = Layout(

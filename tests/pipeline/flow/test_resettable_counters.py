@@ -12,13 +12,13 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.ports import FrozenCounter
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.resettable_counters import (
+from gateway.pipeline.flow.calculated.resettable_counters import (
     COUNTER_RESTARTED,
     Count,
     CounterBlock,
     ResettableCounters,
 )
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 

@@ -7,12 +7,12 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Layout, Point, Priority, ValueType
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.receipts import ManualReceipt
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
 from gateway.pipeline.flow.scans.scan_rows import PARTS_STREAM
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.receipts import ManualReceipt
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.flow.times.source_times import TimePolicy
+from gateway.pipeline.flow.values.image import Image
 
 LAYOUT = Layout(device="d", scan="", points=[Point(device="d", tag=tag, type=ValueType.INT) for tag in "ab"])
 NOW_NS = 1_800_000_000 * 10**9

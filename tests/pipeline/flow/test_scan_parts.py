@@ -10,10 +10,10 @@ import pytest
 from gateway.core import quality as q
 from gateway.core.batch import Batch, ScanPart
 from gateway.core.point import Layout, Point, ValueType
+from gateway.pipeline.flow.calculated.resettable_counters import CounterBlock, ResettableCounters
 from gateway.pipeline.flow.reporting.downsampling import Downsampler
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
-from gateway.pipeline.flow.resettable_counters import CounterBlock, ResettableCounters
-from gateway.pipeline.flow.staleness import Staleness
+from gateway.pipeline.flow.values.staleness import Staleness
 from tests.pipeline.flow.hub_rig import Rig, S, stream
 from tests.pipeline.plan.virtual_rig import ConfiguredHub, wait
 from tests.pipeline.windows.window_rig import WindowPlant

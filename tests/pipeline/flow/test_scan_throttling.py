@@ -7,9 +7,9 @@ import pytest
 
 from gateway.aio.host.busy import busy_ns
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.scans import scan_throttle
 from gateway.pipeline.flow.scans.scan_throttle import ScanThrottle
+from gateway.pipeline.flow.values.image import Image
 
 MS = 1_000_000
 

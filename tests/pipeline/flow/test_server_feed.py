@@ -8,9 +8,9 @@ from typing import Any
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
 from gateway.pipeline.flow.reporting.batch_rows import split
-from gateway.pipeline.flow.server_feed import ServerFeed
 
 LAYOUT = Layout(device="bay", scan="", points=(Point(device="bay", tag="breaker", type=ValueType.INT),))
 

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from gateway.core.batch import Batch
 from gateway.core.point import Priority
-from gateway.pipeline.flow.outbox import Replay
-from gateway.pipeline.flow.spool import SPILL_AFTER_NS, Spool
+from gateway.pipeline.flow.outboxes.outbox import Replay
+from gateway.pipeline.flow.outboxes.spool import SPILL_AFTER_NS, Spool
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.pipeline.flow.outbox_rig import SpillSetup, positions
 from tests.pipeline.journal.support import LAYOUT, Bench, N, numbers, read_all

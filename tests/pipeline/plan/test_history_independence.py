@@ -12,8 +12,8 @@ from gateway.config.load import load
 from gateway.core.batch import Batch, ScanPart
 from gateway.core.samples import Sample
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.plan.compiled import compile_site

@@ -17,7 +17,7 @@ from gateway.aio.clock import SystemClock
 from gateway.cli.main import cli
 from gateway.config.load import ConfigErrors, check, load
 from gateway.core.errors import LinkError
-from gateway.pipeline.flow.outbox import WINDOW
+from gateway.pipeline.flow.outboxes.outbox import WINDOW
 from gateway.pipeline.plan import uplink_plugins
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds

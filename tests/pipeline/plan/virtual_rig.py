@@ -12,7 +12,7 @@ from gateway.core.point import Layout, Priority, Value
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.plan.calculated.virtual import compile_virtual
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
 from gateway.pipeline.plan.kinds import kinds

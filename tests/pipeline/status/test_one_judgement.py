@@ -20,7 +20,7 @@ from gateway.cli.status import render, summarise_status
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.health.accounting import DropReason, ReceiverKind
-from gateway.pipeline.flow.overrides import OUT_OF_SERVICE
+from gateway.pipeline.flow.values.overrides import OUT_OF_SERVICE
 from gateway.runtime.snapshots import Snapshots
 from gateway.terminal.table import TableView
 from tests.console.console_in_memory import Gateway, console, send_request

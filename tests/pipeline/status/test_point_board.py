@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, COMM_LOST, OUT_OF_RANGE, UNCERTAIN
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.status.point_board import PointBoard
 
 S = 1_000_000_000

@@ -16,7 +16,7 @@ from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.core.service import MonitoredPart, ServiceHealth
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.status.tag_inputs import TagInputs
 

@@ -11,7 +11,7 @@ import msgspec
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.pipeline.flow.calculated.counters import Count as SavedState
-from gateway.pipeline.flow.resettable_counters import Count, ResettableCounters
+from gateway.pipeline.flow.calculated.resettable_counters import Count, ResettableCounters
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.held_results import HeldResults

@@ -13,13 +13,13 @@ from gateway.config.load import load
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST
-from gateway.features.alarms.alarm import ClockReading
-from gateway.features.alarms.layout_alarms import LayoutAlarms
+from gateway.features.alarms.evaluation.alarm import ClockReading
+from gateway.features.alarms.evaluation.layout_alarms import LayoutAlarms
+from gateway.features.alarms.evaluation.register import AlarmRegister
 from gateway.features.alarms.plan import AlarmPlan
-from gateway.features.alarms.register import AlarmRegister
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.engine import TimeWindows

@@ -9,7 +9,7 @@ import pytest
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.ports import FrozenCounter
-from gateway.pipeline.flow.resettable_counters import CounterBlock, ResettableCounters
+from gateway.pipeline.flow.calculated.resettable_counters import CounterBlock, ResettableCounters
 from tests.pipeline.windows.span_rig import SpanSite
 
 SPAN, END = 10, 200

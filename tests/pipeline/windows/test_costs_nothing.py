@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import load
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.engine import TimeWindows

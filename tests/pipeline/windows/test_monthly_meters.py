@@ -20,7 +20,7 @@ from gateway.core.batch import Batch
 from gateway.core.ports import FrozenCounter
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.flow.calculated.counters import Count as SavedState
-from gateway.pipeline.flow.resettable_counters import Count, ResettableCounters
+from gateway.pipeline.flow.calculated.resettable_counters import Count, ResettableCounters
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.engine import TimeWindows

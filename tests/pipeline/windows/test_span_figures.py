@@ -13,7 +13,7 @@ import pytest
 from gateway.config.keys.window_keys import parse_every
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.quality import BAD, PARTIAL, SUBSTITUTED, UNCERTAIN
-from gateway.pipeline.flow.overrides import mark_substituted
+from gateway.pipeline.flow.values.overrides import mark_substituted
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.windows.span_rig import ORIGIN_S, SpanSite
 

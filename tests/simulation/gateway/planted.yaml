@@ -136,7 +136,7 @@ acknowledged-before-commit:
       new: "[receipt for receipt in receipts if False]"
 cursor-advances-when-sent:
   edits:
-    - file: gateway/pipeline/flow/outbox.py
+    - file: gateway/pipeline/flow/outboxes/outbox.py
       old: "after, hole.after = hole.after, record.position"
       new: "after, hole.after = hole.after, record.position; self._cursor.acknowledge(after, record.position)"
 backlog-expires-early:
@@ -255,19 +255,19 @@ reports-too-rare:
 forgotten-alarms-not-inherited:
   with: [pair]
   edits:
-    - file: gateway/features/alarms/pending_ends.py
+    - file: gateway/features/alarms/pair/pending_ends.py
       old: "if name not in partner.system_alarms:"
       new: "if False:"
 alarm-ends-not-passed-on:
   with: [pair]
   edits:
-    - file: gateway/features/alarms/sharing.py
+    - file: gateway/features/alarms/pair/sharing.py
       old: "self._ends.publish(service, standby.ends)"
       new: "[]"
 outdated-alarm-restated:
   with: [pair]
   edits:
-    - file: gateway/features/alarms/sharing.py
+    - file: gateway/features/alarms/pair/sharing.py
       old: "set(standby.active)"
       new: "set()"
     - file: gateway/features/alarms/service.py

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.outbox import Outbox, Replay
+from gateway.pipeline.flow.outboxes.outbox import Outbox, Replay
 from gateway.uplink.batching.config import BatchingModel
 from gateway.uplink.batching.sink import BatchRejectedError, Row, Sink
 from gateway.uplink.batching.uplink import BatchingUplink

@@ -10,7 +10,7 @@ from gateway.core.batch import Batch
 from gateway.core.contracts import connection_test
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.plan.rules import rule_spec
 from gateway.pipeline.plan.uplink_plugins import compile_uplink, load_connection_tester
 from gateway.pipeline.translate.plans.plan import compile_rule

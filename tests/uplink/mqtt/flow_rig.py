@@ -8,7 +8,7 @@ from collections import deque
 from gateway.aio.transport.close_cause import CloseCause
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from tests.support.virtual_time import now_ns
 
 LAYOUT = Layout(device="d", scan="s", points=[Point(device="d", tag="t", type=ValueType.INT)])

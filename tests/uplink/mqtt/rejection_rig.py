@@ -10,7 +10,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.kit.mqtt.wire.settings import Settings
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.uplink import MqttUplink
 from tests.support.virtual_time import now_ns

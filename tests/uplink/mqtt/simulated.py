@@ -16,7 +16,7 @@ from gateway.kit.mqtt.wire.packets import Subscription
 from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.kit.mqtt.wire.settings import Settings
 from gateway.kit.mqtt.wire.terms import Version
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.rate_limiter import RateLimiter
 from tests.support.virtual_time import now_ns

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from gateway.core.batch import BatchCause
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker, Outbox, Rig
 

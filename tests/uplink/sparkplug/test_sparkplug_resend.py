@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.uplink.sparkplug import unconfirmed as module
 from gateway.uplink.sparkplug.unconfirmed import UnconfirmedDeliveries
 from tests.support.declared_limits import reaches

@@ -22,7 +22,7 @@ from gateway.kit.sparkplug.wire.columns import BirthRow
 from gateway.kit.sparkplug.wire.node import EdgeNode, NodeMetrics
 from gateway.kit.sparkplug.wire.payload import decode_payload
 from gateway.kit.sparkplug.wire.topics import Address
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.settings import SparkplugSettings

@@ -20,7 +20,7 @@ from gateway.core.health.attention import TagState
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, STALE, UNCERTAIN, Quality, is_bad, worst
 from gateway.core.snapshot import View
-from gateway.pipeline.flow.image import Image, stale_after_ns
+from gateway.pipeline.flow.values.image import Image, stale_after_ns
 from gateway.pipeline.status.tag_states import TagStates
 from gateway.pipeline.views.source import to_json_value
 

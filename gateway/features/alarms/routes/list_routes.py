@@ -17,8 +17,14 @@ from gateway.config.site import Site
 from gateway.core.alarms import Alarms
 from gateway.core.role import Role
 from gateway.features.alarms.enabled import lacks_connection_alarms
+from gateway.features.alarms.operating.search import (
+    AcknowledgeAll,
+    Acknowledged,
+    AlarmPage,
+    AlarmQuery,
+    AlarmSearch,
+)
 from gateway.features.alarms.routes.history_routes import Notifier
-from gateway.features.alarms.search import AcknowledgeAll, Acknowledged, AlarmPage, AlarmQuery, AlarmSearch
 from gateway.features.alarms.tag_alarms import TagAlarms, tag_alarms
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import Final
 
 from gateway.core.clock import NS_PER_S
-from gateway.features.alarms.system_delays import HOLD_NS
+from gateway.features.alarms.evaluation.system_delays import HOLD_NS
 
 FORGET_NS: Final = 3600 * NS_PER_S  # a cause that returns sooner is the same fault
 

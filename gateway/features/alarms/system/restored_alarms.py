@@ -12,13 +12,13 @@ import msgspec
 from gateway.config.site import Site
 from gateway.core.alarms import ActiveFaults, ConnectedSites, Fault, link_source, site_source, uplink_source
 from gateway.core.health.components import JOURNAL_NAME, STALL_NS, ComponentKind, ComponentState
+from gateway.features.alarms.evaluation.system_delays import HOLD_NS
 from gateway.features.alarms.system.system_faults import (
     UPLINK_NS,
     UPLINK_PART,
     SystemFault,
     component_code,
 )
-from gateway.features.alarms.system_delays import HOLD_NS
 from gateway.pipeline.status.model import HealthReport
 from gateway.pipeline.status.verdicts import LATE_NS, TREND_NS, Verdict
 

@@ -31,6 +31,7 @@ from gateway.core.contracts.abilities import implements
 from gateway.core.health.components import Component, ComponentKind, ComponentState, DeviceOutage
 from gateway.core.service import Service
 from gateway.features.alarms.enabled import has_loss_alarm, has_system_alarms
+from gateway.features.alarms.evaluation.system_delays import CLOCK_ALARM_DELAY_NS, EVIDENCE_WAIT_NS, HOLD_NS
 from gateway.features.alarms.system.fault_causes import FaultCauses
 from gateway.features.alarms.system.loss_alarm import LossAlarm
 from gateway.features.alarms.system.restored_alarms import Group, Key, RestoredAlarms
@@ -41,7 +42,6 @@ from gateway.features.alarms.system.system_faults import (
     site_faults,
     unhealthy_components,
 )
-from gateway.features.alarms.system_delays import CLOCK_ALARM_DELAY_NS, EVIDENCE_WAIT_NS, HOLD_NS
 from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.status.model import HealthReport

@@ -15,7 +15,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.contracts.pulses import HELD_PULSES
 from gateway.core.formatting import first_few
 from gateway.core.health.components import JOURNAL_NAME, ComponentKind, ComponentState
-from gateway.features.alarms.system_delays import HOLD_NS
+from gateway.features.alarms.evaluation.system_delays import HOLD_NS
 from gateway.pipeline.status.model import HealthReport
 from gateway.pipeline.status.verdicts import Verdict
 from gateway.pipeline.views.source import UplinkStatus

@@ -17,7 +17,8 @@ from gateway.core.alarms import (
     uplink_source,
 )
 from gateway.core.health.components import JOURNAL_NAME, ComponentKind
-from gateway.features.alarms.restatement import PER_SECOND
+from gateway.features.alarms.evaluation.system_delays import HOLD_NS
+from gateway.features.alarms.publishing.restatement import PER_SECOND
 from gateway.features.alarms.service import AlarmService
 from gateway.features.alarms.system.loss_alarm import LossAlarm
 from gateway.features.alarms.system.restored_alarms import Group, Key, RestoredAlarms
@@ -27,7 +28,6 @@ from gateway.features.alarms.system.system_faults import (
     SystemFault,
     component_code,
 )
-from gateway.features.alarms.system_delays import HOLD_NS
 from gateway.pipeline.status.model import HealthReport
 
 _TEXT: Final = "checked after the start"

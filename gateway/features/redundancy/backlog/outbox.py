@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 from gateway.core.batch import BatchCause
 from gateway.features.redundancy.backlog.readings import Readings
 from gateway.features.redundancy.backlog.verdicts import Verdict
-from gateway.pipeline.flow.outbox import DeliveryEntry, Outbox, Position
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Outbox, Position
 
 # Limit (Cluster): Values that a standby has selected for a receiver to which it is not connected.
 # Beyond: Later records stay in the buffer, even if the partner has delivered them, and the gateway warns.

@@ -17,7 +17,7 @@ from gateway.features.redundancy.backlog.report import Delivered, Reads, Report
 from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import LANES
 

@@ -17,7 +17,7 @@ from gateway.features.redundancy.backlog.report import Report
 from gateway.features.redundancy.backlog.start_period import StartPeriod
 from gateway.features.redundancy.backlog.verdicts import Verdict, verdict_of
 from gateway.features.redundancy.ports import PairRole
-from gateway.pipeline.flow.outbox import DeliveryEntry, Position
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Position
 
 
 class RecordScreen:

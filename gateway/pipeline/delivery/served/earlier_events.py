@@ -19,9 +19,9 @@ from gateway.pipeline.delivery.served.addresses import ServedAddresses
 from gateway.pipeline.delivery.served.event_routes import EventRoutes
 from gateway.pipeline.delivery.served.set_aside import Origin, SetAsideEvents
 from gateway.pipeline.delivery.served.stored_tables import Reference
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.outbox_entry import DeliveryEntry
+from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import SERVER_PREFIX, consumer_name
 
@@ -80,8 +80,8 @@ class EarlierEvents:
     def attach(self, consumer: str, feed: DeliveryQueue) -> None:
         """Give the feed of a starting or continuing server its relay, and mark its earlier records."""
         from gateway.pipeline.delivery.served.relay import Relay
+        from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
         from gateway.pipeline.flow.replayed_states import ReplayedStates
-        from gateway.pipeline.flow.server_feed import ServerFeed
 
         if isinstance(feed, ServerFeed):
             feed.configured_at = self._hub.position

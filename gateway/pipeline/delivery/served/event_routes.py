@@ -10,7 +10,7 @@ from gateway.core.changes.outline import Succession
 from gateway.core.changes.served_table import EventSource, Row
 from gateway.core.changes.stepwise_succession import StepwiseSuccession
 from gateway.core.point import Point, ValueType
-from gateway.pipeline.flow.addressed_layout import AddressedLayout
+from gateway.pipeline.flow.outboxes.addressed_layout import AddressedLayout
 from gateway.pipeline.translate.stored_units import is_unit_changed
 
 SourceId: TypeAlias = tuple[int, int]

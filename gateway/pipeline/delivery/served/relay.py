@@ -12,7 +12,7 @@ from gateway.core.batch import Batch, columns_of
 from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.pipeline.delivery.served.event_routes import EventRoutes, SourceId
 from gateway.pipeline.delivery.served.set_aside import Origin, Record, SetAsideEvents
-from gateway.pipeline.flow.outbox_entry import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
 from gateway.pipeline.flow.reporting.batch_rows import slice_batch
 
 

@@ -18,7 +18,7 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 if TYPE_CHECKING:  # a site without calculated tags does not load them
     from gateway.pipeline.flow.calculated.span_series import SpanSeries
     from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag
-    from gateway.pipeline.flow.expressions import ValueAndQuality
+    from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
 
 class Cause(Enum):

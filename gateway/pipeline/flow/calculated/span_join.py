@@ -14,9 +14,9 @@ from gateway.core.quality import BAD, NOT_YET_READ, SPAN_START
 from gateway.pipeline.flow.calculated.snapshot import Cause, RunningSpans, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.span_series import Arrival, SpanSeries, evaluate
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.expressions import ValueAndQuality
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.flow.reporting.batch_rows import item_at
+from gateway.pipeline.flow.values.image import Image
 
 _NEVER_READ: Final[ValueAndQuality] = (None, BAD | NOT_YET_READ)
 

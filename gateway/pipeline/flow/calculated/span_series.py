@@ -16,7 +16,7 @@ from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality,
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
-from gateway.pipeline.flow.expressions import ValueAndQuality
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
 WAIT_NS: Final = 10 * NS_PER_S  # how long a span waits for its remaining inputs
 MISSING: Final[ValueAndQuality] = (None, BAD | PARTIAL)

@@ -23,7 +23,7 @@ from gateway.pipeline.flow.calculated.virtual_parts import (
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.calculated.virtual_progress import ScanProgress
 from gateway.pipeline.flow.calculated.virtual_state import RestorableEvaluator
-from gateway.pipeline.flow.image import stale_after_ns
+from gateway.pipeline.flow.values.image import stale_after_ns
 
 STALE_CHECK_NS: Final = 1_000_000_000  # interval of the check for stale inputs
 _STALE: Final = UNCERTAIN | STALE

@@ -19,7 +19,7 @@ from gateway.pipeline.flow.calculated.virtual_parts import (
 )
 from gateway.pipeline.flow.calculated.virtual_plan import Source, VirtualPlan
 from gateway.pipeline.flow.calculated.virtual_progress import ScanProgress
-from gateway.pipeline.flow.expressions import CLASSES
+from gateway.pipeline.flow.conversion.expressions import CLASSES
 from gateway.pipeline.flow.reporting.batch_rows import picker
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ, STALE, Quality, worst
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
-from gateway.pipeline.flow.expressions import ValueAndQuality, is_time_a_factor
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
 
 Inputs: TypeAlias = tuple[Value, ...]
 

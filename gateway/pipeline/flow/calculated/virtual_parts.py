@@ -13,7 +13,7 @@ from gateway.core.quality import Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, saved_value
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
-from gateway.pipeline.flow.expressions import FastPath, is_time_a_factor
+from gateway.pipeline.flow.conversion.expressions import FastPath, is_time_a_factor
 from gateway.pipeline.flow.reporting.batch_rows import picker
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from gateway.pipeline.translate.stored_units import corrected_unit, is_any_unit_
 if TYPE_CHECKING:  # a site without calculated tags does not load them
     from gateway.pipeline.flow.calculated.detection import DetectorSettings
     from gateway.pipeline.flow.calculated.redundant import RedundancyRule
-    from gateway.pipeline.flow.expressions import TagExpression
+    from gateway.pipeline.flow.conversion.expressions import TagExpression
     from gateway.pipeline.translate.expressions.expression_quality import QualityRule
     from gateway.pipeline.translate.expressions.expression_tags import Input
 

@@ -18,8 +18,8 @@ from gateway.pipeline.flow.calculated.span_join import SpanJoin
 from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_parts import UpdateContext
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.expressions import ValueAndQuality
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
+from gateway.pipeline.flow.values.image import Image
 
 
 class VirtualTagsWithSpans(VirtualTags):

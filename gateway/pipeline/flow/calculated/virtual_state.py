@@ -15,7 +15,7 @@ from gateway.pipeline.flow.calculated.snapshot import Cause, RunningTag, StateSn
 from gateway.pipeline.flow.calculated.virtual_evaluation import NEVER_READ, Evaluator
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag, UpdateContext
-from gateway.pipeline.flow.image import STALE_GRACE_NS, Image, stale_after_ns
+from gateway.pipeline.flow.values.image import STALE_GRACE_NS, Image, stale_after_ns
 
 
 class RestorableEvaluator(Evaluator):

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, columns_of, select_last_values
-from gateway.pipeline.flow.scan_parts import UNREAD_NS
+from gateway.pipeline.flow.reporting.scan_parts import UNREAD_NS
 
 UNCERTAIN_TIME: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
 

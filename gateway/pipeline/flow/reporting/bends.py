@@ -19,7 +19,7 @@ from gateway.pipeline.flow.reporting.batch_rows import slice_batch
 from gateway.pipeline.flow.reporting.deadbands import deadband_of
 from gateway.pipeline.flow.reporting.event_heartbeats import EventHeartbeats
 from gateway.pipeline.flow.reporting.report import PointReportState, Reporter, ReportPolicy
-from gateway.pipeline.flow.scan_parts import merge_part, unread_scan
+from gateway.pipeline.flow.reporting.scan_parts import merge_part, unread_scan
 
 _NEVER_NS: Final = 1 << 63
 

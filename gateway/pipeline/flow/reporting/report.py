@@ -18,7 +18,7 @@ from gateway.core.quality import Quality
 from gateway.pipeline.flow.reporting.batch_rows import expand_column, item_at, picker, slice_batch
 from gateway.pipeline.flow.reporting.deadbands import beyond_deadband, deadband_of, deadbands_of
 from gateway.pipeline.flow.reporting.event_heartbeats import NEVER_NS, TOGETHER_SHARE, EventHeartbeats
-from gateway.pipeline.flow.scan_parts import merge_part, unread_scan
+from gateway.pipeline.flow.reporting.scan_parts import merge_part, unread_scan
 
 
 class ReportOn(enum.Enum):

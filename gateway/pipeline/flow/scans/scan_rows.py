@@ -14,7 +14,7 @@ import msgspec
 from gateway.core.batch import Batch, ScanPart
 from gateway.core.point import Layout
 from gateway.pipeline.flow.reporting.report import Reporter, ReportPolicy
-from gateway.pipeline.flow.scan_parts import merge_part, unread_scan
+from gateway.pipeline.flow.reporting.scan_parts import merge_part, unread_scan
 
 PARTS_STREAM: Final = "history-parts"  # cannot clash with publish rule streams, whose names contain spaces
 

@@ -9,12 +9,12 @@ import msgspec
 from gateway.core.batch import Batch, BatchKind, ScanPart
 from gateway.core.clock import Clock
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.frozen_values import FrozenValues, QualityChange
 from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.stages.derived_tags import DerivedTags
-from gateway.pipeline.flow.stream_reports import StreamReports
+from gateway.pipeline.flow.streams.stream_reports import StreamReports
 from gateway.pipeline.flow.times.source_times import SourceTimes
+from gateway.pipeline.flow.values.frozen_values import FrozenValues, QualityChange
 
 
 class Ageing:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.expressions import BlockExpressions
+from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 from gateway.pipeline.flow.stages.routes import Route
 
 

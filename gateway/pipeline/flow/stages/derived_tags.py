@@ -18,17 +18,17 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.resettable_counters import ResettableCounters
 from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.device_states import with_recurrence_of
 from gateway.pipeline.flow.hub_view import HubView, Windows
-from gateway.pipeline.flow.last_values import LastValues
-from gateway.pipeline.flow.messages import MessageObservers
-from gateway.pipeline.flow.overrides import OverrideValue
-from gateway.pipeline.flow.receipts import joint_receipt
-from gateway.pipeline.flow.resettable_counters import ResettableCounters
 from gateway.pipeline.flow.stages.routes import Route, end_of_route
+from gateway.pipeline.flow.streams.last_values import LastValues
+from gateway.pipeline.flow.streams.messages import MessageObservers
+from gateway.pipeline.flow.streams.receipts import joint_receipt
 from gateway.pipeline.flow.times.source_times import SourceTimes
+from gateway.pipeline.flow.values.device_states import with_recurrence_of
+from gateway.pipeline.flow.values.overrides import OverrideValue
 
 if TYPE_CHECKING:
     from gateway.pipeline.flow.calculated.replay.replay import Replay

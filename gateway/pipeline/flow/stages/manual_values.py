@@ -9,12 +9,12 @@ from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.frozen_values import FrozenValues
 from gateway.pipeline.flow.hub_view import HubView
-from gateway.pipeline.flow.overrides import Overrides, OverrideValue
-from gateway.pipeline.flow.receipts import COMMITTED
 from gateway.pipeline.flow.stages.derived_tags import DerivedTags
 from gateway.pipeline.flow.stages.routes import Route
+from gateway.pipeline.flow.streams.receipts import COMMITTED
+from gateway.pipeline.flow.values.frozen_values import FrozenValues
+from gateway.pipeline.flow.values.overrides import Overrides, OverrideValue
 
 
 class ManualValues:

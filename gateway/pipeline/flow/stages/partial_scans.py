@@ -7,10 +7,10 @@ from typing import Final
 from gateway.core.batch import Batch, ScanPart
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.receipts import COMMITTED, joint_receipt
 from gateway.pipeline.flow.stages.derived_tags import DerivedTags
 from gateway.pipeline.flow.stages.routes import Route
-from gateway.pipeline.flow.stream_reports import StreamReports
+from gateway.pipeline.flow.streams.receipts import COMMITTED, joint_receipt
+from gateway.pipeline.flow.streams.stream_reports import StreamReports
 
 
 class PartialScans:

@@ -7,16 +7,16 @@ from typing import Final
 from gateway.core.batch import Batch, BatchCause
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.device_states import record_states
-from gateway.pipeline.flow.frozen_values import FrozenValues
 from gateway.pipeline.flow.hub_view import HubView
-from gateway.pipeline.flow.receipts import COMMITTED, joint_receipt
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
-from gateway.pipeline.flow.sequencer import Counters
 from gateway.pipeline.flow.stages.ageing import Ageing
 from gateway.pipeline.flow.stages.routes import Route, end_of_route
-from gateway.pipeline.flow.stream_reports import StreamReports
+from gateway.pipeline.flow.streams.receipts import COMMITTED, joint_receipt
+from gateway.pipeline.flow.streams.sequencer import Counters
+from gateway.pipeline.flow.streams.stream_reports import StreamReports
 from gateway.pipeline.flow.times.late_events import notify_watchers
+from gateway.pipeline.flow.values.device_states import record_states
+from gateway.pipeline.flow.values.frozen_values import FrozenValues
 
 _HISTORY: Final = BatchCause.HISTORY  # looking up an enum member is slow in Python 3.11
 

@@ -8,7 +8,7 @@ from typing import Final, Protocol, TypeAlias
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.receipts import COMMITTED
+from gateway.pipeline.flow.streams.receipts import COMMITTED
 
 Route: TypeAlias = Callable[[Batch], Receipt]
 """Passes a batch through a stage and all later ones."""

@@ -9,9 +9,9 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
 from gateway.core.quality import GOOD, Quality
-from gateway.pipeline.flow.receipts import joint_receipt
 from gateway.pipeline.flow.reporting.batch_rows import UNCERTAIN_TIME
 from gateway.pipeline.flow.stages.routes import Route
+from gateway.pipeline.flow.streams.receipts import joint_receipt
 from gateway.pipeline.flow.times import unsynchronised
 from gateway.pipeline.flow.times.source_times import SourceTimes
 

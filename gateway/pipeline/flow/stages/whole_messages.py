@@ -7,11 +7,11 @@ from typing import Final
 from gateway.core.batch import Batch, BatchCause
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.messages import MessageObservers, join_message
-from gateway.pipeline.flow.receipts import joint_receipt
-from gateway.pipeline.flow.sequencer import Sequencer
 from gateway.pipeline.flow.stages.derived_tags import DerivedTags
 from gateway.pipeline.flow.stages.routes import Route
+from gateway.pipeline.flow.streams.messages import MessageObservers, join_message
+from gateway.pipeline.flow.streams.receipts import joint_receipt
+from gateway.pipeline.flow.streams.sequencer import Sequencer
 
 
 class MessageParts:

@@ -13,9 +13,9 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, GOOD
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.calculated.counters import Count
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.times.device_clock import STEP_NS, DeviceClock
 from gateway.pipeline.flow.times.past_times import PastTimes
+from gateway.pipeline.flow.values.image import Image
 
 if TYPE_CHECKING:
     from gateway.pipeline.flow.times.timeline import Current, Timeline

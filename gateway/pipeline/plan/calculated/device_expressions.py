@@ -11,7 +11,7 @@ from gateway.config.site import TagSpec
 from gateway.core.errors import Problem
 from gateway.core.point import DevicePoints, Layout, SharedPoints, Value, ValueType
 from gateway.core.values.raw_conversion import RawConversion
-from gateway.pipeline.flow.expressions import BlockExpressions, TagExpression, Write
+from gateway.pipeline.flow.conversion.expressions import BlockExpressions, TagExpression, Write
 from gateway.pipeline.translate.expressions.expression import (
     KIND_OF,
     NAMES,

@@ -16,7 +16,7 @@ from gateway.core.point import Layout, Value, with_device
 from gateway.core.values.raw_conversion import RawConversion
 
 if TYPE_CHECKING:
-    from gateway.pipeline.flow.expressions import BlockExpressions, TagExpression, Write
+    from gateway.pipeline.flow.conversion.expressions import BlockExpressions, TagExpression, Write
 
 Item = TypeVar("Item")
 
@@ -41,7 +41,7 @@ class Expressions(msgspec.Struct):
 
     def in_tag_unit(self, name: str, raw: Value) -> Value:
         """Return a writable tag's value for a raw value, even outside its range, or None if it has none."""
-        from gateway.pipeline.flow.expressions import from_raw
+        from gateway.pipeline.flow.conversion.expressions import from_raw
 
         return from_raw(raw, self.conversions.get(name), self.tags.get(name))
 

@@ -10,8 +10,8 @@ from gateway.config.resolve.served_tables import source_tag
 from gateway.config.site import Site
 from gateway.core.point import INTERNAL_PREFIX, Layout
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.last_values import LastValuePlan, ServedExpression
+from gateway.pipeline.flow.streams.last_values import LastValuePlan, ServedExpression
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.subscriptions import SERVER_PREFIX
 

@@ -10,7 +10,7 @@ from gateway.config.site import Site, TagSpec
 from gateway.core.aggregates.meter import may_fall
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout
-from gateway.pipeline.flow.resettable_counters import CounterBlock
+from gateway.pipeline.flow.calculated.resettable_counters import CounterBlock
 from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 
 

@@ -21,7 +21,7 @@ from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.flow.calculated.redundant import RedundancyRule, redundancy_rule
 from gateway.pipeline.flow.calculated.virtual_plan import Source, StateKey, VirtualPlan, VirtualPoint
-from gateway.pipeline.flow.expressions import TagExpression
+from gateway.pipeline.flow.conversion.expressions import TagExpression
 from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.calculated.signatures import Signatures, digest
 from gateway.pipeline.translate.expressions.expression import DETECTORS, KIND_OF, ExpressionError, Kind

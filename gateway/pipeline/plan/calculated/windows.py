@@ -17,8 +17,8 @@ from gateway.core.errors import Problem
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.expressions import TagExpression
-from gateway.pipeline.flow.image import stale_after_ns
+from gateway.pipeline.flow.conversion.expressions import TagExpression
+from gateway.pipeline.flow.values.image import stale_after_ns
 from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.calculated.signatures import Signatures
 from gateway.pipeline.plan.calculated.summed_meters import MeterFinder

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from gateway.config.site import UplinkSpec
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.estimates.costs import LinkCost
 from gateway.pipeline.plan.estimates.sample_traffic import SampleValues, flows_of, periods_of

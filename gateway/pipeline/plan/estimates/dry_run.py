@@ -30,10 +30,10 @@ from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.hub_plan import HubPlan
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.flow.uplink import CustomMessages
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.calculated.expressions import compile_expressions
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.plugins import driver_plugin, load_link_compiler

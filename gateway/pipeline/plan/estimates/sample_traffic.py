@@ -12,7 +12,7 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.pipeline.flow.reporting.report import ReportOn
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.estimates.costs import LinkCost
 

@@ -15,7 +15,7 @@ from gateway.config.site import Site
 from gateway.core.point import Layout, Priority
 from gateway.disk import record
 from gateway.disk.block import Compression, Packer
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.journal import codec, layout_codec
 from gateway.pipeline.journal.codec import CursorsRecord, RecordType, SavedCursor
 from gateway.pipeline.journal.held_segments import CARRIED_SHARE_MAX, GAIN_SHARE_MIN, MERGED_SHARE

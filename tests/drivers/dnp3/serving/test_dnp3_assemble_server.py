@@ -24,7 +24,7 @@ from gateway.config.load import ConfigErrors
 from gateway.core.batch import Batch
 from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Priority, Value
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.subscriptions import columns_of, subscriptions_of
 from tests.drivers.dnp3.outstation_rig import POINTS, compile_config
 

@@ -20,7 +20,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.values.conversion import Conversion
 from gateway.core.values.point_kind import PointTraits
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 
 HEADERS = 400  # number of headers that fit in one request
 

@@ -21,7 +21,7 @@ from gateway.core.quality import describe
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.history_rule import history_streams

@@ -18,7 +18,7 @@ from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.values.conversion import Conversion
 from gateway.core.values.point_kind import PointTraits
-from gateway.pipeline.flow.outbox import DeliveryEntry
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 
 TIME_NS = 1_771_000_000_123_000_000
 

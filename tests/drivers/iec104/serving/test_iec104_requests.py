@@ -27,7 +27,7 @@ from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Layout, Point, Value
 from gateway.core.values.conversion import Conversion
 from gateway.core.values.point_kind import PointTraits
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from tests.drivers.iec104.octets import asdus
 from tests.pipeline.flow.hub_rig import ManualClock
 

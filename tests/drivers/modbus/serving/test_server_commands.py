@@ -9,7 +9,7 @@ import pytest
 from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.batch import Batch
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.modbus.gateway_rig import HEAD, LatePlc, in_virtual_time, request, running

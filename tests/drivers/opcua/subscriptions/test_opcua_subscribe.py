@@ -7,7 +7,7 @@ from drivers.opcua.services import ServiceError
 from drivers.opcua.subscriptions.monitoring import BATCH_SIZE, ITEMS_MAX
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
-from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.values.image import Image
 from tests.drivers.opcua.served import ALL, SITE, ServedSite, point
 from tests.drivers.opcua.subscribing import values_of
 from tests.drivers.opcua.subscription_rig import CURRENT_TIME, Client, _Message, pass_time

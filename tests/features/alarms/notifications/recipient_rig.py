@@ -7,14 +7,14 @@ from typing import Any
 import msgspec
 
 from gateway.core.alarms import AlarmAction, AlarmPriority, AlarmState
-from gateway.features.alarms.actions import Request, rejection_reason, state_changes
-from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Reading
+from gateway.features.alarms.evaluation.alarm import AlarmSpec, ClockReading, Reading
+from gateway.features.alarms.evaluation.register import AlarmRegister
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.ledger import Now, SavedLedger
 from gateway.features.alarms.notifications.mail import Rejection
 from gateway.features.alarms.notifications.outbox import NotificationEntry
 from gateway.features.alarms.notifications.recipient import RecipientState
-from gateway.features.alarms.register import AlarmRegister
+from gateway.features.alarms.operating.actions import Request, rejection_reason, state_changes
 
 S = 1_000_000_000
 WALL_NS = 1_800_000_000 * S

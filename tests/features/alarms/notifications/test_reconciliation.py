@@ -11,10 +11,10 @@ import pytest
 
 from gateway.core.alarms import AlarmAction, AlarmPriority
 from gateway.core.health.components import ComponentState
+from gateway.features.alarms.evaluation.register import AlarmRegister
 from gateway.features.alarms.notifications.mail import Rejection
 from gateway.features.alarms.notifications.outbox import ENTRIES_MAX
 from gateway.features.alarms.payloads import alarm_view
-from gateway.features.alarms.register import AlarmRegister
 from tests.features.alarms.notifications.recipient_rig import ANNA, BEN, RecipientRig, S, alarm
 from tests.support.declared_limits import reaches
 

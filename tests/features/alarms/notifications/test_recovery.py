@@ -18,7 +18,8 @@ import pytest
 
 from gateway.config.load import load
 from gateway.core.alarms import AlarmAction, AlarmPriority, AlarmState, Fault
-from gateway.features.alarms.alarm import ClockReading
+from gateway.features.alarms.evaluation.alarm import ClockReading
+from gateway.features.alarms.evaluation.register import AlarmRegister
 from gateway.features.alarms.notifications.config import MessageTopic
 from gateway.features.alarms.notifications.mail import ContentRejectedError, DeliveryError, send_mail
 from gateway.features.alarms.notifications.outbox import NotificationEntry, Outbox
@@ -27,7 +28,6 @@ from gateway.features.alarms.notifications.text import Sender
 from gateway.features.alarms.notifications.text import body as text_of
 from gateway.features.alarms.notifications.uplink_message import publish
 from gateway.features.alarms.payloads import alarm_view
-from gateway.features.alarms.register import AlarmRegister
 from gateway.pipeline.plan.kinds import kinds
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import SITE, STATE, AlarmRig, compile_config

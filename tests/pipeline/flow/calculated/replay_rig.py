@@ -9,10 +9,10 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Priority
 from gateway.pipeline.flow.hub_plan import HubPlan
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.flow.times.source_times import TimePolicy
+from gateway.pipeline.flow.values.image import Image
 from tests.features.alarms.alarm_rig import compile_config
 from tests.pipeline.flow.hub_rig import MS, Rig, S
 

@@ -8,9 +8,9 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
-from gateway.pipeline.flow.stream import Stream
+from gateway.pipeline.flow.streams.stream import Stream
+from gateway.pipeline.flow.values.image import Image
 from tests.support.manual_clock import ManualClock
 
 S = 1_000_000_000

@@ -7,9 +7,9 @@ import pytest
 from gateway.core import quality as q
 from gateway.core.batch import BatchCause
 from gateway.kit.device_clock import report_clock
-from gateway.pipeline.flow.overrides import mark_substituted
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
-from gateway.pipeline.flow.staleness import Staleness
+from gateway.pipeline.flow.values.overrides import mark_substituted
+from gateway.pipeline.flow.values.staleness import Staleness
 from tests.pipeline.flow.hub_rig import MS, S
 from tests.pipeline.flow.source_time_rig import DOUBTED, HOUR, LOST, YEAR, SourceTimeRig
 

@@ -28,7 +28,7 @@ from gateway.core.quality import (
     UNCERTAIN,
     worst,
 )
-from gateway.pipeline.flow.overrides import mark_substituted
+from gateway.pipeline.flow.values.overrides import mark_substituted
 from gateway.pipeline.plan.estimates.costs import link_costs
 from gateway.pipeline.plan.estimates.wear import wear
 from tests.pipeline.flow.hub_rig import S

@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from gateway.core.point import Value
 from gateway.core.quality import BAD, COMM_LOST, GOOD, worst
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
-from gateway.pipeline.flow.expressions import ValueAndQuality
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.translate.expressions.expression import compile_part
 
 Known: TypeAlias = ValueAndQuality | None

@@ -21,8 +21,8 @@ from gateway.pipeline.flow.calculated.replay.review import Moment, Review
 from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, Change, change_at
 from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_parts import PastStates, UpdateContext
-from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
+from gateway.pipeline.flow.values.image import Image
 
 QUIET_NS: Final = 3 * NS_PER_S // 2  # without a replayed event: the replay has ended
 WAIT_NS_MAX: Final = 60 * NS_PER_S  # for devices that never become quiet

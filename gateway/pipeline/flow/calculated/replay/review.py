@@ -11,7 +11,7 @@ from gateway.pipeline.flow.calculated.replay.formulas import UNKNOWN, Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of, with_inputs
 from gateway.pipeline.flow.calculated.replay.tracks import Change
 from gateway.pipeline.flow.calculated.virtual_evaluation import IN_TRANSIT_NS
-from gateway.pipeline.flow.expressions import ValueAndQuality
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
 
 class Moment(NamedTuple):

@@ -11,7 +11,7 @@ import msgspec
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence
 from gateway.core.values.raw_conversion import element_quality
-from gateway.pipeline.flow.expressions import CLASSES, ValueAndQuality
+from gateway.pipeline.flow.conversion.expressions import CLASSES, ValueAndQuality
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 CHANGES_KEPT: Final = 100  # of each tag, in addition to those that wait to be combined

@@ -1,0 +1,4 @@
+"""What operators see of the alarms, and what they do with them.
+
+Start with `views`.
+"""

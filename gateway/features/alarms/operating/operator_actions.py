@@ -1,0 +1,146 @@
+"""Executes operator actions on alarms, one request at a time.
+
+Each is validated and saved before it takes effect.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from gateway.core.alarms import AlarmAction, AlarmState
+from gateway.core.errors import StorageError
+from gateway.core.tasks import RunInThread
+from gateway.features.alarms.evaluation.alarm import Alarm, ClockReading
+from gateway.features.alarms.evaluation.register import AlarmRegister
+from gateway.features.alarms.operating.actions import Request, rejection_reason, state_changes
+from gateway.features.alarms.saving.storage import AlarmAuditRecord, AlarmStorage, SavedAlarms
+from gateway.pipeline.translate.payload import rfc3339
+
+CHUNK: Final = 1000  # changes that are applied in one iteration of the event loop
+AUDIT_VERBS: Final = {
+    AlarmAction.ACKNOWLEDGE: "acknowledged",
+    AlarmAction.CONFIRM: "confirmed",
+    AlarmAction.COMMENT: "commented",
+    AlarmAction.SHELVE: "shelved",
+    AlarmAction.UNSHELVE: "unshelved",
+    AlarmAction.OUT_OF_SERVICE: "taken out of service",
+    AlarmAction.IN_SERVICE: "returned to service",
+}
+
+
+class OperatorActions:
+    """Validates, persists and applies operator actions on alarms."""
+
+    def __init__(
+        self,
+        register: AlarmRegister,
+        storage: AlarmStorage,
+        *,
+        now: Callable[[], ClockReading],
+        run_in_thread: RunInThread,
+        saved: Callable[[Iterable[AlarmState]], SavedAlarms],
+        on_applied: Callable[[], None],
+    ) -> None:
+        """`saved(proposed)` returns the data to write to disk, including the proposed states.
+
+        `on_applied` is called after each chunk of changes, so that they are published.
+        """
+        self._on_applied: Final = on_applied
+        self.register: Final = register
+        self._storage: Final = storage
+        self._now: Final = now
+        self._run_in_thread: Final = run_in_thread
+        self._saved: Final = saved
+        self.write_lock: Final = asyncio.Lock()  # held while the alarms file is being written
+        self.shelve_max_ns = 0
+        # in a pair, receives each request with the resulting states
+        self.share: Callable[[Request, Sequence[AlarmState]], Awaitable[None]] | None = None
+
+    def rejection_reason(self, request: Request, alarm: Alarm) -> str:
+        """Return the reason for rejecting the request now, or an empty string if it is allowed."""
+        return rejection_reason(request, alarm.state, shelve_max_ns=self.shelve_max_ns)
+
+    async def execute(self, request: Request, names: Sequence[str]) -> Mapping[str, str]:
+        """Apply the request to the named alarms, saving all accepted changes together.
+
+        Return the rejection reason for each name, which is empty on success.
+        """
+        async with self.write_lock:
+            rejections: dict[str, str] = {}
+            accepted: list[tuple[Alarm, AlarmState]] = []  # each with its state at validation
+            for name in names:
+                alarm = self.register.find(name)
+                rejections[name] = (
+                    f"there is no alarm {name}" if alarm is None else self.rejection_reason(request, alarm)
+                )
+                if alarm is not None and not rejections[name]:
+                    accepted.append((alarm, alarm.state))
+            if not accepted:
+                return rejections
+            now = self._now()
+            new = state_changes(request, now.wall_ns)
+            proposed = [self.register.propose_state(alarm, now, **new) for alarm, _ in accepted]
+            lines = [_audit_record(request, state, now) for state in proposed]
+            try:
+                await self._run_in_thread(partial(self._storage.save_actions, lines, self._saved(proposed)))
+            except StorageError as error:
+                return rejections | {state.name: f"{error}; nothing was changed" for state in proposed}
+            for count, ((alarm, before), state) in enumerate(zip(accepted, proposed, strict=True), 1):
+                rejections[state.name] = self._accept(request, alarm, before, state)
+                if count % CHUNK == 0:  # otherwise the queue of changes for uplinks could overflow
+                    self._on_applied()
+                    await asyncio.sleep(0)
+            self._on_applied()
+        if self.share is not None:
+            await self.share(request, [state for state in proposed if not rejections[state.name]])
+        return rejections
+
+    def update(self, alarm: Alarm, changes: Mapping[str, Any]) -> None:
+        """Apply changes that the other gateway of a pair has already made."""
+        now = self._now()
+        state = self.register.propose_state(alarm, now, **changes)
+        if state.onset_ns != alarm.state.onset_ns:
+            state = msgspec.structs.replace(state, onset_sequence=state.sequence)
+        self.register.accept(state, now)
+        self._on_applied()
+
+    async def record(self, actions: Iterable[tuple[Request, AlarmState]]) -> None:
+        """Audit and save the actions that `update` has applied. Hold `write_lock`. Raises `StorageError`."""
+        lines = [_audit_record(request, state, self._now()) for request, state in actions]
+        await self._run_in_thread(partial(self._storage.save_actions, lines, self._saved(())))
+
+    def _accept(self, request: Request, alarm: Alarm, before: AlarmState, state: AlarmState) -> str:
+        """Apply an action that has been saved, and return the rejection reason, if any.
+
+        If the alarm changed in the meantime, the action is validated again and applied to its current state.
+        """
+        now = self._now()
+        if self.register.find(state.name) is not alarm:
+            return f"alarm {state.name} no longer exists"
+        if alarm.state is before:
+            self.register.accept(state, now)
+            return ""
+        seen = msgspec.structs.replace(request, sequence=before.sequence)
+        reason = self.rejection_reason(seen, alarm)
+        if not reason:
+            self.register.accept(
+                self.register.propose_state(alarm, now, **state_changes(request, now.wall_ns)), now
+            )
+        return reason
+
+
+def _audit_record(request: Request, state: AlarmState, now: ClockReading) -> AlarmAuditRecord:
+    until_ns = state.shelved_until_ns if request.action is AlarmAction.SHELVE else None
+    return AlarmAuditRecord(
+        time=rfc3339(now.wall_ns) or str(now.wall_ns),
+        by=request.by,
+        alarm=state.name,
+        did=AUDIT_VERBS[request.action],
+        comment=request.comment,
+        until="" if until_ns is None else rfc3339(until_ns) or "",
+    )

@@ -1,0 +1,4 @@
+"""Shares the alarms between the gateways of a redundant pair.
+
+Start with `sharing`.
+"""

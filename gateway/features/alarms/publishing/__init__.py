@@ -1,0 +1,4 @@
+"""Publishes the changes and the list of alarms to uplinks.
+
+Start with `receivers`.
+"""

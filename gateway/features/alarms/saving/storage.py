@@ -1,0 +1,119 @@
+"""Persists alarm states and the audit log of operator actions. Every method blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.resolve.field_points import FieldPoint
+from gateway.core.alarms import AlarmState
+from gateway.core.clock import NS_PER_S
+from gateway.core.errors import StorageError
+from gateway.core.identity import IdentityEntry
+from gateway.core.samples import EPOCHS_SPARE
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.audit.series import Series
+from gateway.disk.filesystem import FileSystem
+from gateway.features.alarms.evaluation.reported import SavedFault
+from gateway.features.alarms.saving.pair_state import PairState
+
+FILE: Final = "alarms"
+# An older list may be from a disk image, which looks like a restart although the original has run on.
+_RESTART_NS_MAX: Final = 15 * 60 * NS_PER_S
+
+
+class Owner(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The properties of an alarm's source, other than its name."""
+
+    identity: str
+    place: FieldPoint | None = None
+
+
+class KeptAlarm(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The state of an alarm that is not in the configuration."""
+
+    state: AlarmState
+    owner: Owner
+    since_ns: int  # wall-clock time at which it left the list
+    part: str | None = None  # set for a fault that a device has reported
+
+
+class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The contents of the alarms file: the listed alarms and the sequence number of the last change."""
+
+    sequence: int = 0
+    alarms: tuple[AlarmState, ...] = ()
+    faults: tuple[SavedFault, ...] = ()
+    flood: tuple[tuple[int, int], ...] = ()  # during a flood: (wall-clock time, number of new alarms)
+    to_restate: tuple[str, ...] = ()  # as `Restatement.names`; only in the final save of a run
+    owners: dict[str, Owner] = {}  # by source; the default is the source's name, without a place
+    links: tuple[IdentityEntry, ...] = ()  # all links, if an owner has a place
+    kept: tuple[KeptAlarm, ...] = ()
+    selections: dict[str, list[str]] = {}  # as in `AlarmPlan`
+    unsent: tuple[AlarmState, ...] = ()  # alarms that have ended, while a crash can still lose that message
+    pair: PairState | None = None
+    receivers: tuple[str, ...] = ()  # each `AlarmRule.receiver` that has got the states
+    epoch: int = 0  # that of the journal, which jumps at a restore
+    stopped_ns: int = 0  # wall-clock time; only in the final save of a run
+
+
+def informed_receivers(saved: SavedAlarms, epoch: int) -> tuple[str, ...]:
+    """Return the receivers whose alarms match a saved list: none if it comes from a backup."""
+    return saved.receivers if 0 <= epoch - saved.epoch < EPOCHS_SPARE else ()
+
+
+def is_last_published(saved: SavedAlarms, epoch: int, now_ns: int) -> bool:
+    """Return whether a list is from a clean stop just now, so that no receiver has later changes."""
+    return bool(informed_receivers(saved, epoch)) and 0 <= now_ns - saved.stopped_ns <= _RESTART_NS_MAX
+
+
+class AlarmAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The audit record of one operator action on one alarm, stored as a line of JSON in `audit/alarms-*`."""
+
+    time: str
+    by: str
+    alarm: str
+    did: str
+    comment: str = ""
+    until: str = ""  # end of shelving
+
+
+class AlarmStorage:
+    """The alarms file and the alarm audit log in the state directory."""
+
+    def __init__(self, filesystem: FileSystem, state: Path) -> None:
+        self._file: Final = AtomicFile(filesystem, state / FILE)
+        self._audit: Final = Series(filesystem, state / "audit", "alarms")
+
+    def read(self) -> SavedAlarms:
+        """Return the last saved alarms. Raises `StorageError`."""
+        return self._file.read_json(SavedAlarms, default=SavedAlarms())
+
+    def save(self, saved: SavedAlarms) -> int:
+        """Save the alarms durably and return the size in bytes. Raises `StorageError`."""
+        body = msgspec.json.encode(saved)
+        self._file.write(body)
+        return len(body)
+
+    def save_actions(self, lines: Iterable[AlarmAuditRecord], saved: SavedAlarms) -> None:
+        """Write the audit records, then the resulting states.
+
+        Raises `StorageError`, in which case no action took effect.
+        """
+        lines = tuple(lines)
+        self._audit.write(*lines, sync=True)
+        try:
+            self.save(saved)
+        except StorageError:
+            undone = [
+                msgspec.structs.replace(line, did=f"not {line.did}: it could not be saved") for line in lines
+            ]
+            self._audit.write(*undone, sync=True)
+            raise
+
+    def close(self) -> None:
+        """Close the audit file."""
+        self._audit.close()

@@ -1,0 +1,4 @@
+"""Converts between raw and engineering values, for readings and for commands.
+
+Start with `expressions`.
+"""

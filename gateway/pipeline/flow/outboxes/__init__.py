@@ -1,0 +1,4 @@
+"""The records that each receiver has yet to get.
+
+Start with `outbox`.
+"""
