@@ -90,6 +90,13 @@ maps: # translation_maps/documents
     risk: wrong
     when: "Visits that a booking started in 0.5.0 stay in progress. Diagnoses that it took from orders stay active, and so do insurers that no later message lists."
     remedy: "[End them on the server](../operate/upgrading.md#fhir-resources)."
+  insurers of visits that overlap:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "With `complete_lists`, another visit's list cancels the insurer of an open outpatient visit. So it does for a stay whose own list arrives after that newer one."
+    remedy: "The visit's next message with `IN1` makes it active again."
+    proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py::test_a_late_list_of_an_open_stay_keeps_its_insurer]
   allergies of a retired number:
     status: exempt
     risk: wrong

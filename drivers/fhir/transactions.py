@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from drivers.fhir.updates.instructions import with_encoded_instructions
+from drivers.fhir.updates.patient_details import contradicts
 
 
 def deduplicate_entries(bundle: dict[str, Any]) -> dict[str, Any]:
@@ -12,7 +13,8 @@ def deduplicate_entries(bundle: dict[str, Any]) -> dict[str, Any]:
     links.
 
     A transaction must not change a resource twice (R4, "Transaction Processing Rules"). References to the
-    removed entries are redirected to the first one.
+    removed entries are redirected to the first one. Two people with one number both stay, so that a
+    destination rejects the transaction.
     """
     entries = bundle.get("entry")
     if bundle.get("resourceType") != "Bundle" or not isinstance(entries, list):
@@ -30,11 +32,18 @@ def deduplicate_entries(bundle: dict[str, Any]) -> dict[str, Any]:
         )
         key = (request.get("method"), request.get("url"), condition) if condition else (id(entry),)
         first = first_entries.setdefault(key, entry)
-        if first is not entry:
+        if first is not entry and _are_two_people(entry.get("resource"), first.get("resource")):
+            first_entries[id(entry),] = entry
+        elif first is not entry:
             other_urls[entry.get("fullUrl")] = first.get("fullUrl")
     if not other_urls:
         return bundle
     return {**bundle, "entry": [with_references(entry, other_urls) for entry in first_entries.values()]}
+
+
+def _are_two_people(one: Any, other: Any) -> bool:
+    is_patient = (isinstance(item, dict) and item.get("resourceType") == "Patient" for item in (one, other))
+    return all(is_patient) and contradicts(one, other)
 
 
 def with_references(body: Any, urls: dict[Any, Any]) -> Any:

@@ -334,9 +334,12 @@ class Matcher:
         for group in (group for group in groups if not group.stored):
             same = self._lookup.with_identifiers(OBSERVATION, *reading_tokens(group))
             stored = repeated_reading(group, await self._available(group, same)) if same else None
-            if stored is not None and not changes_reading(group, stored):
-                group.repeats = stored
-                self._claimed.add(path_of(stored))
+            # A PID without a patient is still in the transaction, but its earlier readings have no subject.
+            unowned = [item for item in same if "subject" not in item and path_of(item) not in self._claimed]
+            repeated = stored or repeated_reading(group, unowned)
+            if repeated is not None and not changes_reading(group, repeated):
+                group.repeats = repeated
+                self._claimed.add(path_of(repeated))
             elif stored is not None:
                 self._claim(group, [stored])
             elif group.revision in {Revision.CORRECTION, Revision.STATUS}:

@@ -26,6 +26,7 @@ from drivers.fhir.results.orders import MOVED
 from drivers.fhir.updates.appointments import with_other_resources
 from drivers.fhir.updates.chart_lookup import chart_entries, visit_addresses
 from drivers.fhir.updates.chart_merges import LIST, MERGED, surviving_record
+from drivers.fhir.updates.former_lists import former_list_keys
 from drivers.fhir.updates.instructions import (
     BundleEntry,
     condition_of,
@@ -176,6 +177,11 @@ async def _incoming(
     if not patients and "resources" in update_instructions(entry):  # such an event need not name the patient
         stored |= {path_of(item): item for item in await server.matching(type_, condition_of(entry, type_))}
     candidates = [item for item in stored.values() if identifier_value(item, UNIQUE)]
+    for url in patients if (key := identifier_value(resource, LIST)) else ():
+        former = await former_list_keys(key, url, lookup, server)
+        candidates = [
+            _in_list(item, key) if identifier_value(item, LIST) in former else item for item in candidates
+        ]
     if type_ in _OF_ONE_VISIT:
         visit = await visit_addresses(resource, entries, server) or {""}
         candidates = [item for item in candidates if not visit.isdisjoint(visit_references(item) or [""])]
@@ -183,6 +189,10 @@ async def _incoming(
     if retired := {url: survivor for url, survivor in survivors.items() if url != survivor}:
         entry = {**entry, "resource": with_patients(resource, retired)}
     return _Incoming(entry, candidates, records, bool(retired), any(map(lookup.has_taken_number, patients)))
+
+
+def _in_list(stored: Resource, key: str) -> Resource:
+    return {**stored, "identifier": [*stored["identifier"], {"system": LIST, "value": key}]}
 
 
 def _match(incoming: dict[int, _Incoming]) -> dict[int, Resource]:

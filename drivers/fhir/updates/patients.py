@@ -6,7 +6,7 @@ from typing import Final
 
 from drivers.fhir.definitions.resource import Resource, objects_in
 from drivers.fhir.rest.resources import value_query
-from drivers.fhir.results.identity import identifier_tokens, path_of
+from drivers.fhir.results.identity import UNIQUE, identifier_tokens, path_of
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import Number, has_authority
 from drivers.fhir.updates.instructions import BundleEntry, condition_of, update_instructions
@@ -21,7 +21,7 @@ from drivers.fhir.updates.patient_numbers import (
     typed_number,
     with_condition,
 )
-from drivers.fhir.updates.second_numbers import CheckedLookup, require_record_number
+from drivers.fhir.updates.second_numbers import CheckedLookup, require_record_number, with_moved_number
 from drivers.fhir.updates.server_state import ServerState
 from gateway.core.documents.clinical_identity import (
     Demographics,
@@ -36,6 +36,10 @@ _CONTRADICTION: Final = (
     "another family name (PID-5.1, PatientName): check who is meant, then send a copy with the right number "
     "or details, or correct the server and retry"
 )
+_TWO_PEOPLE: Final = (
+    "found one patient number in two PID segments with different dates of birth (PID-7) and family names "
+    "(PID-5.1): check who is meant, then send a copy with the right numbers or details"
+)
 
 
 async def identify_patients(entries: list[BundleEntry], server: ServerState) -> list[BundleEntry]:
@@ -44,6 +48,8 @@ async def identify_patients(entries: list[BundleEntry], server: ServerState) -> 
     Raises `DoubtfulMatchError`.
     """
     entries = [await _with_stored_authority(entry, server) for entry in entries]
+    entries = [await with_moved_number(entry, server) for entry in entries]
+    _require_one_person_per_number(entries)
     patients = {entry.get("fullUrl"): entry for entry in entries if condition_of(entry, "Patient")}
     changed: dict[int, BundleEntry | None] = {}
     added: list[BundleEntry] = []
@@ -84,6 +90,15 @@ async def identify_patients(entries: list[BundleEntry], server: ServerState) -> 
     return [*(result for entry in entries if (result := changed.get(id(entry), entry)) is not None), *added]
 
 
+def _require_one_person_per_number(entries: list[BundleEntry]) -> None:
+    first: dict[str, Resource] = {}
+    for entry in entries:
+        if condition := condition_of(entry, "Patient"):
+            other = first.setdefault(condition, entry["resource"])
+            if contradicts(entry["resource"], other):
+                raise DoubtfulMatchError(_TWO_PEOPLE)
+
+
 async def _require_no_contradiction(patient: Resource, stored: list[Resource], server: ServerState) -> None:
     """Raise `DoubtfulMatchError` if a message that cannot change a patient describes somebody else."""
     for record in stored:
@@ -117,6 +132,9 @@ async def condition_for_number(number: Number, server: ServerState, patient: Res
 
 def _require_same_person(patient: Resource, retired: list[Resource], stored: list[Resource]) -> None:
     """Raise `DoubtfulMatchError` if a placeholder or family number has led to another person's record."""
+    # The identifier that a map derives from a message is no record number.
+    numbers = [number for number in objects_in(patient, "identifier") if number.get("system") != UNIQUE]
+    patient = {**patient, "identifier": numbers}
     for record in stored:
         # A merge explains why the same person is stored with another record number.
         merged = [] if _details(patient).contradicts(_details(record)) else retired

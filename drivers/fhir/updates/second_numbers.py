@@ -146,6 +146,8 @@ class CheckedLookup:
                 _in_own_system(number) if identifier_token(number) in tokens else number
                 for number in objects_in(record, "identifier")
             ]
+            if identifier_tokens(record)[0] in tokens:
+                identifiers.append(_moved_marker(objects_in(record, "identifier")[0]))
             entries.append(update_entry(record, {**record, "identifier": identifiers}))
         return entries
 
@@ -187,21 +189,26 @@ class CheckedLookup:
                 return True
             if match is Match.POSSIBLE:
                 raise DoubtfulMatchError(_INCOMPLETE)
-        if is_shared or token in self._second or token == identifier_tokens(record)[0]:
+        if is_shared or token in self._second:
             if not self._has_record:
                 raise DoubtfulMatchError(_OTHER_PERSON)
-        else:
+        elif not self._has_record or token != identifier_tokens(record)[0]:
             self._taken.setdefault(path_of(record), (record, set()))[1].add(token)
         return False
 
     async def _find_by_second_number(self) -> tuple[str, list[Resource]] | None:
-        """Return the patient whose own number is a second number of the message, with its condition."""
+        """Return the patient whose own number is a second number of the message, with its condition.
+
+        A message that has only PID-4 also finds the patient with that second number and equal details.
+        """
         matches: dict[str, tuple[str, list[Resource]]] = {}
+        has_no_number = self._condition.startswith(f"identifier={UNIQUE}|")
         for number in self._second.values():
             condition = number_condition(number)
             is_usable = not typed_number(number).may_be_shared
             for record in await self._server.matching("Patient", condition) if is_usable else ():
-                if _role(record, number) is not _Role.OWN or links_of(record, "replaced-by"):
+                is_known = _role(record, number) is _Role.OWN or (has_no_number and self._is_equal(record))
+                if not is_known or links_of(record, "replaced-by"):
                     continue
                 if (match := compare_details(self._patient, record)) is Match.POSSIBLE:
                     raise DoubtfulMatchError(_INCOMPLETE)
@@ -233,6 +240,24 @@ class CheckedLookup:
                 ):
                     return moved
         return {**number, "use": _SECONDARY}
+
+
+async def with_moved_number(entry: BundleEntry, server: ServerState) -> BundleEntry:
+    """Address an entry without PID-3 to the patient with its details whose only number a stranger took."""
+    condition = condition_of(entry, "Patient")
+    second = list(_second_numbers(entry).values()) if condition else []
+    main = find_number(entry["resource"], condition) if second else None
+    if main is None or (main.get("system") != UNIQUE and main not in second):
+        return entry
+    for moved in (number_condition(_moved_marker(number)) for number in second):
+        records = await server.matching("Patient", moved)
+        if any(compare_details(entry["resource"], record) is Match.SAME for record in records):
+            return with_condition(entry, moved)
+    return entry
+
+
+def _moved_marker(number: Number) -> Number:
+    return {"system": UNIQUE, "value": derived_urn(f"former patient {number_condition(number)}")}
 
 
 async def require_record_number(condition: str, patient: Resource, server: ServerState) -> None:

@@ -19,9 +19,11 @@ from drivers.fhir.patient_types import patient_references, visit_references
 from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.identity import WITHDRAWN, Token, identifier_tokens, objects, path_of
 from drivers.fhir.results.lookup import ResultLookup
-from drivers.fhir.updates.chart_lookup import visit_addresses
+from drivers.fhir.updates.chart_lookup import chart_entries, visit_addresses
 from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
+from drivers.fhir.updates.former_lists import former_list_keys
 from drivers.fhir.updates.instructions import BundleEntry, Instructions, update_instructions
+from drivers.fhir.updates.insured_stays import is_kept_by_other_stay, stay_of, with_stay
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import with_stored_times
 from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
@@ -48,6 +50,8 @@ class StoredSet(NamedTuple):
     members: list[Resource]
     is_late: bool  # a later event has replaced the set already
     categories: frozenset[str] = frozenset()  # if any, the transaction says nothing about the others
+    stay: str = ""  # the visit whose insurers the transaction lists
+    kept: frozenset[str] = frozenset()  # the paths of the insurances that another open stay lists
 
     def has(self, resource: Resource) -> bool:
         """Return whether a resource has the type and identifier of the set."""
@@ -79,7 +83,15 @@ async def find_sets(entries: Sequence[BundleEntry], server: ServerState, *, now_
                 match[1], token, omitted_status(match[1], instructions), text, [], is_late=False
             )
             members = list(filter(empty.has, await server.search(match[1], match[2])))
-            members = await _without_strangers(members, entry, ResultLookup(server, entries))
+            lookup = ResultLookup(server, entries)
+            members = await _without_strangers(members, entry, lookup)
+            members += [
+                member
+                for member in await _former_members(empty, entry, lookup, server)
+                if path_of(member) not in set(map(path_of, members))
+            ]
+            stay = stay_of(entries) if match[1] == INSURANCE else ""
+            kept = [item for item in members if stay and await is_kept_by_other_stay(item, stay, lookup)]
             if match[1] == "Condition" and _type_of(entry) == "Condition":
                 if not (visit := await visit_addresses(entry["resource"], entries, server)):
                     continue
@@ -92,8 +104,22 @@ async def find_sets(entries: Sequence[BundleEntry], server: ServerState, *, now_
                 time=latest,
                 is_late=bool(later),
                 categories=frozenset(instructions.get("categories", ())),
+                stay=stay,
+                kept=frozenset(map(path_of, kept)),
             )
     return list(sets.values())
+
+
+async def _former_members(
+    stored_set: StoredSet, entry: BundleEntry, lookup: ResultLookup, server: ServerState
+) -> list[Resource]:
+    """Return the members that are stored under a former key of the set."""
+    system, key = stored_set.token
+    for url in (str(entry.get("fullUrl")), *patient_references(entry.get("resource") or {})):
+        if tokens := {(system, former) for former in await former_list_keys(key, url, lookup, server)}:
+            own = await chart_entries(stored_set.type_, await lookup.patient_records(url), server)
+            return [member for member in own if not tokens.isdisjoint(identifier_tokens(member))]
+    return []
 
 
 async def _without_strangers(
@@ -124,7 +150,7 @@ def as_member(resource: Resource, sets: Sequence[StoredSet], *, is_new: bool, no
     """
     for stored_set in (stored_set for stored_set in sets if stored_set.has(resource)):
         if not stored_set.is_late:
-            resource = _stamped(resource, stored_set)
+            resource = _stamped(with_stay(resource, stored_set.stay, is_listed=True), stored_set)
         elif is_new:
             resource = _stamped(_ended(resource, stored_set, now_s, is_new=True), stored_set)
     return resource
@@ -136,7 +162,8 @@ def end_omitted(sets: Sequence[StoredSet], addressed: Collection[str], *, now_s:
     for stored_set in sets:
         for member in () if stored_set.is_late else stored_set.members:
             if path_of(member) not in addressed and stored_set.covers(member):
-                ended = _stamped(_ended(member, stored_set, now_s), stored_set)
+                ended = member if path_of(member) in stored_set.kept else _ended(member, stored_set, now_s)
+                ended = _stamped(with_stay(ended, stored_set.stay, is_listed=False), stored_set)
                 entries[path_of(member)] = update_entry(member, with_stored_times(member, ended))
     return list(entries.values())
 

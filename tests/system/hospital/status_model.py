@@ -64,6 +64,12 @@ def invented_statuses(messages: Sequence[Message], resources: dict[str, Resource
     def stated(visit: str) -> str:
         return VISIT_STATUSES[latest[visit].type_[4:]] if visit in latest else "unknown"
 
+    insurers = {
+        message.insurer
+        for visit, message in latest.items()
+        if message is admissions[-1] or stated(visit) in {"planned", "in-progress"}
+    }
+
     def check(resource: Resource) -> Iterator[tuple[str, object, object]]:
         match resource["resourceType"]:
             case "Encounter":
@@ -94,7 +100,7 @@ def invented_statuses(messages: Sequence[Message], resources: dict[str, Resource
                 yield (
                     f"insurer {insurer}",
                     resource["status"],
-                    "active" if insurer == admissions[-1].insurer else "cancelled",
+                    "active" if insurer in insurers else "cancelled",
                 )
 
     checks = [item for resource in resources.values() for item in check(resource)]

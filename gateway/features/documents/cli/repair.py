@@ -133,7 +133,7 @@ def responses(id_: str, **user: Any) -> None:
     if result.left_out:
         echo(f"not shown: {format_count(result.left_out, 'older response')}", err=True)
     if not result.responses:
-        echo(f"no response is stored for {id_}", err=True)
+        echo(f"no receiver's response is stored for {id_}", err=True)
 
 
 @click.command(short_help="Show the latest messages that sources have rejected.")

@@ -184,3 +184,18 @@ def test_the_presented_forms_follow_their_results() -> None:
     assert forms(history) == [PDF + b"3", PDF + b"2"]
     history.accept(report(("ED", "MAIN", "", "W"), at=3))
     assert forms(history) == [PDF + b"2"]
+
+
+@pytest.mark.parametrize(
+    ("device", "beds", "count"),
+    [("M1", ["", ""], 1), ("", ["1", "1"], 1), ("", ["1", "2"], 2), ("", ["", ""], 2)],
+)
+def test_a_monitor_without_a_patient_repeats_readings_too(device: str, beds: list[str], count: int) -> None:
+    result = segment("OBX", {2: "NM", 3: SYSTOLIC, 5: "120", 11: "R", 14: "202002020755", 18: device})
+    messages = [
+        feed("R01", f"PV1||I|{bed}", f"OBR|1||N{at}|MON", result, patient="^^^Hospital^PI", at=at)
+        for at, bed in enumerate(beds)
+    ]
+    history = sent_twice(*messages)
+    assert len(values(history)) == count
+    assert [len(report["result"]) for report in history.resources_of_type("DiagnosticReport")] == [1, 1]

@@ -156,3 +156,54 @@ def test_times_with_z_or_a_bare_plus_are_read() -> None:
     transaction = feed("R01", "OBR|1|7||K|||20200201070000Z", patient="A^^^HOSP||||20000101+^D")
     assert resources(transaction, "Patient")[0]["birthDate"] == "2000-01-01"
     assert resources(transaction, "DiagnosticReport")[0]["effectiveDateTime"] == "2020-02-01T07:00:00+00:00"
+
+
+def insured(event: str, visit: str, insurer: int, minute: int, class_: str = "I"):
+    return feed(event, pv1(visit, f2=class_), f"IN1|1|GOLD|{insurer}", at=minute)
+
+
+def test_the_insurer_of_an_open_stay_outlasts_the_list_of_another_visit() -> None:
+    history = sent_twice(insured("A01", "V1", 77, 0), insured("A04", "V2", 88, 1, "O"))
+    assert insurers(history) == ["77 active", "88 active"]
+    history.accept(insured("A03", "V1", 77, 2), insured("A08", "V2", 88, 3, "O"))
+    assert insurers(history) == ["77 cancelled", "88 active"]
+
+
+def test_an_insurer_ends_when_the_last_open_stay_omits_it() -> None:
+    history = History(insured("A01", "V1", 77, 0), insured("A05", "V2", 77, 1), insured("A08", "V1", 88, 2))
+    assert insurers(history) == ["77 active", "88 active"]
+    history.accept(insured("A08", "V2", 88, 3))
+    assert insurers(history) == ["77 cancelled", "88 active"]
+
+
+def test_a_registration_that_was_never_ended_keeps_no_insurer() -> None:
+    history = History(insured("A04", "V1", 77, 0, "O"), insured("A04", "V2", 88, 1, "O"))
+    assert insurers(history) == ["77 cancelled", "88 active"]
+
+
+@pytest.mark.xfail(strict=True, reason="the time of a list of insurers is kept for the patient")
+def test_a_late_list_of_an_open_stay_keeps_its_insurer() -> None:
+    history = History(insured("A04", "V2", 88, 1, "O"), insured("A01", "V1", 77, 0))
+    assert insurers(history) == ["88 active", "77 active"]
+
+
+def test_the_copies_that_the_last_release_wrote_for_each_message_join_the_list(
+    released_map: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def update(minute: int, allergen: str = "X", **header):
+        lines = pv1("V1"), f"AL1|1||{allergen}", "DG1|1||D", "IN1|1|GOLD|77"
+        return feed("A08", *lines, patient="^03^^^NI~N77^^^^PI", at=minute, **header)
+
+    def allergies() -> list[str]:
+        stored = history.resources_of_type("AllergyIntolerance")
+        return sorted(item["clinicalStatus"]["coding"][0]["code"] for item in stored)
+
+    with monkeypatch.context() as patch:  # that release did not relate the lists of two messages
+        patch.setattr("drivers.fhir.updates.former_lists.derived_urn", str)
+        history = History(*(update(minute, name=released_map) for minute in range(3)))
+    assert allergies() == ["active"] * 3
+    before = set(history.resources)
+    history.accept(*map(update, range(4)))
+    assert (set(history.resources), allergies()) == (before, ["active", "inactive", "inactive"])
+    history.accept(update(4, "NKA"))
+    assert allergies() == ["inactive"] * 3

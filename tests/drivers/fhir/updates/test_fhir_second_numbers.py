@@ -30,8 +30,8 @@ def adt(pid, *segments, event="A08"):
     return bundle("hl7/hl7-to-fhir", *lines(f"ADT^{event}", pid, *segments), declared=("complete_lists",))
 
 
-def oru(pid, *segments, value="4"):
-    result = "OBR|1||S1|K|||202002020700+0100", f"OBX|1|ST|K||{value}||||||F"
+def oru(pid, *segments, value="4", sample="S1"):
+    result = f"OBR|1||{sample}|K|||202002020700+0100", f"OBX|1|ST|K||{value}||||||F"
     return bundle("hl7/hl7-to-fhir", *lines("ORU^R01", pid, *segments, *result))
 
 
@@ -247,3 +247,39 @@ def test_a_sender_without_an_authority_is_told_about_systems(number, facility, s
 def test_twins_are_told_apart_by_their_second_given_names(first, second, records, order):
     twins = [{**ANNA, 5: f"TWIN^{first}"}, {**ANNA, 3: "7", 4: "9", 5: f"TWIN^{second}"}]
     assert len(History(*map(adt, twins[::order])).resources_of_type("Patient")) == records
+
+
+@pytest.mark.parametrize("stored", [[], [ANNA]])
+def test_two_people_with_one_number_in_one_message_wait_for_the_operator(stored):
+    first = "OBR|1||S0|K|||202002020700+0100", "OBX|1|ST|K||5||||||F"
+    history = History(*map(adt, stored))
+    assert "two PID segments" in history.rejection(oru(ANNA, *first, segment("PID", {**BEN, 3: "1"})))
+    history.accept(oru(ANNA, *first, segment("PID", {3: "1"})))
+    assert families(history, "Observation") == ["FIRST", "FIRST"]
+
+
+@pytest.mark.parametrize("send", [adt, oru])
+@pytest.mark.parametrize("number", ["", "1"])
+def test_a_message_with_only_pid_4_finds_the_patient_with_equal_details(send, number):
+    anna = {**ANNA, 3: ""}
+    history = History(send({**ANNA, 3: number}), send(anna), send({**BEN, 3: "", 4: "7"}), send(anna))
+    assert families(history) == ["FIRST", "SECOND"]
+
+
+def test_the_lists_of_a_patient_with_only_pid_4_continue():
+    anna = {**ANNA, 3: ""}
+    history = History(adt(anna, ALLERGY), adt(anna, ALLERGY), adt(anna, "AL1|1||NKA"))
+    (allergy,) = history.resources_of_type("AllergyIntolerance")
+    assert allergy["clinicalStatus"]["coding"][0]["code"] == "inactive"
+
+
+@pytest.mark.parametrize("send", [adt, oru])
+@pytest.mark.parametrize("field", [2, 4])
+def test_a_stranger_with_the_only_number_of_a_patient_without_pid_3_is_a_new_patient(send, field):
+    anna = {**ANNA, 3: "", 4: "", field: "7"}
+    history = History(adt(anna, ALLERGY), send(BEN), adt(BEN, ALLERGY), adt(anna, ALLERGY))
+    history.accept(oru(anna, sample="S2"), oru({3: "7"}), adt(BEN, "AL1|1||NKA"))
+    for type_ in ("Patient", "AllergyIntolerance", "Observation"):
+        assert families(history, type_) == ["FIRST", "SECOND"]
+    allergies = history.resources_of_type("AllergyIntolerance")
+    assert [allergy["clinicalStatus"]["coding"][0]["code"] for allergy in allergies] == ["active", "inactive"]

@@ -186,3 +186,17 @@ def test_the_diagnosis_of_an_order_or_booking_is_only_its_reason(
     assert history.resources_of_type(type_)[0]["reasonCode"] == [
         {"coding": [{"code": "R91", "display": "Rule out lung cancer"}]}
     ]
+
+
+@pytest.mark.parametrize(
+    ("start", "status"),
+    [
+        ("", "unknown"),
+        ("20200601", "unknown"),
+        ("202006010900+0200", "unknown"),
+        ("202002020800", "in-progress"),
+    ],
+)
+def test_an_update_starts_a_booked_visit_only_after_its_admission_time(start: str, status: str) -> None:
+    visit = pv1("V1", f2="O", f44=start)
+    assert sent_twice(feed("S12", visit, "SCH|7|8"), feed("A08", visit, at=1)).visits() == [status]

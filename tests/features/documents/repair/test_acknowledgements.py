@@ -74,6 +74,7 @@ def test_each_document_has_the_acknowledgement_that_its_sender_got(site, ids):
     for row, ack in zip(site.rows("list")[-len(ids) :], acks, strict=True):
         shown = site.run("responses", row["id"])
         assert all(segment in shown for segment in ack.decode().split("\r"))
+        assert "no response" not in shown
         assert not site.rows("responses", row["id"])  # this lists only receivers
 
 
