@@ -2,10 +2,13 @@
 
     driver → whole messages → time → partial scans → conversions → manual values → recording → derived tags
                                                                                      │            │
-                                                  last values, journal and outboxes ←┘            └→ `put`
+                                                        image, journal and outboxes ←┘            └→ `put`
 
-When `put` returns, the batch is numbered, visible in the last values, and in the journal's buffer. No stage
-does I/O. To add one, write a class with the method of `Stage`, and insert it in `Hub.__init__`.
+When `put` returns, the image has the batch's current values, and whatever the streams report of it is
+numbered and in the journal's buffer. Batches that the gateway makes itself enter through `dispatch`.
+
+No stage does I/O. To add one, write a class whose `route(layout, later)` returns a function that handles a
+batch and then calls `later`, and insert it in `Hub.__init__`.
 """
 
 from __future__ import annotations
@@ -248,9 +251,13 @@ class Hub:
 
         `is_ordered` means that `source_times` has already checked it.
         """
-        if is_ordered:
-            self._times.ordered = batch
-        return self._routes[batch.layout](batch)
+        if not is_ordered:
+            return self._routes[batch.layout](batch)
+        self._times.ordered = batch
+        try:
+            return self.put(batch)
+        finally:
+            self._times.ordered = None
 
     def dispatch(self, batch: Batch) -> Receipt:
         """Put a batch that the gateway has made of checked and converted values."""

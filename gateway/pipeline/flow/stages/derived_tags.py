@@ -84,8 +84,8 @@ class DerivedTags:
                 self._start_replay().follow(layouts, replays=True)
             if replay is not None:
                 self._start_replay().adopt(replay)
-        self.resume(replace(before, totals={**before.totals, **by_identity(map(Total, counts))}), cause)
         self._hub.reroute()
+        self.resume(replace(before, totals={**before.totals, **by_identity(map(Total, counts))}), cause)
 
     def _start_replay(self) -> Replay:
         if self._replay is None:

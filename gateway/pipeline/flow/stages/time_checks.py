@@ -32,21 +32,27 @@ class TimeChecks:
         source_times, clock, marks_time = self.source_times, self._clock, self._marks_time
         timelines = source_times.timelines
 
-        def check(batch: Batch, is_ordered: bool = False) -> Receipt:  # noqa: FBT001, FBT002 - faster
+        def check(batch: Batch) -> Receipt:
             if batch.part is not None and not batch.values:  # it only ends a scan
                 return later(batch)
-            if (batch.source_time_ns is not None or layout in timelines) and not is_ordered:
-                parts = None if batch is self.ordered else source_times.process(batch)
+            if (batch.source_time_ns is not None or layout in timelines) and batch is not self.ordered:
+                parts = source_times.process(batch)
                 if parts is not None:
-                    return joint_receipt([check(part, is_ordered=True) for part in parts])
-            if batch.time_quality:
-                unsynchronised.copy_to_value_quality(batch)
-            if marks_time and not clock.is_synchronised():
-                self.unsynchronised_ns = clock.monotonic_ns()
-                unsynchronised.mark(batch)
+                    return joint_receipt([later(self._marked(part)) for part in parts])
+            if batch.time_quality or (marks_time and not clock.is_synchronised()):
+                self._marked(batch)
             return later(batch)
 
         return check
+
+    def _marked(self, batch: Batch) -> Batch:
+        """Mark the doubtful times of a batch, and return it."""
+        if batch.part is None or batch.values:
+            if batch.time_quality:
+                unsynchronised.copy_to_value_quality(batch)
+            if self.clock_quality():
+                self.mark_time(batch)
+        return batch
 
     def clock_quality(self) -> Quality:
         """Return the time quality of a timestamp that the gateway takes now."""
