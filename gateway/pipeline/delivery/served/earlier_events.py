@@ -27,7 +27,7 @@ from gateway.pipeline.plan.subscriptions import SERVER_PREFIX, consumer_name
 
 if TYPE_CHECKING:
     from gateway.pipeline.delivery.served.relay import Relay
-    from gateway.pipeline.flow.replayed_states import ReplayedStates
+    from gateway.pipeline.flow.outboxes.replayed_states import ReplayedStates
 
 _NAMED: Final = 5  # addresses that a notice lists
 
@@ -80,8 +80,8 @@ class EarlierEvents:
     def attach(self, consumer: str, feed: DeliveryQueue) -> None:
         """Give the feed of a starting or continuing server its relay, and mark its earlier records."""
         from gateway.pipeline.delivery.served.relay import Relay
+        from gateway.pipeline.flow.outboxes.replayed_states import ReplayedStates
         from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
-        from gateway.pipeline.flow.replayed_states import ReplayedStates
 
         if isinstance(feed, ServerFeed):
             feed.configured_at = self._hub.position

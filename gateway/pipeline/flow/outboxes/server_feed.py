@@ -25,7 +25,7 @@ from gateway.core.quality import Quality
 from gateway.pipeline.flow.outboxes.addressed_layout import AddressedLayout
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Outbox, Position
-from gateway.pipeline.flow.replayed_states import ReplayedStates
+from gateway.pipeline.flow.outboxes.replayed_states import ReplayedStates
 from gateway.pipeline.flow.reporting.batch_rows import (
     expand_column,
     is_copy_of_misdated,
