@@ -17,6 +17,7 @@ _KEY_CHARACTERS_MAX: Final = 100
 _UNITS: Final = "ns|us|ms|millis|milliseconds|s|sec|secs|seconds|min|minutes"
 _UNIT: Final = re.compile(rf"[-_ ](?:{_UNITS})$|(?<=[a-z])(?:{_UNITS.title()})$")
 _SEPARATORS: Final = re.compile(r"[-_ .]")
+_WORD_BREAKS: Final = re.compile(r"[-_ .]|(?<=[a-z])(?=[A-Z])")
 _UNSAFE: Final = re.compile(r"[^\w .-]", re.ASCII)  # in a header or a log line
 
 
@@ -49,8 +50,12 @@ def check_keys(body: bytes, rule: UnknownKeys, *, kind: Any, response: Any) -> s
         meant = next((name for name in known if _is_near_miss(key, name, given)), None)
         for name, value in getattr(kind, "telltale_values", ()):
             is_similar = _plain(key).startswith(name) or _is_within_edits(_plain(key), name, 1)
-            if is_similar and name not in given and bytes(keys.get(key, b"")) == msgspec.json.encode(value):
+            is_telltale = bytes(keys.get(key, b"")).lower() == msgspec.json.encode(value)
+            if is_similar and is_telltale and name not in given:
                 meant = name
+        words = _words(_UNIT.sub("", key))
+        if meant is None and len(words) > 1 and all(len(word) > 3 and word in known for word in words):
+            meant = None if words[-1] in given else words[-1]  # `pulse_duration`
         if meant is not None or rule is UnknownKeys.REJECT:
             expected = f"{meant!r}" if meant else f"one of {', '.join(known)}"
             detail = f"found the unknown key {key!r}, expected {expected}"
@@ -84,11 +89,15 @@ def _is_near_miss(key: str, name: str, given: Collection[str]) -> bool:
 
 
 def _is_shortened(key: str, name: str) -> bool:
-    """Return whether `key` abbreviates a name of several words, as `config_only` does."""
-    words, full_words = _SEPARATORS.split(key.lower()), name.split("_")
+    """Return whether `key` abbreviates a name of several words, as `config_only` and `onlyConfig` do."""
+    words, full_words = sorted(_words(key)), sorted(name.split("_"))
     return len(words) == len(full_words) > 1 and all(
         len(word) >= 3 and full.startswith(word) for word, full in zip(words, full_words, strict=True)
     )
+
+
+def _words(key: str) -> list[str]:
+    return [word.lower() for word in _WORD_BREAKS.split(key)]
 
 
 def _plain(key: str) -> str:

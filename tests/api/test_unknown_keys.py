@@ -24,7 +24,8 @@ def check(kind, body, rule=UnknownKeys.REJECT_NEAR_MISSES, response=None):
         *[(RestoreBody, key, "configuration_only") for key in ("configuration-only", "configurtion_onyl")],
         *[(Setting, key, "duration") for key in ("duraton", "duration_ms", "durationMs")],
         *[(Setting, key, "pulse") for key in ("puls", "pulsed", "pulse_ms")],
-        (RestoreBody, "config_only", "configuration_only"),
+        *[(RestoreBody, key, "configuration_only") for key in ("config_only", "configOnly", "only_config")],
+        *[(Setting, key, "duration") for key in ("pulse_duration", "pulseDurationMs")],
         (Setting, "duration_millis", "duration"),
         (Setting, "Op", "op"),
         (Setting, "tll", "ttl"),
@@ -39,16 +40,31 @@ def test_a_near_miss_is_rejected_by_name(kind, key, meant):
 
 @pytest.mark.parametrize("value", ["v", "value"])
 @pytest.mark.parametrize(
-    "key", ["comment", "user", "source", "reason", "timestamp", "ts", "uid", "unit", "tag", "url", "valve"]
+    "key",
+    [
+        "comment",
+        "user",
+        "source",
+        "reason",
+        "timestamp",
+        "ts",
+        "uid",
+        "unit",
+        "tag",
+        "url",
+        "valve",
+        "pulse_count",
+    ],
 )
 def test_a_command_with_a_program_s_own_key_gets_a_warning(value, key):
     assert check(Setting, {value: False, key: "x"}) == f"unknown keys were ignored: {key}"
 
 
 @pytest.mark.parametrize("key", ["operation", "Operation", "opp", "po"])
-def test_a_pulse_under_a_key_like_op_does_not_become_a_latch(key):
+@pytest.mark.parametrize("pulse", ["pulse", "Pulse", "PULSE"])
+def test_a_pulse_under_a_key_like_op_does_not_become_a_latch(key, pulse):
     with pytest.raises(ApiError, match=f"found the unknown key '{key}', expected 'op'"):
-        check(Setting, {"value": True, key: "pulse"})
+        check(Setting, {"value": True, key: pulse})
     assert key in check(Setting, {"value": False, key: "stop"})
     assert key in check(Setting, {"value": True, "pulse": True, key: "pulse"})
 
