@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from gateway.uplink.mysql.errors import rejection
 from gateway.uplink.sql.sql_text import json_text, storable
-from gateway.uplink.sql.wide_rows import Column
+from gateway.uplink.sql.wide_rows import Column, Misread
 
 _INTEGER_TYPES: Final = frozenset({"tinyint", "smallint", "mediumint", "int", "bigint", "bit", "year"})
 _NUMERIC_TYPES: Final = _INTEGER_TYPES | {"decimal", "float", "double"}
@@ -86,6 +86,11 @@ def column_literal(value: Any, name: str, column: Column) -> str:
     sql_type = column.sql_type
     if value is None or (isinstance(value, float) and not math.isfinite(value)):
         return "NULL"
+    if isinstance(value, Misread):
+        raise rejection(
+            f"the column {name} has no member for the value, and its number would select the name of "
+            "another value: give the tag's `enum` or `flags` and the column the same names"
+        )
     if sql_type in _INTEGER_TYPES:
         is_integer = value % 1 == 0 if isinstance(value, int | float) else _INTEGER.fullmatch(str(value))
         if not is_integer:

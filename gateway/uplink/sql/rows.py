@@ -17,7 +17,7 @@ from gateway.uplink.batching.sink import Record, Row
 from gateway.uplink.sql.samples import Sample, SampleEncoder, Samples, Special, Tag
 from gateway.uplink.sql.sql_text import storable, storable_json
 from gateway.uplink.sql.stamps import Stamp
-from gateway.uplink.sql.wide_rows import LABELS, WideRow, wide_rows
+from gateway.uplink.sql.wide_rows import LABELS, NAMES, WideRow, wide_rows
 
 ALARMS_TARGET: Final = b"alarms"
 # A row's units by tag are in its context, where the previous release ignores them. No column has this name.
@@ -39,6 +39,7 @@ class _Selection(NamedTuple):
     columns: Sequence[int]
     units: dict[str, str]  # of the tags that have one, by their name in the table
     labelled: dict[str, Point]  # likewise the tags with `enum` or `flags`
+    names: dict[str, list[tuple[int, str]]]  # of those tags, as in `NAMES`
 
 
 class RowCodec:
@@ -144,10 +145,12 @@ class RowCodec:
         if (selected := self._selected.get((stream, layout))) is None:
             columns = rule_subscription(rule).columns(layout)
             points = _points(model, layout, {*columns_of(batch), *columns})
+            labelled = {tag: point for tag, point in points.items() if point.labels or point.flags}
             selected = _Selection(
                 columns,
                 {tag: point.unit for tag, point in points.items() if point.unit},
-                {tag: point for tag, point in points.items() if point.labels or point.flags},
+                labelled,
+                {tag: names for tag, point in labelled.items() if (names := _names(point))},
             )
             self._selected[stream, layout] = selected
         rows = []
@@ -158,6 +161,8 @@ class RowCodec:
             rows.append(_json_row(model.table.encode(), row))
             if selected.units:  # added last, because they are not sent
                 row.context[_UNITS] = selected.units
+            if selected.names:
+                row.context[NAMES] = selected.names
         return rows
 
     def _sample_row(self, target: bytes, sample: Sample) -> Row[RowData]:
@@ -190,6 +195,13 @@ def _points(rule: Publish, layout: Layout, columns: Iterable[int]) -> dict[str, 
     """Return the points of these columns by their name in the table."""
     points = layout.declared_points
     return {storable(rule.metric_name(points[column].tag)): points[column] for column in columns}
+
+
+def _names(point: Point) -> list[tuple[int, str]]:
+    """Return the names that a number can select. Other labels would only enlarge a set-aside row."""
+    pairs = [(number, name) for number, name in point.labels if name.lstrip("-").isdigit()]
+    pairs += [(1 << bit, name) for bit, name in point.flags]
+    return [(number, storable(name)) for number, name in pairs]
 
 
 def _labels(points: dict[str, Point], values: dict[str, Any]) -> dict[str, str]:

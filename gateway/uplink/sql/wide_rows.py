@@ -24,6 +24,7 @@ _NAMES_SHOWN: Final = 5
 _TIME_COLUMN: Final = "\0time"  # the key of the rule's `time_column` in a context; no column has this name
 _DATED: Final = "\0dated"  # likewise for `WideRow.is_dated`; its value is `may_repeat`
 LABELS: Final = "\0labels"  # likewise for the texts that `enum` or `flags` gave the values, by tag
+NAMES: Final = "\0names"  # likewise for their flags and numeric labels, as pairs of mask or number and name
 _CONTENT_EPOCH: Final = -1  # of the keys that stand for a row's content
 _ADVICE: Final = "add it, or use the rule's match or rename"
 _ADVICE_IF_OUTDATED: Final = (
@@ -127,6 +128,12 @@ def _context(batch: Batch, stamps: list[Stamp]) -> dict[str, Any]:
     }
 
 
+class Misread(NamedTuple):
+    """A number that a column with members would store under the name of another value."""
+
+    number: int | float
+
+
 class Column(NamedTuple):
     """The type of a column."""
 
@@ -146,14 +153,22 @@ class Column(NamedTuple):
         similar = [member for member in self.members if member.casefold() == text.casefold()]
         return similar[0] if len(similar) == 1 else None
 
-    def labelled(self, value: Any, label: str) -> Any:
-        """Return what a column with members gets for a value that has a label."""
-        if self.sql_type == "set":  # otherwise the number is a mask of the members
-            names = [self.member(name) for name in label.split(",") if name]
-            return value if None in names else ",".join(map(str, names))
-        if (member := self.member(label)) is not None:
+    def labelled(self, value: Any, label: str | None, names: Iterable[tuple[int, str]]) -> Any:
+        """Return what a column with members gets for a value. `names` are those of the value's tag."""
+        if not isinstance(value, int | float):
+            return value
+        if self.sql_type == "set":
+            found = [self.member(name) for name in (label or "").split(",") if name]
+            if label is not None and None not in found:
+                return ",".join(map(str, found))
+            masks = {member: 1 << position for position, member in enumerate(self.members)}
+            is_mask = all(masks.get(self.member(name) or "", number) == number for number, name in names)
+            return value if is_mask or not value else Misread(value)
+        if label is not None and (member := self.member(label)) is not None:
             return member
-        return value if json_text(value) in self.members else label
+        if (text := json_text(value)) not in self.members:
+            return value if label is None else label
+        return Misread(value) if any(name == text for _, name in names) else value
 
 
 def _as_number(value: Any) -> Any:
@@ -229,8 +244,9 @@ class Table:
         for tag, value in row.values.items():
             column = columns[tag]
             kind = self.columns[column]
-            if kind.members and (label := row.context.get(LABELS, {}).get(tag)) is not None:
-                fields[column] = kind.labelled(value, label)
+            if kind.members:
+                label, names = row.context.get(LABELS, {}).get(tag), row.context.get(NAMES, {}).get(tag, ())
+                fields[column] = kind.labelled(value, label, names)
             else:
                 fields[column] = _as_number(value) if kind.is_numeric else value
         return fields

@@ -247,6 +247,7 @@ def test_a_value_that_does_not_fit_is_rejected_and_stored_later(database, make_d
 
 RESULTS = {"labels": ((0, "it's OK"), (1, "NOK"), (2, "4"))}
 FLAGS = {"flags": ((0, "hot"), (1, "late"))}
+SPARSE_FLAGS = {"flags": ((0, "hot"), (2, "late"))}
 
 
 @pytest.mark.parametrize(
@@ -263,6 +264,11 @@ FLAGS = {"flags": ((0, "hot"), (1, "late"))}
         ("enum('a', 'b')", {}, " 2", None),
         ("set('late', 'hot')", FLAGS, 1, "hot"),
         ("set('a', 'b')", FLAGS, 3, "a,b"),
+        ("set('hot', 'late')", SPARSE_FLAGS, 5, "hot,late"),
+        ("set('hot', 'late')", SPARSE_FLAGS, 2, None),
+        ("set('hot', 'spare', 'late')", SPARSE_FLAGS, 3, "hot,spare"),
+        ("set('lat', 'hot')", FLAGS, 2, None),
+        ("enum('2', '1')", {"labels": ((1, "2"), (2, "3"))}, 2, None),
         ("varchar(9)", RESULTS, 1, "1"),
         ("int", RESULTS, 1, 1),
     ],
