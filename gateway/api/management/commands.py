@@ -28,12 +28,14 @@ from gateway.core.role import Role
 from gateway.core.values.written_values import WrittenValues
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.translate.command_value import InvalidPayloadError
 from gateway.pipeline.translate.commands.command import (
     STATUS_CODES,
     ParsedCommand,
     RejectedCommand,
     parse_command,
 )
+from gateway.pipeline.translate.commands.command_fields import issued_ns
 from gateway.pipeline.views.source import to_json_value
 
 # time to wait for a command's result; after it, the response reports the progress so far
@@ -59,8 +61,8 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     v: Any = msgspec.UNSET
     op: str | None = None  # set, pulse, raise or lower
     duration: float | None = None  # of the pulse, in seconds
-    # when the command was issued, in ms since 1970; a string is ignored unless there is a `ttl`
-    t: int | float | str | None = None
+    # when the command was issued, in ms since 1970; anything else is ignored unless there is a `ttl`
+    t: Any = None
     ttl: float | None = None  # how long it is valid, in seconds from `t`, or else from the request
     value: Any = msgspec.UNSET  # for a step position, "raise" or "lower"
     pulse: bool = False  # the output takes the value only for a time
@@ -76,9 +78,11 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
         """Return the keys of a command on any other route. Raises `ApiError` if two of them conflict."""
         keys = {"op": self.op, "duration": self.duration, "id": self.id, "t": self.t, "ttl": self.ttl}
         fields = {key: value for key, value in keys.items() if value is not None}
-        if isinstance(self.t, str):  # released programs may send a timestamp of their own
+        try:
+            issued_ns(fields)
+        except InvalidPayloadError as error:  # released programs may send a timestamp of their own
             if self.ttl is not None:
-                raise ApiError(400, "t: found a string, expected a time in ms since 1970", field="t")
+                raise ApiError(400, f"t: {error}", field="t") from None
             del fields["t"]
         if self.v is not msgspec.UNSET:
             fields["v"] = self.v
@@ -89,7 +93,7 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
         ):
             if value is not msgspec.UNSET and fields.setdefault(key, value) != value:
                 raise ApiError(400, f"{name}: found {name} and {key} that differ, expected only one of them")
-        if "v" not in fields and self.op is None:
+        if "v" not in fields and "op" not in fields:
             raise ApiError(400, "value: found nothing, expected a value")
         return fields
 

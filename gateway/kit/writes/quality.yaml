@@ -27,6 +27,7 @@ lost packets:
     why: "a copy that stayed in the kernel could end the partner's next pulse"
 
 pulses:
+  a recipe that pulses a bit and then writes its word is rejected beforehand: {status: todo, kind: defect, why: "if the pulse has not ended at the word's turn, the recipe stops there as `unknown` and lists what was written; only a repeat of the pulsed tag is rejected in advance"}
   a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/polling/test_pulses.py, tests/drivers/test_controller_pulses.py]}
   an end whose address has lost its meaning is held, with an alarm: {status: done, proof: [tests/drivers/s7/test_s7_downloads.py]}
   a held end follows a tag that is both moved and renamed:

@@ -132,7 +132,7 @@ def test_a_command_has_the_keys_of_every_other_route(otto: ApiClient, plant: Cou
     before = len(plant.writes)
     for body, code, reason in (
         ({"value": 71, "op": "pulse", "duration": 0.5}, 409, "found the operation pulse"),
-        ({"v": 71, "t": "now", "ttl": 5}, 400, "t: found a string"),
+        ({"v": 71, "t": "now", "ttl": 5}, 400, "expected milliseconds since 1970"),
         ({"v": 71, "t": time.time() * 1000 - 60_000, "ttl": 5}, 409, "the maximum age is 5"),
         ({"value": 71, "operation": "pulse"}, 400, "unknown key 'operation', expected 'op'"),
         ({"v": 71, "value": 72}, 400, "value and v that differ"),
@@ -145,7 +145,9 @@ def test_a_command_has_the_keys_of_every_other_route(otto: ApiClient, plant: Cou
     assert otto("POST", "commands/oven/sp", {"v": 71, "ttl": 1e-6}).json["outcome"] == "expired"
     for body in ({"v": 73, "ttl": 600}, {"value": 74, "t": "2026-03-01T12:00Z", "comment": "shift 2"}):
         assert otto("POST", "commands/oven/sp", body).code == 200
-    assert plant.writes[before:] == [(1, 100, 73), (1, 100, 74)]
+    for own_time in (time.time_ns(), {"seconds": 5}):
+        assert otto("POST", "commands/oven/sp", {"value": 75, "t": own_time}).code == 200
+    assert plant.writes[before:] == [(1, 100, 73), (1, 100, 74), (1, 100, 75), (1, 100, 75)]
 
 
 @pytest.mark.parametrize(
