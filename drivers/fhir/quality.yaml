@@ -194,6 +194,13 @@ client: # destinations and `gateway probe fhir`
     risk: wrong
     when: "0.5.0 did not mark numbers from `PID-2` and `PID-4`. Until the patient's next ADT message, another person with such a number in `PID-3` is told apart only if both name and date of birth differ, and the number has the system of the patient's first one."
     remedy: "Have the sender repeat an A08 or A31 for its patients, and [look for joined records](../operate/upgrading.md#patients)."
+  patients that 0.5.0 stored with only PID-2 or PID-4:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If 0.5.0 stored a patient who has only `PID-2` or `PID-4`, that number counts as the record number. ADT for another person with it in `PID-3` changes that record. If 0.5.0 stored such a patient twice, messages with the number are dead-lettered."
+    remedy: "Merge the duplicates on the server, and set `use: secondary` on that identifier."
+    proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py::test_a_stranger_does_not_change_a_patient_that_an_earlier_release_knew_only_by_pid_2]
   the check of a patient behind a directory or broker:
     status: exempt
     risk: wrong

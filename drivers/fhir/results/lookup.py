@@ -68,16 +68,20 @@ class ResultLookup:
         for subject, values in tokens.items():
             await self.load(type_, values, subject=subject)
 
-    async def all_of_patient(self, type_: str, subject: str, *, visit: str = "") -> list[Resource]:
-        """Return a patient's resources of one type, or only those of the visit `Encounter/id`."""
+    async def all_of_patient(
+        self, type_: str, subject: str, *, visit: str = "", result: str = ""
+    ) -> list[Resource]:
+        """Return a patient's resources of one type, or only those that refer to a `visit` or `result`."""
         if not (records := await self.patient_records(subject)):
             return []
         query = f"subject={','.join(sorted(records))}" + (f"&encounter={visit}" if visit else "")
+        query += f"&result={result}" if result else ""
         resources = {
             path_of(resource): resource
             for resource in await self._server.search(type_, query)
             if not records.isdisjoint(targets(resource, "subject"))
             and (not visit or visit in targets(resource, "encounter"))
+            and (not result or result in targets(resource, "result"))
         }
         return list(resources.values())
 

@@ -83,6 +83,7 @@ from drivers.fhir.results.originals import (
 )
 from drivers.fhir.results.readings import (
     changes_reading,
+    is_in_other_report,
     reading_tokens,
     readings_of_report,
     repeated_reading,
@@ -143,7 +144,12 @@ class Matcher:
             group.is_late = group.is_late or is_overtaken(group)
             if group.cancels_results and not group.is_late:
                 listed = [await self._lookup.read(path) for path in result_paths(group.stored)]
-                group.cancelled = await self._available(group, filter(None, listed))
+                own = [
+                    line
+                    for line in listed
+                    if line and not await is_in_other_report(line, group, self._lookup)
+                ]
+                group.cancelled = await self._available(group, own)
         for group in of_type[OBSERVATION]:
             group.later_status = later_status(group)
             apply_stated_values(group)

@@ -10,17 +10,19 @@ from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.evidence import UNFINISHED, has_value, result_paths
-from drivers.fhir.results.groups import Group, Revision
+from drivers.fhir.results.groups import CANCELLED, REPORT, Group, Revision
 from drivers.fhir.results.identity import (
     WITHDRAWN,
     Token,
     has_same_code,
     identifier_value,
+    path_of,
     time_of,
 )
 from drivers.fhir.results.lateness import is_older
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.originals import PANEL_RESULTS_MAX
+from drivers.fhir.updates.server_state import RequestDeniedError, UpdateRejectedError
 
 READING: Final = "urn:edge-gateway:reading"
 
@@ -56,3 +58,17 @@ async def readings_of_report(group: Group, lookup: ResultLookup) -> list[Resourc
         if time_of(stored) == group.time
         if all(stored.get(name) == group.resource.get(name) for name in ("device", "bodySite"))
     ]
+
+
+async def is_in_other_report(result: Resource, report: Group, lookup: ResultLookup) -> bool:
+    """Return whether a valid report other than this one lists a reading. Raises `UpdateRejectedError`."""
+    if not identifier_value(result, READING):
+        return False
+    try:
+        reports = await lookup.all_of_patient(REPORT, report.subject, result=path_of(result))
+    except RequestDeniedError as error:  # waiting for the permission would block all other patients
+        raise UpdateRejectedError(f"cannot find the other reports of a cancelled reading: {error}") from None
+    own = set(map(path_of, report.stored))
+    return any(
+        path_of(other) not in own and other.get("status") not in {CANCELLED, WITHDRAWN} for other in reports
+    )

@@ -199,3 +199,12 @@ def test_a_monitor_without_a_patient_repeats_readings_too(device: str, beds: lis
     history = sent_twice(*messages)
     assert len(values(history)) == count
     assert [len(report["result"]) for report in history.resources_of_type("DiagnosticReport")] == [1, 1]
+
+
+@pytest.mark.parametrize("numbers", [(0, 1), (1, 0)])
+def test_a_repeated_reading_is_cancelled_with_the_last_of_its_reports(numbers: tuple[int, int]) -> None:
+    history = History(reading(0), reading(1))
+    for number, status in zip(numbers, ["preliminary", "cancelled"], strict=True):
+        request = segment("OBR", {3: f"N{number}", 4: "MON", 7: f"20200202080{number}", 25: "X"})
+        history.accept(feed("R01", request, at=2 + number))
+        assert values(history) == [f"120 {status}"]

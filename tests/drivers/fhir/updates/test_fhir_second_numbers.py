@@ -283,3 +283,10 @@ def test_a_stranger_with_the_only_number_of_a_patient_without_pid_3_is_a_new_pat
         assert families(history, type_) == ["FIRST", "SECOND"]
     allergies = history.resources_of_type("AllergyIntolerance")
     assert [allergy["clinicalStatus"]["coding"][0]["code"] for allergy in allergies] == ["active", "inactive"]
+
+
+@pytest.mark.xfail(strict=True, reason="the stored number does not show that it came from PID-2")
+def test_a_stranger_does_not_change_a_patient_that_an_earlier_release_knew_only_by_pid_2():
+    history = unmarked(History(adt({**ANNA, 2: "7", 3: "", 4: ""})))
+    history.accept(adt(BEN))
+    assert families(history) == ["FIRST", "SECOND"]

@@ -140,11 +140,12 @@ def test_cancelling_a_visit_withdraws_only_its_diagnoses(start: str, end: str, r
     ("events", "status"),
     [(["A04"], "in-progress"), (["A01", "A21"], "onleave"), (["A04", "A03"], "finished")],
 )
+@pytest.mark.parametrize(("plan", "end"), [("A14", "A27"), ("A05", "A38")])
 def test_cancelling_a_pending_admission_leaves_a_visit_that_has_started(
-    events: list[str], status: str
+    plan: str, end: str, events: list[str], status: str
 ) -> None:
     sent = [feed(event, VISIT, dg1("D"), at=minute) for minute, event in enumerate(events)]
-    history = sent_twice(*sent, feed("A14", VISIT, at=5), feed("A27", VISIT, at=6))
+    history = sent_twice(*sent, feed(plan, VISIT, at=5), feed(end, VISIT, at=6))
     assert (history.visits(), chart(history)) == ([status], ["V1 D listed"])
 
 
@@ -197,6 +198,9 @@ def test_the_diagnosis_of_an_order_or_booking_is_only_its_reason(
         ("202002020800", "in-progress"),
     ],
 )
-def test_an_update_starts_a_booked_visit_only_after_its_admission_time(start: str, status: str) -> None:
+@pytest.mark.parametrize("event", ["A08", "A54"])
+def test_an_update_starts_a_booked_visit_only_after_its_admission_time(
+    event: str, start: str, status: str
+) -> None:
     visit = pv1("V1", f2="O", f44=start)
-    assert sent_twice(feed("S12", visit, "SCH|7|8"), feed("A08", visit, at=1)).visits() == [status]
+    assert sent_twice(feed("S12", visit, "SCH|7|8"), feed(event, visit, at=1)).visits() == [status]
