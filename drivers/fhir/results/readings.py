@@ -67,7 +67,7 @@ async def is_in_other_report(result: Resource, report: Group, lookup: ResultLook
     try:
         reports = await lookup.all_of_patient(REPORT, report.subject, result=path_of(result))
     except RequestDeniedError as error:  # waiting for the permission would block all other patients
-        raise UpdateRejectedError(f"cannot find the other reports of a cancelled reading: {error}") from None
+        raise UpdateRejectedError(f"cannot find the other reports of a reading: {error}") from None
     own = set(map(path_of, report.stored))
     return any(
         path_of(other) not in own and other.get("status") not in {CANCELLED, WITHDRAWN} for other in reports

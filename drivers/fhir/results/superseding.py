@@ -214,7 +214,7 @@ class _Rewriter:
                 path = reference_target(reference)
                 if path in self._urls:
                     results[self._urls[path]] = {**reference, "reference": self._urls[path]}
-                elif path not in self._dropped:
+                elif path not in self._dropped and path not in group.unlisted:
                     results[path or repr(reference)] = reference
         for reference in objects(resource.get("result")):
             if reference_target(reference) not in self._dropped:

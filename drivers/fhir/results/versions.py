@@ -22,12 +22,14 @@ from drivers.fhir.results.identity import (
     is_addendum,
     is_legacy,
     observed_value,
+    path_of,
 )
 from drivers.fhir.results.lateness import (
     is_before_whole_version,
     is_older,
 )
 from drivers.fhir.results.lookup import ResultLookup
+from drivers.fhir.results.readings import is_in_other_report
 from drivers.fhir.results.texts import require_no_gaps
 from drivers.fhir.updates.instructions import BundleEntry, update_instructions
 from drivers.fhir.updates.sets import RESULTS, omitted_status
@@ -174,13 +176,15 @@ async def replace_results(report: Group, lookup: ResultLookup, claimed: Collecti
         return
     paths = [path for path in dict.fromkeys(result_paths(report.stored)) if path not in claimed]
     listed = [line for path in paths if (line := await lookup.read(path))]
-    report.obsolete = [
+    omitted = [
         line
         for line in await lookup.filter_by_patient(report.subject, listed)
         if line.get("status") != WITHDRAWN and (identifier_value(line, KEY) or is_legacy(line))
         if in_scope(line)
         if not (is_older(report, line) and (report.is_late or is_addendum(line)))
     ]
+    report.unlisted = {path_of(line) for line in omitted if await is_in_other_report(line, report, lookup)}
+    report.obsolete = [line for line in omitted if path_of(line) not in report.unlisted]
     if report.obsolete and not _declares_reports(report):
         require_no_gaps([group for group in report.observations if in_scope(group.resource)], report.obsolete)
 

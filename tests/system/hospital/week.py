@@ -88,6 +88,7 @@ _BOOKING: Final = [
     segment("PV1", {2: "O", 3: "CLINIC", 19: "V3"}),
 ]
 _SCAN: Final = ["OBR|1|P9||CT^Chest CT^L", "DG1|1||R91^Rule out lung cancer^I10"]
+_CANCELLED_REPORT: Final = segment("OBR", {3: "M1", 4: "MON", 7: _time("31001"), 25: "X"})
 _POTASSIUM: Final = f"OBX|1|NM|2823-3^^LN||4.1|mmol/L^^UCUM|||||F|||{_time('20900')}"
 
 WEEK: Final = [
@@ -122,6 +123,7 @@ WEEK: Final = [
     _message("HIS", "21015", "ADT^A11", BEN, _WRONG_STAY),
     _message("HIS", "21200", "ADT^A02", ADA, _stay("ICU", "ER"), HEIGHT),
     *map(_monitor, range(6)),
+    _message("MON", "31010", "ORU^R01", ADA, _stay("ICU"), _CANCELLED_REPORT),
     _message("RIS", "31100", "ORM^O01", ADA, _stay("ICU"), "ORC|NW|P9", *_SCAN),
     _message("RIS", "31130", "ORM^O01", ADA, _stay("ICU"), "ORC|CA|P9", *_SCAN),
     _message("SCH", "31400", "SIU^S12", *_BOOKING),
@@ -246,6 +248,7 @@ QUESTIONS: Final = [
         "Observation?code=http://loinc.org%7C8867-4&value-quantity=gt73", _quantity, ["74 /min", "75 /min"]
     ),
     Question("Observation?code=http://loinc.org%7C8480-6", _quantity, ["120 mm[Hg]", "120 mm[Hg]"]),
+    Question("Observation?status=cancelled", _quantity, ["71 /min"]),
     Question("Observation?code=HT", _quantity, ["170 cm"]),
     Question("Observation?has-member:Observation.value-quantity=1", _organism, ["Escherichia coli"]),
     Question("Observation?has-member:Observation.value-quantity=2", _organism, ["Klebsiella pneumoniae"]),

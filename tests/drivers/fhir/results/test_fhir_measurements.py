@@ -208,3 +208,16 @@ def test_a_repeated_reading_is_cancelled_with_the_last_of_its_reports(numbers: t
         request = segment("OBR", {3: f"N{number}", 4: "MON", 7: f"20200202080{number}", 25: "X"})
         history.accept(feed("R01", request, at=2 + number))
         assert values(history) == [f"120 {status}"]
+
+
+@pytest.mark.parametrize("numbers", [(0, 1), (1, 0)])
+def test_a_repeated_reading_is_withdrawn_when_the_last_of_its_reports_omits_it(
+    numbers: tuple[int, int],
+) -> None:
+    whole = {"declared": ("whole_reports",)}
+    history = History(reading(0, **whole), reading(1, **whole))
+    for step, (number, status) in enumerate(zip(numbers, ["preliminary", "entered-in-error"], strict=True)):
+        request = {3: f"N{number}", 7: f"20200202080{number}"}
+        history.accept(reading(2 + step, {3: "150022^^MDC", 5: "80"}, request, **whole))
+        assert values(history) == [f"120 {status}", "80 preliminary"]
+        assert [len(report["result"]) for report in history.resources_of_type("DiagnosticReport")] == [1, 1]
