@@ -36,7 +36,8 @@ NEEDED_OF_FEATURES = {
             "system.restored_alarms",
             "system.system_alarms",
             "system.system_faults",
-            "system_delays",
+            "evaluation",
+            "evaluation.system_delays",
         )
     ),
     # An update may be on probation even if its configuration has no `fleet` section.

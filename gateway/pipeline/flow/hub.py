@@ -14,7 +14,7 @@ batch and then calls `later`, and insert it in `Hub.__init__`.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
@@ -23,7 +23,6 @@ from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 from gateway.pipeline.flow.hub_plan import EarlierState, HubPlan
 from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
@@ -48,6 +47,9 @@ from gateway.pipeline.flow.values.frozen_values import FrozenValues
 from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.flow.values.overrides import OverrideValue
 from gateway.pipeline.flow.values.staleness import Staleness
+
+if TYPE_CHECKING:  # a site without expressions does not load them
+    from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 
 HOLD_NS_MAX: Final = 20_000_000
 

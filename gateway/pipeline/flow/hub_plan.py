@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -10,13 +11,15 @@ from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.resettable_counters import ResettableCounters
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 from gateway.pipeline.flow.hub_view import Windows
 from gateway.pipeline.flow.streams.last_values import LastValuePlan
 from gateway.pipeline.flow.streams.stream import Stream, Subscriber
 from gateway.pipeline.flow.times.source_times import TimePolicy
 from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.flow.values.overrides import OverrideValue
+
+if TYPE_CHECKING:  # a site without expressions does not load them
+    from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 
 
 class HubPlan(msgspec.Struct, frozen=True, kw_only=True):

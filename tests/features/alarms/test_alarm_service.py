@@ -301,7 +301,8 @@ def test_damaged_file_is_reported_and_the_alarm_list_starts_empty(tmp_path: Path
 @pytest.mark.integration
 def test_site_without_alarms_does_not_import_the_alarm_engine(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: gw}\n")
-    engine = [f"gateway.features.alarms.{name}" for name in ("plan", "service", "register", "notifications")]
+    parts = "plan", "service", "evaluation.register", "notifications"
+    engine = [f"gateway.features.alarms.{name}" for name in parts]
     assert_not_loaded(engine, modules_loaded_by(COMPILE_SITE, tmp_path))
 
 

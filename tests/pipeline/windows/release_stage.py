@@ -11,12 +11,16 @@ import msgspec
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.pipeline.flow.calculated.counters import Count as SavedState
-from gateway.pipeline.flow.calculated.resettable_counters import Count, ResettableCounters
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.held_results import HeldResults
 from gateway.pipeline.windows.paired import PairedWindows
 from gateway.pipeline.windows.partner_state import Provenance, SharedTag
+
+try:
+    from gateway.pipeline.flow.calculated.resettable_counters import Count, ResettableCounters
+except ModuleNotFoundError:  # up to 0.5.0
+    from gateway.pipeline.flow.resettable_counters import Count, ResettableCounters
 
 S = 1_000_000_000
 

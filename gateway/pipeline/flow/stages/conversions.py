@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 from gateway.pipeline.flow.stages.routes import Route
+
+if TYPE_CHECKING:  # a site without expressions does not load them
+    from gateway.pipeline.flow.conversion.expressions import BlockExpressions
 
 
 class Conversions:
