@@ -122,6 +122,13 @@ a redundant pair:
     when: "After a takeover because of a full disk, the former active gateway can publish one good total that is too high once it has space again. The next total is right."
     remedy: "Use the counter's own value to check a total that falls again."
     proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]
+  an increase is counted once after both gateways were down:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If both gateways were down and the role moves again soon after their return, a partial `delta` of an exclusive link can repeat the increase that the previous span has reported."
+    remedy: "Use the counter's own value for a period with partial results."
+    proof: [tests/simulation/gateway/test_pair_stories.py::test_the_increase_that_a_forced_gateway_has_reported_is_not_repeated]
   a pair keeps unsent command responses across a reconnection to a broker: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair keeps unsent command responses when a cloud session moves:
     status: todo

@@ -67,6 +67,17 @@ def test_a_full_disk_amid_other_faults_loses_and_repeats_nothing(seed, options, 
     assert run(Story(seed, {"pair": options | {"figures": True}}, tuple(steps.split("; "))))[1] == []
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the partner continues from its older reading")
+def test_the_increase_that_a_forced_gateway_has_reported_is_not_repeated():
+    steps = (
+        "wait 0.5; pair switch active; wait 8; pair kill 3 13; pair kill 2 13; pair kill 1 0.5; wait 16.7; "
+        "pair kill 3 13; pair kill 2 13; pair power_cut 1 0.5; wait 10; pair force; wait 11.5; "
+        "pair kill 1 8; wait 1"
+    )
+    site = {"pair": {"bridge": True, "bus": True, "figures": True, "write_s": 0.4}}
+    assert run(Story(9393, site, tuple(steps.split("; "))))[1] == []
+
+
 def test_the_oracle_notices_a_falsified_trace():
     steps = ("operator send broker 2 0.1", "wait 1", "operator inhibit standby valve", "wait 12")
     trace, violations = run(Story(0, {"pair": {"drift1": 20_000}}, steps))
