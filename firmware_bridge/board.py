@@ -154,6 +154,8 @@ class Board:
         finally:
             self._pending.pop(request, None)
             self.session.abandon(request)
+            if request.times_sent == 1 and (request.answer is not None or request.error is not None):
+                attempt.mark_answered()  # otherwise another copy may be on its way
             attempt.end()
         if request.answer is not None:
             return request.answer

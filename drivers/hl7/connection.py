@@ -207,6 +207,8 @@ class ReceiverConnection:
         with Attempt(self._timeout_s) as attempt:
             pump = await self._client.send(exchange.message, attempt)
             if await self._follow_copy(exchange, pump, attempt):
+                if exchange.copies == 1:  # otherwise the acknowledgement may be that of an earlier copy
+                    attempt.mark_answered()
                 return
         self._check_silence(is_trusted=trusts_silence)
         if exchange.shares_id and not pump.lost.done():  # its own acknowledgement may have been ambiguous

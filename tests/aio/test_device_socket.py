@@ -95,6 +95,19 @@ def test_a_slow_device_keeps_its_connection_although_a_later_request_is_unacknow
     assert b"".join(iter(lambda: line.far.recv(100), b"")) == b"on, read"
 
 
+def test_a_response_keeps_the_connection_although_a_later_request_was_counted_with_the_write(line):
+    attempt = line.write(b"on")
+    assert line.far.recv(100) == b"on"
+    line.cut()
+    line.near.sendall(b"read")
+    attempt.mark_written()
+    assert not attempt.is_acknowledged()
+    attempt.mark_answered()
+    assert not attempt.end()
+    line.heal()
+    assert (line.far.recv(100), line.resets) == (b"read", [])
+
+
 def test_a_cut_that_ends_within_the_timeout_loses_nothing(line):
     line.cut()
     with line.write(b"on") as attempt:

@@ -251,7 +251,9 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
                         await attempt.wait_acknowledged()
             finally:
                 pending.was_queued = session.withdraw(pending)
-                if not (pending.end.done() and isinstance(pending.end.result(), ResponseComplete)):
+                if pending.end.done() and isinstance(pending.end.result(), ResponseComplete):
+                    attempt.mark_answered()
+                else:
                     session.give_up(pending)
 
 

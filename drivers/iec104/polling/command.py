@@ -390,6 +390,8 @@ class StationCommands(DeviceCommands[Target, Action]):
                 if self._line is None:
                     pending.mark_sending()
                 first = await _wait_for_reply(pending.answer, within_ns)
+                if first[0] in {Reply.DONE, Reply.REFUSED}:
+                    attempt.mark_answered()
             pending.mark_sending = lambda: None  # a line repeats a frame whose acknowledgement was lost
             if first[0] is Reply.SILENT and self._line is not None and self._line.withdraw(pending):
                 return (Reply.UNSENT, "the station did not accept the command in time"), _DONE

@@ -12,7 +12,7 @@ from drivers.modbus.polling.requests import URGENT_MAX, Reply
 from drivers.modbus.polling.scratch import ScratchWrite
 from drivers.modbus.polling.write import Steps
 from drivers.modbus.polling.write_targets import WriteTargets
-from drivers.modbus.wire.client import Lost
+from drivers.modbus.wire.client import ExceptionResponse, Lost, Response
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.transport.device_socket import Attempt
 from gateway.core.clock import Clock
@@ -165,7 +165,10 @@ class Commands:
             )
             self._queue.fill(self._clock.monotonic_ns())
             self._endpoint.flush()
-            return await reply
+            event = await reply
+            if isinstance(event, Response | ExceptionResponse):
+                attempt.mark_answered()
+            return event
 
 
 def _result(command: Command, failure: Failure | None) -> CommandResult | None:

@@ -23,7 +23,7 @@ from drivers.modbus.polling.requests import URGENT_MAX, Reply, Request
 from drivers.modbus.polling.scanning import Scanning
 from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.transport import AnySession
-from drivers.modbus.wire.client import ClientSession, Event, Lost, Response, TimedOut
+from drivers.modbus.wire.client import ClientSession, Event, ExceptionResponse, Lost, Response, TimedOut
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.link_report import link_report
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
@@ -489,7 +489,9 @@ class ModbusDriver:
         return ""
 
 
-def _end_attempt(attempt: Attempt, _reply: object) -> None:
+def _end_attempt(attempt: Attempt, reply: asyncio.Future[Reply]) -> None:
+    if not reply.cancelled() and isinstance(reply.result(), Response | ExceptionResponse):
+        attempt.mark_answered()
     attempt.end()
 
 

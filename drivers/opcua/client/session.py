@@ -264,7 +264,9 @@ async def _exchange(protocol: Any, request: Any, timeout_s: float) -> Any:
         with Attempt(timeout_s) as attempt:
             attempt.start(protocol.device_socket)
             asyncio.get_running_loop().call_soon(_mark_written, attempt, protocol)
-            return await protocol.send_request(request, timeout_s)
+            response = await protocol.send_request(request, timeout_s)
+            attempt.mark_answered()
+            return response
     except TimeoutError as error:
         if not timeout_s:  # the kernel has ended the connection
             raise

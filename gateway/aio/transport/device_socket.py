@@ -10,6 +10,7 @@ which sets its options, and each write is an `Attempt`:
         sock.sendall(request)
         attempt.mark_written()             # only if other requests may follow before the attempt ends
         response = sock.recv(size)
+        attempt.mark_answered()            # likewise
     device_socket.close()                  # with the socket, in either order
 
 During an attempt, the kernel ends the connection if the bytes stay unacknowledged for the timeout or the
@@ -210,6 +211,14 @@ class Attempt:
         """Record that the kernel has all of the attempt's bytes, so that later ones cause no reset."""
         if self._socket is not None:
             self._socket.mark_written(self)
+
+    def mark_answered(self) -> None:
+        """End the attempt without a reset, because the peer's response proves that its bytes have arrived.
+
+        `mark_written` alone is not enough in an event loop, where it can come after a later request.
+        """
+        self.end_position = 0
+        self.leave(is_recalled=False)
 
     def is_acknowledged(self) -> bool:
         """Return whether the peer's TCP has acknowledged the bytes. Without TCP, that is always so."""

@@ -240,8 +240,9 @@ class BrokerConnection:
                 await asyncio.wait([outcome])
                 if (error := outcome.result()) is not None:
                     raise error
-                # At QoS 0, the outcome says only that the kernel has the message.
-                if not qos and not attempt.is_acknowledged() and not await attempt.wait_acknowledged():
+                if qos:  # at QoS 0, the outcome says only that the kernel has the message
+                    attempt.mark_answered()
+                elif not attempt.is_acknowledged() and not await attempt.wait_acknowledged():
                     raise PublishUnconfirmed(f"{_UNCONFIRMED}: {self.endpoint.reason_down}")
         except TimeoutError:
             waited = duration_text(self.model.connect_timeout_ns)
