@@ -11,6 +11,7 @@ import logging
 import socket
 import threading
 import time
+import traceback
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -90,7 +91,14 @@ def _open(interface: str, channel: str, settings: Mapping[str, object]) -> can.B
     import can
 
     arguments: dict[str, Any] = dict(settings)
-    return can.Bus(interface=interface, channel=int(channel) if channel.isdecimal() else channel, **arguments)
+    name = int(channel) if channel.isdecimal() else channel
+    try:
+        return can.Bus(interface=interface, channel=name, **arguments)
+    except Exception as error:
+        for frame, _ in traceback.walk_tb(error.__traceback__):  # a failed constructor leaves its port open
+            if isinstance(bus := frame.f_locals.get("self"), can.BusABC):
+                _close_port(bus, _tcp_socket(bus))
+        raise
 
 
 def _tcp_socket(bus: can.BusABC) -> socket.socket | None:
@@ -101,12 +109,29 @@ def _tcp_socket(bus: can.BusABC) -> socket.socket | None:
     return connection
 
 
+def _close_port(bus: can.BusABC, connection: socket.socket | None) -> None:
+    if (port := getattr(bus, "serialPortOrig", None)) is not None:  # slcan leaves it open after an error
+        port.close()
+    if connection is not None:  # pyserial does not close a socket that the peer has reset
+        connection.close()
+
+
+def _release(bus: can.BusABC) -> None:
+    """Shut an adapter down, and close its port even if it is unplugged."""
+    connection = _tcp_socket(bus)
+    try:
+        bus.shutdown()
+    except Exception as error:  # noqa: BLE001 - the adapter may be unplugged
+        _log.debug("adapter did not close cleanly", extra={"reason": _describe_error(error)})
+    _close_port(bus, connection)
+
+
 def _close_late(opening: asyncio.Future[can.BusABC]) -> None:
     """Close an adapter that finished opening after the attempt was cancelled, so that the next attempt can
     use it.
     """
     if not opening.cancelled() and opening.exception() is None:
-        threading.Thread(target=opening.result().shutdown, name="can shutdown", daemon=True).start()
+        threading.Thread(target=_release, args=(opening.result(),), name="can shutdown", daemon=True).start()
 
 
 class LibraryBus:
@@ -206,17 +231,9 @@ class LibraryBus:
         for thread in (self._writer, self._reader):
             if thread is not None:
                 thread.join(2 * READ_TIMEOUT_S)
-        port = getattr(self._bus, "serialPortOrig", None)
-        try:
-            self._bus.shutdown()
-        except Exception as error:  # noqa: BLE001 - the adapter may be unplugged
-            _log.debug("adapter did not close cleanly", extra={"reason": _describe_error(error)})
-            if port is not None:  # slcan leaves the port open in that case
-                port.close()
+        _release(self._bus)
         if self.device_socket is not None:
             self.device_socket.close()
-        if self._connection is not None:  # pyserial does not close a socket that the peer has reset
-            self._connection.close()
 
     # In the worker threads
 
