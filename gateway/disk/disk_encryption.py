@@ -8,25 +8,17 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
-import re
 import struct
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
+
+from gateway.disk.mounts import Mount, mount_of, nearest_existing, read_mounts
 
 DEPTH_MAX: Final = 16  # maximum nesting of stacked block devices
 _CRYPT: Final = "CRYPT-"  # prefix of the UUIDs of cryptsetup's devices
 _LOOP: Final = "7"  # major number of loop devices; their backing files are not inspected
-_ESCAPED: Final = re.compile(r"\\([0-7]{3})")  # proc_pid_mountinfo(5): spaces, tabs, line ends, backslashes
 _GET_FLAGS: Final = 2 << 30 | struct.calcsize("l") << 16 | ord("f") << 8 | 1  # FS_IOC_GETFLAGS
 _ENCRYPTED: Final = 0x800  # FS_ENCRYPT_FL
-
-
-class _Mount(NamedTuple):
-    """A line of mountinfo."""
-
-    place: Path
-    device: str  # 8:2
-    source: str  # /dev/sda2
 
 
 def unencrypted_device(directory: Path, *, root: Path = Path("/")) -> str:
@@ -35,11 +27,9 @@ def unencrypted_device(directory: Path, *, root: Path = Path("/")) -> str:
     Return an empty string if it is encrypted or that cannot be determined. `root` contains /proc, /sys and
     /dev.
     """
-    path = directory.resolve()
-    while not path.exists():
-        path = path.parent
+    path = nearest_existing(directory)
     try:
-        mount = _mount_of(path, (root / "proc/self/mountinfo").read_text(errors="surrogateescape"))
+        mount = mount_of(path, read_mounts(root))
         device = None if mount is None else _device_of(mount, root)
         if mount is None or device is None or _is_encrypted(device, DEPTH_MAX) or _has_encrypted_files(path):
             return ""
@@ -49,30 +39,7 @@ def unencrypted_device(directory: Path, *, root: Path = Path("/")) -> str:
     return mount.source if is_a_name else f"/dev/{device.name}"
 
 
-def _mount_of(path: Path, mountinfo: str) -> _Mount | None:
-    """Return the deepest mount that contains the path.
-
-    Of several at one mount point, the last hides the others.
-    """
-    deepest = None
-    for line in mountinfo.splitlines():
-        fields, _, tail = line.partition(" - ")
-        columns, named = fields.split(" "), tail.split(" ")
-        if len(columns) < 5 or len(named) < 2:
-            continue
-        mount = _Mount(Path(_unescape(columns[4])), columns[2], _unescape(named[1]))
-        if path.is_relative_to(mount.place) and (
-            deepest is None or len(mount.place.parts) >= len(deepest.place.parts)
-        ):
-            deepest = mount
-    return deepest
-
-
-def _unescape(text: str) -> str:
-    return _ESCAPED.sub(lambda code: chr(int(code[1], 8)), text)
-
-
-def _device_of(mount: _Mount, root: Path) -> Path | None:
+def _device_of(mount: Mount, root: Path) -> Path | None:
     """Return the /sys directory of a mount's block device, or None if it is not backed by a local disk."""
     major, _, _minor = mount.device.partition(":")
     if major == _LOOP:
