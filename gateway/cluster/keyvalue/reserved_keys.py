@@ -11,6 +11,7 @@ from gateway.cluster.wire.commands import Delete, Operation, Put, Renew, Revoke,
 RESERVED: Final = b"\x00gateways/"
 RESERVED_ERROR: Final = "the state that the gateways share is reserved: a client cannot change it"
 STORAGE_AUTHORITY: Final = RESERVED + b"storage-authority"  # the gateway's storage process may change it
+STORAGE_MOVE: Final = RESERVED + b"storage-move"  # `gateway cluster move` may change it
 _END: Final = end_of(RESERVED)
 
 
