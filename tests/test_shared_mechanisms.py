@@ -37,6 +37,7 @@ MECHANISMS = {
         "gateway/pipeline/flow/outboxes/server_feed.py",  # copies it to a part of the batch
         "gateway/pipeline/delivery/served/set_aside.py",  # stores it
     ),
+    r"grpc\.(?:aio\.)?(?:in)?secure_channel": ("gateway/aio/grpc_channel.py",),
     r"csv\.(?:reader|DictReader)\(": (
         "gateway/core/encoding/csv_reader.py",
         "gateway/kit/messages/text_fields.py",  # one line of limited length

@@ -28,6 +28,9 @@ type Options struct {
 	// Timeout limits each call, including connecting, logging in and retries. The default is 30 s. For lists, streams,
 	// uploads and downloads, it is the longest time without progress. A call's context can cancel it earlier.
 	Timeout time.Duration
+	// Direct makes the client ignore the environment variable HTTPS_PROXY. Otherwise it connects through that proxy,
+	// unless NO_PROXY lists the gateway.
+	Direct bool
 }
 
 // Client sends requests to the first of its gateways that responds. It retries reads and writes, on other gateways

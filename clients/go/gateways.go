@@ -37,7 +37,7 @@ type gateway struct {
 	schema.ApplicationServiceClient
 
 	address    string
-	security   credentials.TransportCredentials
+	route      []grpc.DialOption // TLS and the proxy
 	connection *grpc.ClientConn
 	uploads    *grpc.ClientConn // for chunks; see liveness.go
 	writes     sharedWrites
@@ -45,16 +45,20 @@ type gateway struct {
 }
 
 // newGateway creates a gateway without connecting. roots are the site's CAs; nil selects the system's.
-func newGateway(address string, roots *x509.CertPool) (*gateway, error) {
+func newGateway(address string, roots *x509.CertPool, isDirect bool) (*gateway, error) {
 	security := credentials.NewClientTLSFromCert(roots, "")
 	if roots == nil && isLoopback(address) {
 		security = insecure.NewCredentials()
 	}
-	connection, err := dial(address, security, 5*time.Second, time.Second)
+	route := []grpc.DialOption{grpc.WithTransportCredentials(security)}
+	if isDirect {
+		route = append(route, grpc.WithNoProxy())
+	}
+	connection, err := dial(address, route, 5*time.Second, time.Second)
 	if err != nil {
 		return nil, err
 	}
-	uploads, err := dial(address, security, uploadKeepaliveTimeout, 2*probeTimeout)
+	uploads, err := dial(address, route, uploadKeepaliveTimeout, 2*probeTimeout)
 	if err != nil {
 		return nil, errors.Join(err, connection.Close())
 	}
@@ -64,7 +68,7 @@ func newGateway(address string, roots *x509.CertPool) (*gateway, error) {
 		GatewayServiceClient:     schema.NewGatewayServiceClient(connection),
 		ApplicationServiceClient: schema.NewApplicationServiceClient(connection),
 		address:                  address,
-		security:                 security,
+		route:                    route,
 		connection:               connection,
 		uploads:                  uploads,
 		login:                    make(semaphore, 1),
@@ -72,15 +76,14 @@ func newGateway(address string, roots *x509.CertPool) (*gateway, error) {
 }
 
 // dial creates a connection, which connects on first use.
-func dial(address string, security credentials.TransportCredentials, pingTimeout, handshakeTimeout time.Duration) (*grpc.ClientConn, error) {
-	return grpc.NewClient(address,
-		grpc.WithTransportCredentials(security),
+func dial(address string, route []grpc.DialOption, pingTimeout, handshakeTimeout time.Duration) (*grpc.ClientConn, error) {
+	return grpc.NewClient(address, append(slices.Clone(route),
 		grpc.WithDisableRetry(), // only the SDK decides when to retry
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: pingTimeout}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second},
 			MinConnectTimeout: handshakeTimeout,
-		}))
+		}))...)
 }
 
 // connect waits until the connection is ready. If it fails, nothing was sent.
@@ -148,7 +151,7 @@ func newGateways(addresses []string, options Options) (*gateways, error) {
 		if err != nil {
 			return nil, err
 		}
-		gw, err := newGateway(address, roots)
+		gw, err := newGateway(address, roots, options.Direct)
 		if err != nil {
 			return nil, fmt.Errorf("address %s: %w", address, err)
 		}

@@ -38,7 +38,7 @@ func (gw *gateway) cancelIfFrozen(ctx context.Context, cancel context.CancelCaus
 
 // isFrozen reports whether the gateway neither accepts nor refuses a new connection within probeTimeout.
 func (gw *gateway) isFrozen(ctx context.Context) bool {
-	connection, err := dial(gw.address, gw.security, uploadKeepaliveTimeout, 2*probeTimeout)
+	connection, err := dial(gw.address, gw.route, uploadKeepaliveTimeout, 2*probeTimeout)
 	if err != nil {
 		return false // impossible for an address that has connected; the chunk's timeout still applies
 	}

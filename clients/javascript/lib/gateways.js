@@ -31,24 +31,27 @@ const PROBE_MS = 10_000;
 class Gateway {
   #client;
   #uploadCredentials;
+  #uploadOptions;
   #uploads;
   #uploadSockets = new Set(); // of the uploads and their probes
   writes = new SharedWrites(this);
 
-  constructor(address, roots) {
+  constructor(address, roots, isDirect) {
     this.address = address;
     const isInsecure = roots === undefined && isLoopback(address);
     const security = isInsecure ? credentials.createInsecure() : credentials.createSsl(roots);
-    this.#client = new Client(address, security, OPTIONS);
+    const route = isDirect ? { "grpc.enable_http_proxy": 0 } : {};
+    this.#client = new Client(address, security, { ...OPTIONS, ...route });
+    this.#uploadOptions = { ...UPLOAD_OPTIONS, ...route };
     this.#uploadCredentials = trackingSockets(security, this.#uploadSockets);
-    this.#uploads = new Client(address, this.#uploadCredentials, UPLOAD_OPTIONS);
+    this.#uploads = new Client(address, this.#uploadCredentials, this.#uploadOptions);
   }
 
   /** Calls `fail` with an error if the gateway stops responding. Returns a function that ends the check. */
   failIfFrozen(fail) {
     let timer, second;
     const probe = async () => {
-      second = new Client(this.address, this.#uploadCredentials, UPLOAD_OPTIONS);
+      second = new Client(this.address, this.#uploadCredentials, this.#uploadOptions);
       const isFrozen = await staysConnecting(second.getChannel(), PROBE_MS);
       if (!second) return; // the check has ended
       second.close();
@@ -223,16 +226,18 @@ class Tokens {
 export class Gateways {
   #gateways;
   #roots;
+  #isDirect;
   #at = 0;
   isClosed = false;
 
-  constructor(addresses, { application = "", secret = "", authority }) {
+  constructor(addresses, { application = "", secret = "", authority, direct = false }) {
     if (!addresses.length) throw new TypeError('found no address, expected one such as "10.0.0.11:7410"');
     if (Boolean(application) !== Boolean(secret)) {
       throw new TypeError("found only one of `application` and `secret`, expected both or neither");
     }
     this.#roots = authority === undefined ? undefined : rootsOf(authority);
-    this.#gateways = addresses.map((address) => new Gateway(addressOf(address), this.#roots));
+    this.#isDirect = direct;
+    this.#gateways = addresses.map((address) => new Gateway(addressOf(address), this.#roots, direct));
     this.tokens = new Tokens(application, secret);
   }
 
@@ -266,7 +271,7 @@ export class Gateways {
     for (const address of error.expected.split(", ")) {
       if (address && !addresses.has(address) && addresses.size < GATEWAYS_MAX) {
         addresses.add(address);
-        this.#gateways.push(new Gateway(address, this.#roots));
+        this.#gateways.push(new Gateway(address, this.#roots, this.#isDirect));
       }
     }
   }

@@ -141,6 +141,8 @@ export interface ClientOptions {
    * are reached without TLS, and others are verified against the default root certificates of Node.js.
    */
   authority?: string;
+  /** Ignore the environment variables `grpc_proxy`, `https_proxy` and `http_proxy`. Default: false. */
+  direct?: boolean;
   /** The timeout of each call, including retries; for a stream, the longest time without progress. Default: 30,000. */
   timeoutMs?: number;
 }

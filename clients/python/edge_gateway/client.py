@@ -45,6 +45,7 @@ class AsyncClient:
         secret: str = "",
         authority: str | os.PathLike[str] | None = None,
         timeout_s: float = 30.0,
+        direct: bool = False,
     ) -> None:
         """Create a client.
 
@@ -54,9 +55,14 @@ class AsyncClient:
         `authority` is the site's authority.pem, which is used to verify the gateways. Without it, gateways on
         this machine are reached without TLS, and others are verified against gRPC's default root
         certificates.
+
+        gRPC connects through the proxy in `grpc_proxy`, `https_proxy` or `http_proxy`, unless `no_proxy`
+        lists the gateway. With `direct`, the client ignores these environment variables.
         """
         path = None if authority is None else Path(authority)
-        self._gateways: Final = Gateways(addresses, application=application, secret=secret, authority=path)
+        self._gateways: Final = Gateways(
+            addresses, application=application, secret=secret, authority=path, direct=direct
+        )
         self.calls: Final = Calls(self._gateways, timeout_s)
         """Low-level access with protobuf messages: `await client.calls.read("StorageService/Read",
         ReadRequest(…))`.

@@ -36,9 +36,12 @@ _OPTIONS: Final = (
 class Gateway:
     """The connection to one gateway, opened on first use."""
 
-    def __init__(self, address: str, credentials: grpc.ChannelCredentials | None) -> None:
+    def __init__(
+        self, address: str, credentials: grpc.ChannelCredentials | None, *, direct: bool = False
+    ) -> None:
         self.address: Final = address
         self._credentials: Final = credentials
+        self._is_direct: Final = direct
         self._channel: grpc.aio.Channel | None = None
         self._methods: Final[dict[str, Any]] = {}
         self.writes: Final = SharedWrites(self.call)
@@ -51,6 +54,8 @@ class Gateway:
         return self._channel
 
     def _open(self, options: Sequence[tuple[str, int]]) -> grpc.aio.Channel:
+        if self._is_direct:
+            options = (*options, ("grpc.enable_http_proxy", 0))
         if self._credentials is None:
             return grpc.aio.insecure_channel(self.address, options)
         return grpc.aio.secure_channel(self.address, self._credentials, options)
@@ -169,7 +174,13 @@ class Gateways:
     """The list of a site's gateways. Requests go to the first one, and fail over to the next."""
 
     def __init__(
-        self, addresses: Sequence[str], *, application: str, secret: str, authority: str | Path | None
+        self,
+        addresses: Sequence[str],
+        *,
+        application: str,
+        secret: str,
+        authority: str | Path | None,
+        direct: bool = False,
     ) -> None:
         """Validate the addresses and credentials. See `AsyncClient` for the parameters."""
         if not addresses:
@@ -178,11 +189,15 @@ class Gateways:
             raise ValueError("found only one of `application` and `secret`, expected both or neither")
         roots = None if authority is None else _roots_of(Path(authority))
         self._roots: Final = roots
+        self._is_direct: Final = direct
         full_addresses = [address_of(address) for address in addresses]
-        self._gateways: Final = [Gateway(address, _credentials(address, roots)) for address in full_addresses]
+        self._gateways: Final = [self._gateway_at(address) for address in full_addresses]
         self._at = 0
         self.is_closed = False
         self.tokens: Final = Tokens(application, secret)
+
+    def _gateway_at(self, address: str) -> Gateway:
+        return Gateway(address, _credentials(address, self._roots), direct=self._is_direct)
 
     def __len__(self) -> int:
         return len(self._gateways)
@@ -212,7 +227,7 @@ class Gateways:
             for address in error.expected.split(", "):
                 if address and address not in addresses and len(addresses) < GATEWAYS_MAX:
                     addresses.add(address)
-                    self._gateways.append(Gateway(address, _credentials(address, self._roots)))
+                    self._gateways.append(self._gateway_at(address))
 
     async def close(self) -> None:
         """Close the connections to all gateways."""

@@ -155,10 +155,16 @@ class Client:
         secret: str = "",
         authority: str | os.PathLike[str] | None = None,
         timeout_s: float = 30.0,
+        direct: bool = False,
     ) -> None:
         """Create a client. See `AsyncClient` for the parameters."""
         self._client: Final = AsyncClient(
-            *addresses, application=application, secret=secret, authority=authority, timeout_s=timeout_s
+            *addresses,
+            application=application,
+            secret=secret,
+            authority=authority,
+            timeout_s=timeout_s,
+            direct=direct,
         )
 
     def __enter__(self) -> Self:

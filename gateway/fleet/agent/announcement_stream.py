@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import grpc
 
+from gateway.aio.grpc_channel import open_grpc_channel
 from gateway.aio.tasks.backoff import Backoff
 from gateway.fleet.generated.news_service_pb2 import DESCRIPTOR, WatchRequest, WatchResponse
 from gateway.fleet.locations import Locations
@@ -26,7 +27,6 @@ WATCH: Final = f"/{DESCRIPTOR.services_by_name['NewsService'].full_name}/Watch"
 _OPTIONS: Final = (
     # Every fleet server's certificate has this name. The CA authenticates the server, not its address.
     ("grpc.ssl_target_name_override", "localhost"),
-    ("grpc.enable_http_proxy", 0),
     ("grpc.max_receive_message_length", 1024),
     ("grpc.keepalive_time_ms", 240_000),  # routers drop an idle connection after five minutes
     ("grpc.http2.max_pings_without_data", 0),
@@ -66,7 +66,7 @@ async def stream_announcements(locations: Locations, server: Address) -> AsyncIt
         private_key=locations.signing_key.read_bytes(),
         certificate_chain=locations.certificate.read_bytes(),
     )
-    async with grpc.aio.secure_channel(str(server), credentials, _OPTIONS) as channel:
+    async with open_grpc_channel(str(server), credentials, _OPTIONS) as channel:
         watch: Any = channel.unary_stream(
             WATCH,
             request_serializer=WatchRequest.SerializeToString,

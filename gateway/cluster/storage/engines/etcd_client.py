@@ -13,6 +13,7 @@ import grpc
 import msgspec
 from google.protobuf.message import Message
 
+from gateway.aio.grpc_channel import open_grpc_channel
 from gateway.api.management.wire import EtcdSettings
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.errors import Failure
@@ -36,7 +37,6 @@ _OPTIONS: Final = (
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.min_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
-    ("grpc.enable_http_proxy", 0),
     ("grpc.enable_retries", 0),
 )
 _RETRYABLE_CODES: Final = frozenset(
@@ -106,11 +106,11 @@ class EtcdClient:
     def _open(self, address: str) -> grpc.aio.Channel:
         settings = self._settings
         if not settings.ca:
-            return grpc.aio.insecure_channel(address, options=_OPTIONS)
+            return open_grpc_channel(address, None, _OPTIONS)
         credentials = grpc.ssl_channel_credentials(
             settings.ca, settings.certificate_key or None, settings.certificate or None
         )
-        return grpc.aio.secure_channel(address, credentials, options=_OPTIONS)
+        return open_grpc_channel(address, credentials, _OPTIONS)
 
     async def close(self) -> None:
         """Close all connections."""

@@ -13,6 +13,7 @@ from typing import Final
 import grpc
 import msgspec
 
+from gateway.aio.grpc_channel import open_grpc_channel
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import LEAVING, MEMBERS
 from gateway.cluster.storage.objects.chunk_files import digest_of
@@ -69,9 +70,9 @@ class ChunkHolder:
         if record.certificate:
             credentials = grpc.ssl_channel_credentials(record.certificate.encode())
             options = (*_OPTIONS, ("grpc.ssl_target_name_override", record.name))
-            self._channel = grpc.aio.secure_channel(record.address, credentials, options=options)
+            self._channel = open_grpc_channel(record.address, credentials, options)
         else:
-            self._channel = grpc.aio.insecure_channel(record.address, options=_OPTIONS)
+            self._channel = open_grpc_channel(record.address, None, _OPTIONS)
 
     @property
     def is_away(self) -> bool:
