@@ -39,8 +39,11 @@ class TimeChecks:
                 parts = source_times.process(batch)
                 if parts is not None:
                     return joint_receipt([later(self._marked(part)) for part in parts])
-            if batch.time_quality or (marks_time and not clock.is_synchronised()):
+            if batch.time_quality:
                 self._marked(batch)
+            elif marks_time and not clock.is_synchronised():  # as `_marked`, without four calls for each scan
+                self.unsynchronised_ns = clock.monotonic_ns()
+                unsynchronised.mark(batch)
             return later(batch)
 
         return check
