@@ -12,7 +12,7 @@ from drivers.dnp3.point_address import Family, PointAddressField
 from drivers.dnp3.wire.files import NAME_SIZE_MAX
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Name
-from gateway.config.models import Exposed, Exposure
+from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.parsing.scalars import format_choices
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
@@ -75,6 +75,8 @@ def default_class(family: Family) -> int:
 class Dnp3Exposure(Exposure):
     """Exposes gateway points as the points of one outstation."""
 
+    signal_keys: ClassVar[Mapping[str, str]] = {"address": "at", "class": "event_class"}
+
     outstation: Name | Literal[""] = Field(
         "",
         description="Name of the entry in the link's `outstations` that serves the tags. Default: the "
@@ -97,6 +99,13 @@ class Dnp3Exposure(Exposure):
     def signal(self, exposed: Exposed) -> dict[str, str]:
         assert isinstance(exposed, Dnp3Exposed)
         return {"address": str(exposed.at), "class": str(exposed.effective_class)}
+
+    @classmethod
+    def servers_of(cls, name: str, link: ServerLink) -> dict[str, dict[str, object]]:
+        named: Iterable[str] = getattr(link, "outstations", ())  # the link's module imports this one
+        return super().servers_of(name, link) | {
+            server_name(name, outstation): {"link": name, "outstation": outstation} for outstation in named
+        }
 
 
 def server_name(link: str, outstation: str) -> str:

@@ -212,6 +212,13 @@ class Iec104Exposure(Exposure):
     form_hints: ClassVar[FormHints] = FormHints(
         initial={"common_address": 1}, groups={"File transfer": ("files",)}
     )
+    signal_keys: ClassVar[Mapping[str, str]] = {
+        "common address": "common_address",
+        "address": "at",
+        "type": "type",
+        "group": "group",
+        "command address": "command_at",
+    }
 
     common_address: int = Field(
         ge=1, le=COMMON_ADDRESS_MAX, description="Common address of ASDUs for these tags, 1 to 65534."

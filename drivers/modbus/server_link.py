@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, ClassVar, Final, Literal
 
 import msgspec
@@ -163,6 +163,7 @@ class ModbusExposure(Exposure):
         help={"gaps": ""},
         choices={"gaps": {"refuse": "respond with exception 2", "zero": "read as zero"}},
     )
+    signal_keys: ClassVar[Mapping[str, str]] = {"unit": "unit", "address": "at", "type": "type"}
 
     unit: int = Field(ge=0, le=255, description="Unit identifier under which the tags are exposed.")
     gaps: Literal["refuse", "zero"] = Field(
@@ -177,6 +178,17 @@ class ModbusExposure(Exposure):
         order = "" if exposed.order == "ABCD" else f" {exposed.order}"
         factor = {"scale factor": str(exposed.scale)} if isinstance(exposed.scale, Address) else {}
         return {"unit": str(self.unit), "address": address, "type": f"{exposed.type_name}{order}", **factor}
+
+    @classmethod
+    def signal_settings(cls, column: str, value: object) -> dict[str, object]:
+        match column, str(value).split():
+            case "address", [at, "bit", bit] if bit.isdecimal() and len(bit) <= 2:
+                return {"at": at, "bit": int(bit)}
+            case "address", _:
+                return {"at": value, "bit": None}
+            case "type", [name, order]:
+                return {"type": name, "order": order}
+        return super().signal_settings(column, value)
 
     def problems(self) -> Iterable[Problem]:
         yield from ()

@@ -31,7 +31,7 @@ class ConfigEdit:
         self._file: Final = main_file(config)
         self._state: Final = state
         self._files: Final = ConfigFiles(self._file.parent, state)
-        load(self._file, kinds(state=state))
+        self.site: Final = load(self._file, kinds(state=state))
         self._workspace: Final = Workspace(self._file, {}, kinds(state=state), self._files.read_only)
 
     def propose(self, operations: Callable[[Workspace], Sequence[Operation]]) -> dict[str, bytes]:

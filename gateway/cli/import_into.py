@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -52,6 +52,38 @@ class IntoOptions(msgspec.Struct, frozen=True, kw_only=True):
     state: Path | None = None
 
 
+def require_decisions(review: Review, *, compare_with: str = "the device") -> None:
+    """Raise `ConfigError` if a conflict is undecided, or a change of an output is unconfirmed."""
+    if review.conflicts:
+        raise ConfigError(
+            f"{format_count(len(review.conflicts), 'conflict')} (?), so nothing was written: choose the "
+            "site's side with --keep PATTERN, or the import's with --accept PATTERN"
+        )
+    if review.outputs:
+        tags = {line.split()[1].partition(":")[0] for line in review.outputs}
+        raise ConfigError(
+            f"the import affects {format_count(len(tags), 'writable tag')} (!), so nothing was "
+            f"written: compare with {compare_with}, then add --confirm-outputs PATTERN"
+        )
+
+
+def confirm_and_save(files: Collection[str], options: IntoOptions, save: Callable[[], None]) -> int:
+    """List the files that change, and save them if the user agrees. Return the exit code."""
+    if not files:
+        echo("The site is up to date.")
+        return 0
+    echo(f"Files to write: {', '.join(files)}")
+    if options.is_dry_run:
+        echo("Nothing was written.")
+        return 0
+    if not (options.is_confirmed or (sys.stdin.isatty() and click.confirm("Write them?"))):
+        echo("Nothing was written. Add --yes to write the files.")
+        return 1
+    save()
+    echo("Written. Review the effect with `gateway check --against-running`, then run `gateway reload`.")
+    return 0
+
+
 class SiteImport:
     """One import into a site. Methods raise `GatewayError`, or `ConfigError` for a rejected result."""
 
@@ -88,19 +120,7 @@ class SiteImport:
         finally:
             for line in (*review.lines, *review.conflicts, *review.outputs):
                 echo(line)
-        if not files:
-            echo("The site is up to date.")
-            return 0
-        echo(f"Files to write: {', '.join(files)}")
-        if self._options.is_dry_run:
-            echo("Nothing was written.")
-            return 0
-        if not (self._options.is_confirmed or (sys.stdin.isatty() and click.confirm("Write them?"))):
-            echo("Nothing was written. Add --yes to write the files.")
-            return 1
-        self._files.save(files, self._before)
-        echo("Written. Review the effect with `gateway check --against-running`, then run `gateway reload`.")
-        return 0
+        return confirm_and_save(files, self._options, lambda: self._files.save(files, self._before))
 
     def _propose(self, generated: Mapping[str, str]) -> dict[str, bytes]:
         """Return the validated content of the files that change."""
@@ -115,11 +135,7 @@ class SiteImport:
             review=review,
         )
         merge.run()
-        if review.conflicts:
-            raise ConfigError(
-                f"{format_count(len(review.conflicts), 'conflict')} (?), so nothing was written: choose the "
-                "site's side with --keep PATTERN, or the import's with --accept PATTERN"
-            )
+        require_decisions(review)
         texts = {name: file.text() for name, file in mine.files.items()}
         # The record is last: if the command is interrupted, repeating it completes the import.
         texts[record_file(self._name)] = record_text(self._origin, generated, merge.identities, kinds())
@@ -137,11 +153,7 @@ class SiteImport:
             merge.moved,
             review,
         )
-        if review.outputs:
-            raise ConfigError(
-                f"the import affects {format_count(len(review.outputs), 'writable tag')} (!), so nothing was "
-                "written: compare with the device, then add --confirm-outputs PATTERN"
-            )
+        require_decisions(review)
         return self._with_answer(files, confirmed_moves(site, result, review.confirmed))
 
     def _with_answer(self, files: dict[str, bytes], uids: Mapping[str, str]) -> dict[str, bytes]:

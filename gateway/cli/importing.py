@@ -22,6 +22,7 @@ _HELP: Final = (
     "reported with its position. The exit code is 1 if nothing could be converted."
 )
 GATEWAY: Final = "imported"
+SIGNALS: Final = "signals"  # the only format that belongs to no driver, and that edits `expose`
 _INTO: Final = "into__"  # separates the parameters of `--into` from those of the formats
 
 
@@ -38,8 +39,9 @@ class FormatChoice(click.Choice):  # type: ignore[type-arg]  # generic since cli
         try:
             chosen: str = super().convert(value, param, ctx)
         except click.BadParameter as error:
+            has_drivers = list(self.choices) != [SIGNALS]
             message = (
-                error.message if self.choices else f"found {value!r}, but no driver provides import formats."
+                error.message if has_drivers else f"found {value!r}, but no driver provides import formats."
             )
             self.fail(
                 " ".join([message, *(f"{plugin_error}." for plugin_error in plugin_errors())]), param, ctx
@@ -109,11 +111,15 @@ def import_command() -> click.Command:
         f"{name} ({importer.format.note})" if importer.format.note else name
         for name, importer in by_name.items()
     ]
+    if SIGNALS not in by_name:  # a plug-in may have this name already
+        labels.append(f"{SIGNALS} (a signal list as from `gateway points`, with --into)")
     return click.Command(
         "import",
         callback=_import,
         params=[
-            click.Argument(["kind"], metavar="FORMAT", type=FormatChoice(list(by_name))),
+            click.Argument(
+                ["kind"], metavar="FORMAT", type=FormatChoice(list(dict.fromkeys([*by_name, SIGNALS])))
+            ),
             click.Argument(["file"], type=click.Path()),
             click.Option(
                 ["--out"],
@@ -191,7 +197,11 @@ def _import(kind: str, file: str, out: Path | None, **options: Any) -> None:
         raise click.UsageError(
             "--as, --keep, --accept, --confirm-outputs, --dry-run, --yes and --state need --into DIR"
         )
-    raise SystemExit(import_file(importers()[kind], file, out, options, into))
+    if (importer := importers().get(kind)) is None:
+        from gateway.cli.import_signals import import_signals
+
+        raise SystemExit(import_signals(Path(file), options, into))
+    raise SystemExit(import_file(importer, file, out, options, into))
 
 
 def _names(options: Sequence[click.Option]) -> set[str | None]:

@@ -59,6 +59,13 @@ def write_pins(workspace: Workspace, pins: Pins) -> None:
             _pin_exposed(workspace, path, pins[path])
 
 
+def pinned_keys(workspace: Workspace, path: Path, offset: int) -> dict[str, Any]:
+    """Return the keys that `write_pins` gives to the tag at `offset` in a pattern of `expose`."""
+    node = workspace.node_at(path)
+    assert node is not None
+    return dict(_shifted(workspace, path, tree.to_python(node), offset))
+
+
 def _pin_exposed(workspace: Workspace, path: Path, offsets: dict[str, int]) -> None:
     points, entry = _open(workspace, path)
     written, repeated = value_of(entry.value), {}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import ClassVar, Literal
 
 from pydantic import Field
@@ -182,6 +182,9 @@ class Exposure(Model):
         common=("link",), refers={"link": ("server",)}, labels={"link": "Server"}
     )
 
+    signal_keys: ClassVar[Mapping[str, str]] = {}
+    """For each column of `signal`, the key of this entry or of a point that an imported signal list sets."""
+
     link: Name = Field(description="Name of a link with role: server.")
 
     @property
@@ -195,3 +198,13 @@ class Exposure(Model):
     def signal(self, exposed: Exposed) -> dict[str, str]:  # noqa: ARG002 - used by subclasses
         """Return a point's address for the signal list, in the protocol's terms: `{"address": "ai:4"}`."""
         return {}
+
+    @classmethod
+    def signal_settings(cls, column: str, value: object) -> dict[str, object]:
+        """Return the keys that a cell of an imported signal list sets. A key with None is removed."""
+        return {cls.signal_keys[column]: value}
+
+    @classmethod
+    def servers_of(cls, name: str, link: ServerLink) -> dict[str, dict[str, object]]:  # noqa: ARG003
+        """Return each `server` of a link, with the keys of an entry that select it."""
+        return {name: {"link": name}}

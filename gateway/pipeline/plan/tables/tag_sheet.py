@@ -29,10 +29,7 @@ _TITLE_ROWS_MAX: Final = 20
 _SEPARATORS: Final = ",;\t|"
 _TAG_ALIASES: Final = {"name": TAG, "tag_name": TAG, "address": "at"}
 _DEVICE_ALIASES: Final = {"name": DEVICE, "device_name": DEVICE, "unit_id": "unit", "template": "use"}
-_NO_HEADER: Final = (
-    "found no header with the column 'tag', expected one such as device,tag,at,type,unit, or "
-    "device,link,unit,use for a list of devices"
-)
+_EXAMPLE: Final = "device,tag,at,type,unit, or device,link,unit,use for a list of devices"
 
 
 class RowError(msgspec.Struct, frozen=True):
@@ -54,12 +51,14 @@ class TagSheet(msgspec.Struct, frozen=True):
     is_native: bool  # it has the titles of an export, unlike a vendor's register list
 
 
-def read_tag_sheet(data: bytes, file: str, encoding: str | None = None) -> TagSheet:
-    """Read a table of tags. Blocks. Raises `ConfigError`."""
+def read_tag_sheet(
+    data: bytes, file: str, encoding: str | None = None, *, sheet: str | None = None, example: str = _EXAMPLE
+) -> TagSheet:
+    """Read a table of tags. `example` is a header for the error message. Blocks. Raises `ConfigError`."""
     notes: list[str] = []
     if is_workbook(data):
-        book = read_sheets(data, file, None, rows_max=ROWS_MAX + _TITLE_ROWS_MAX)
-        sheets = sorted(book.sheets, key=lambda sheet: sheet[0] in book.hidden)
+        book = read_sheets(data, file, sheet, rows_max=ROWS_MAX + _TITLE_ROWS_MAX)
+        sheets = sorted(book.sheets, key=lambda table: table[0] in book.hidden)
         tables = [(name, rows) for name, rows in sheets if _header_index(rows) is not None]
         if len(tables) > 1:
             notes.append(f"Only the sheet {tables[0][0]} is read, not {', '.join(n for n, _ in tables[1:])}.")
@@ -71,7 +70,7 @@ def read_tag_sheet(data: bytes, file: str, encoding: str | None = None) -> TagSh
         rows = _text_rows(text.removesuffix("\x1a"), file)
     index = _header_index(rows)
     if index is None:
-        raise ConfigError(f"{file}: {_NO_HEADER}")
+        raise ConfigError(f"{file}: found no header with the column 'tag', expected one such as {example}")
     header = Row(rows[index].number, _titles(rows[index]))
     if sum(map(bool, header.cells)) > TITLES_MAX:
         raise ConfigError(
@@ -95,14 +94,14 @@ def cell_at(row: Row, at: int) -> str:
     return row.cells[at] if at < len(row.cells) else ""
 
 
-def _title(cell: str) -> str:
+def normalise_title(cell: str) -> str:
     """Normalise a title, except for the name of an attribute, which topics and filters match exactly."""
     keys, *attribute = re.split(r"(?i)(?<=\battributes\.)", clean_cell(cell), maxsplit=1)
     return re.sub(r"\s+", "_", re.sub(r"[\s-]+", "_", keys.casefold()) + "".join(attribute))
 
 
 def _titles(row: Row) -> list[str]:
-    titles = [_title(cell) for cell in row.cells]
+    titles = [normalise_title(cell) for cell in row.cells]
     distinct = set(titles)
     aliases = _DEVICE_ALIASES if _lists_devices(distinct) else _TAG_ALIASES
     return [title if aliases.get(title, title) in distinct else aliases[title] for title in titles]

@@ -1,0 +1,1 @@
+"""Imports a signal list into `expose`."""
