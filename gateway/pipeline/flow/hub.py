@@ -7,8 +7,9 @@
 When `put` returns, the image has the batch's current values, and whatever the streams report of it is
 numbered and in the journal's buffer. Batches that the gateway makes itself enter through `dispatch`.
 
-No stage does I/O. To add one, write a class whose `route(layout, later)` returns a function that handles a
-batch and then calls `later`, and insert it in `Hub.__init__`.
+No stage does I/O. To add one, write a class with two methods, and insert it in `Hub.__init__`:
+`is_needed(layout)` selects its batches, and `route(later)` returns a function that handles a batch and then
+returns `later(batch)`.
 """
 
 from __future__ import annotations

@@ -11,12 +11,15 @@ class Noting:
     def __init__(self, name, passed, layouts):
         self.name, self.passed, self.layouts = name, passed, layouts
 
-    def route(self, layout, later):
+    def is_needed(self, layout):
+        return layout in self.layouts
+
+    def route(self, later):
         def note(batch):
             self.passed.append(self.name)
             return later(batch)
 
-        return note if layout in self.layouts else later
+        return note
 
 
 def test_a_layout_skips_the_stages_that_it_does_not_need_until_it_is_routed_again():
@@ -35,3 +38,4 @@ def test_a_layout_skips_the_stages_that_it_does_not_need_until_it_is_routed_agai
     assert stages_of(PLAIN) == ["time"]
     routes.clear()
     assert stages_of(PLAIN) == ["time", "conversion"]
+    assert routes[PLAIN] is routes[CONVERTED]

@@ -28,13 +28,16 @@ class Conversions:
             for layout, block in blocks.items()
         }
 
-    def route(self, layout: Layout, later: Route) -> Route:
+    def is_needed(self, layout: Layout) -> bool:
+        """As `Stage.is_needed`."""
+        return layout in self._blocks
+
+    def route(self, later: Route) -> Route:
         """As `Stage.route`."""
-        if (block := self._blocks.get(layout)) is None:
-            return later
+        blocks = self._blocks
 
         def convert(batch: Batch) -> Receipt:
-            block.apply(batch)
+            blocks[batch.layout].apply(batch)
             batch.unlike = None
             return later(batch)
 

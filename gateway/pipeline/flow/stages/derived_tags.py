@@ -138,13 +138,15 @@ class DerivedTags:
 
     # Batches
 
-    def route(self, layout: Layout, later: Route) -> Route:
-        """As `Stage.route`."""
+    def is_needed(self, layout: Layout) -> bool:
+        """As `Stage.is_needed`."""
         is_calculated = self.calculated is not None and self.calculated.reads(layout)
         is_calculated |= self._replay is not None and self._replay.follows(layout)
         is_counted = any(block.source is layout for block in self.counters.blocks)
-        if not (is_calculated or is_counted or self.windows is not None):  # any batch can end a window
-            return later
+        return is_calculated or is_counted or self.windows is not None  # any batch can end a window
+
+    def route(self, later: Route) -> Route:
+        """As `Stage.route`."""
         if later is end_of_route:
             return self._derive
         return lambda batch: joint_receipt([self._derive(batch), later(batch)])

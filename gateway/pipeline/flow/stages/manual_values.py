@@ -28,10 +28,14 @@ class ManualValues:
         self._overrides: Overrides | None = None
         self.values: Mapping[str, OverrideValue] = {}  # by device/tag
 
-    def route(self, _layout: Layout, later: Route) -> Route:
+    def is_needed(self, _layout: Layout) -> bool:
+        """As `Stage.is_needed`."""
+        return self._overrides is not None
+
+    def route(self, later: Route) -> Route:
         """As `Stage.route`."""
-        if (overrides := self._overrides) is None:
-            return later
+        overrides = self._overrides
+        assert overrides is not None
 
         def substitute(batch: Batch) -> Receipt:
             self._derived.before_override(batch)

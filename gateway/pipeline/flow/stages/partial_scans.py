@@ -21,14 +21,18 @@ class PartialScans:
         self._reports: Final = reports
         self._derived: Final = derived
 
-    def route(self, layout: Layout, later: Route) -> Route:
+    def is_needed(self, _layout: Layout) -> bool:
+        """As `Stage.is_needed`."""
+        return True
+
+    def route(self, later: Route) -> Route:
         """As `Stage.route`."""
 
         def follow(batch: Batch) -> Receipt:
             if batch.part is None:
                 return later(batch)
             if batch.values:
-                self._read_in_parts.add(layout)
+                self._read_in_parts.add(batch.layout)
                 return later(batch)
             if batch.part is not ScanPart.LAST:
                 return COMMITTED

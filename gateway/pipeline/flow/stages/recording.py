@@ -41,7 +41,11 @@ class Recording:
         self._ageing: Final = ageing
         self._counters: Final = counters
 
-    def route(self, layout: Layout, later: Route) -> Route:
+    def is_needed(self, _layout: Layout) -> bool:
+        """As `Stage.is_needed`."""
+        return True
+
+    def route(self, later: Route) -> Route:
         """As `Stage.route`."""
         hub, reports, deadbands, frozen = self._hub, self._reports, self._deadbands, self._frozen
         counters, is_last = self._counters, later is end_of_route
@@ -53,10 +57,10 @@ class Recording:
                 receipts = self._record_past(batch)
             else:
                 if batch.recurrence:
-                    record_states(batch, hub.image.snapshot(layout), hub.clock_quality())
+                    record_states(batch, hub.image.snapshot(batch.layout), hub.clock_quality())
                 reported: Batch | None = batch
-                if batch.deadbands or layout in deadbands.pending:
-                    reported = deadbands.select(batch, hub.image.snapshot(layout))
+                if batch.deadbands or batch.layout in deadbands.pending:
+                    reported = deadbands.select(batch, hub.image.snapshot(batch.layout))
                 hub.image.update(batch)
                 if frozen.is_active:
                     self._ageing.mark_held(batch)

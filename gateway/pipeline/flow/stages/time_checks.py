@@ -27,7 +27,11 @@ class TimeChecks:
         self.ordered: Batch | None = None  # a batch that `source_times` must not check again
         self.unsynchronised_ns = -1  # the latest monotonic time at which a batch was marked
 
-    def route(self, layout: Layout, later: Route) -> Route:
+    def is_needed(self, _layout: Layout) -> bool:
+        """As `Stage.is_needed`."""
+        return True
+
+    def route(self, later: Route) -> Route:
         """As `Stage.route`."""
         source_times, clock, marks_time = self.source_times, self._clock, self._marks_time
         timelines = source_times.timelines
@@ -35,7 +39,7 @@ class TimeChecks:
         def check(batch: Batch) -> Receipt:
             if batch.part is not None and not batch.values:  # it only ends a scan
                 return later(batch)
-            if (batch.source_time_ns is not None or layout in timelines) and batch is not self.ordered:
+            if (batch.source_time_ns is not None or batch.layout in timelines) and batch is not self.ordered:
                 parts = source_times.process(batch)
                 if parts is not None:
                     return joint_receipt([later(self._marked(part)) for part in parts])

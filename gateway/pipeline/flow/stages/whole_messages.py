@@ -21,7 +21,11 @@ class MessageParts:
         self.observers: Final = observers
         self.collected: list[Batch] | None = None  # set only while a message is put
 
-    def route(self, _layout: Layout, later: Route) -> Route:
+    def is_needed(self, _layout: Layout) -> bool:
+        """As `Stage.is_needed`."""
+        return bool(self.observers.by_layout)
+
+    def route(self, later: Route) -> Route:
         """As `Stage.route`."""
 
         def collect(batch: Batch) -> Receipt:
@@ -29,7 +33,7 @@ class MessageParts:
                 self.collected.append(batch)
             return later(batch)
 
-        return collect if self.observers.by_layout else later
+        return collect
 
 
 class WholeMessages:
@@ -40,14 +44,18 @@ class WholeMessages:
         self._sequencer: Final = sequencer
         self._derived: Final = derived
 
-    def route(self, layout: Layout, later: Route) -> Route:
+    def is_needed(self, layout: Layout) -> bool:
+        """As `Stage.is_needed`."""
+        return layout in self._parts.observers.by_layout
+
+    def route(self, later: Route) -> Route:
         """As `Stage.route`."""
         parts = self._parts
 
         def put(batch: Batch) -> Receipt:
             return self._put(batch, later) if batch.is_message and parts.collected is None else later(batch)
 
-        return put if layout in parts.observers.by_layout else later
+        return put
 
     def _put(self, batch: Batch, later: Route) -> Receipt:
         parts = self._parts.collected = list[Batch]()
