@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import array
 import asyncio
 import contextlib
 import errno
 import fcntl
+import logging
 import os
+import re
 import stat
 import struct
 import termios
@@ -27,7 +30,12 @@ from gateway.core.clock import Clock
 from gateway.core.errors import PortInUseError
 from gateway.core.serial_line import SerialLine
 
+_log = logging.getLogger("gateway.link")
+
 BY_ID: Final = Path("/dev/serial/by-id")
+CONSOLES: Final = Path("/sys/class/tty/console/active")  # the kernel's consoles, which get a login prompt
+_BUILT_IN: Final = re.compile(r"/dev/(serial|ttyAMA|ttyS)\d+")
+_RASPI_CONFIG: Final = "on a Raspberry Pi, in raspi-config, Interface Options, Serial Port"
 PORTS_SHOWN_MAX: Final = 8
 _IN_USE: Final = frozenset({errno.EBUSY, errno.EAGAIN})
 # half a bit in an 11-bit character is 4.5 %, which must also cover the peer's error
@@ -66,6 +74,7 @@ class SerialOpener:
         self._clock: Final = clock
         self._rs485: Final = rs485
         self._marks_errors: Final = marks_errors
+        self._had_hangup = False  # whether HUPCL was cleared for a reopening, and must be set again
         self._opening: Final = BlockingCall(f"open {port}", self._open_port)
 
     @property
@@ -80,17 +89,29 @@ class SerialOpener:
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
         """Open the port. Raises `OSError` with a human-readable message."""
-        port = await self._opening.result()
+        ports = [await self._opening.result()]  # empty during a reopening
+
+        async def reopen() -> int:
+            _log.debug("reopening a serial port that receives nothing", extra={"port": self._port})
+            self._close(ports.pop(), holds_lines=True)
+            ports.append(await self._opening.result())
+            return ports[0].fileno()
+
+        def close(_fd: int) -> None:
+            if ports:
+                self._close(ports.pop())
+
         pump = new_pump()
         lead_ms = self._rs485.delay_before_ms + self._rs485.delay_after_ms if self._rs485 else 0
         SerialTransport(
-            port.fileno(),
+            ports[0].fileno(),
             pump,
             loop=asyncio.get_running_loop(),
             clock=self._clock,
             character_ns=self._line.character_ns,
             lead_ns=lead_ms * 1_000_000,
-            closed=lambda _fd: self._close(port),
+            closed=close,
+            reopen=reopen,
         ).start()
         return pump
 
@@ -111,6 +132,9 @@ class SerialOpener:
             raise error_type(explain(error, self._port, self._line)) from error
         try:
             _check_line(port.fileno(), self._line)
+            if self._had_hangup:
+                _set_hangup(port.fileno(), is_enabled=True)
+                self._had_hangup = False
             if self._marks_errors:
                 _mark_errors(port.fileno())
             if self._rs485 is not None:
@@ -120,13 +144,20 @@ class SerialOpener:
             raise
         return port
 
-    def _close(self, port: serial.Serial) -> None:
+    def _close(self, port: serial.Serial, *, holds_lines: bool = False) -> None:
         """Discard unsent data and close the port in a thread, since closing can block for 30 s
         (tty_ioctl(4)).
+
+        With `holds_lines`, DTR and RTS stay on. Dropping them would reset a board or hang up a modem.
         """
-        closing = threading.Thread(
-            target=_flush_and_close, args=(port,), name=f"close {self._port}", daemon=True
-        )
+
+        def close() -> None:
+            if holds_lines:
+                with contextlib.suppress(OSError):  # an unplugged adapter, which the next open reports
+                    self._had_hangup = _set_hangup(port.fileno(), is_enabled=False)
+            _flush_and_close(port)
+
+        closing = threading.Thread(target=close, name=f"close {self._port}", daemon=True)
         closing.start()
         _closings[str(port.port)] = closing
 
@@ -162,6 +193,20 @@ def _mark_errors(fd: int) -> None:
         termios.tcsetattr(fd, termios.TCSANOW, settings)
     except termios.error as error:
         raise OSError(*error.args) from error
+
+
+def _set_hangup(fd: int, *, is_enabled: bool) -> bool:
+    """Set or clear HUPCL, and return whether it was set. Raises `OSError`.
+
+    `termios.tcsetattr` would also set the speed, and knows only the standard ones.
+    """
+    settings = array.array("I", [0] * 16)  # struct termios, whose third field is c_cflag
+    fcntl.ioctl(fd, termios.TCGETS, settings)
+    was_enabled = bool(settings[2] & termios.HUPCL)
+    if was_enabled != is_enabled:
+        settings[2] ^= termios.HUPCL
+        fcntl.ioctl(fd, termios.TCSETS, settings)
+    return was_enabled
 
 
 def _flush_and_close(port: serial.Serial) -> None:
@@ -207,7 +252,7 @@ def explain(error: Exception, path: str, line: SerialLine) -> str:
     """Return a one-line description of a port error and how to fix it."""
     number = _errno_of(error)
     if number in {errno.ENOENT, errno.ENODEV, errno.ENXIO}:
-        return f"no such port: {path} ({_describe_ports()})"
+        return f"no such port: {path} ({_describe_ports(path)})"
     if number in {errno.EACCES, errno.EPERM}:
         return _explain_permission_error(path)
     if number in _IN_USE:
@@ -233,7 +278,9 @@ def _errno_of(error: BaseException | None) -> int | None:
     return first if isinstance(first, int) else _errno_of(error.__context__)
 
 
-def _describe_ports() -> str:
+def _describe_ports(missing: str) -> str:
+    if _BUILT_IN.fullmatch(missing) and not is_container():
+        return f"enable the UART and reboot: {_RASPI_CONFIG}"
     try:
         ports = sorted(str(path) for path in BY_ID.iterdir())
     except PermissionError:
@@ -258,6 +305,11 @@ def _explain_permission_error(path: str) -> str:
     mode = stat.S_IMODE(status.st_mode)
     groups = {os.getegid(), *os.getgroups()}
     denied = f"user {me} has no permission to open {path}"
+    if _is_login_console(path, group):
+        return (
+            f"{denied}: it is a login console, which would write to the bus; turn off the login shell on"
+            f" this port and reboot: {_RASPI_CONFIG}"
+        )
     if status.st_uid == os.geteuid():
         needed = stat.S_IRUSR | stat.S_IWUSR
     elif status.st_gid or 0 in groups:
@@ -284,6 +336,17 @@ def _explain_permission_error(path: str) -> str:
         f"{denied}: it belongs to group {group}; join it with "
         f"'usermod -a -G {group} {me}', or SupplementaryGroups={group} in the unit"
     )
+
+
+def _is_login_console(path: str, group: str) -> bool:
+    """Return whether the kernel or a getty uses the port as a terminal. A getty gives it to the group tty."""
+    device = Path(os.path.realpath(path))
+    if device.parent.name == "pts":  # every pseudo-terminal has that group
+        return False
+    try:
+        return group == "tty" or device.name in CONSOLES.read_text().split()
+    except OSError:  # no sysfs
+        return False
 
 
 def _link_target(descriptor: Path) -> str:

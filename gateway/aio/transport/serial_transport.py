@@ -10,7 +10,7 @@ import fcntl
 import os
 import struct
 import termios
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from gateway.core.clock import Clock
@@ -19,6 +19,8 @@ READ_BYTES_MAX: Final = 4096  # per event loop iteration; the size of the kernel
 _DRAIN_POLL_S: Final = 0.002  # poll interval while waiting for the output to drain
 # the port counts as hung if bytes are still unsent this long after they were due
 STALL_NS: Final = 2_000_000_000
+SILENCE_NS: Final = 30_000_000_000  # a polled port is reopened if it has received nothing for this long
+REOPEN_TIMEOUT_S: Final = 0.5  # limits how long a reopening delays the request, which may be a command
 _UNPLUGGED: Final = frozenset({errno.EIO, errno.ENODEV, errno.ENXIO, errno.EBADF})
 
 
@@ -29,6 +31,11 @@ class SerialTransport(asyncio.Transport):
 
     Output counts as drained when the kernel's queue is empty (TIOCOUTQ, tty_ioctl(4)) and its transmission
     time has elapsed, because the buffers of a UART or USB adapter cannot be queried.
+
+    After an error on the USB, Linux stops reading from an adapter until the port is opened again. A port
+    whose requests have had no response for `SILENCE_NS` is therefore reopened just before the next request,
+    when the previous exchange has ended. The protocol is not notified, so its session keeps its state,
+    including any guard against late responses. A port that only listens or responds is never reopened.
     """
 
     def __init__(
@@ -41,10 +48,13 @@ class SerialTransport(asyncio.Transport):
         character_ns: int,
         lead_ns: int = 0,
         closed: Callable[[int], None],
+        reopen: Callable[[], Awaitable[int]] | None = None,
     ) -> None:
         """Create the transport.
 
-        `lead_ns` is the extra time per burst, such as the RS-485 turnaround delay.
+        `lead_ns` is the extra time per burst, such as the RS-485 turnaround delay. `reopen` closes the
+        port and returns the new descriptor; without it, the port stays open. If the transport is lost during
+        that call, `closed` gets -1.
         """
         super().__init__()
         self._fd = fd
@@ -54,6 +64,9 @@ class SerialTransport(asyncio.Transport):
         self._character_ns: Final = character_ns
         self._lead_ns: Final = lead_ns
         self._closed: Final = closed
+        self._reopen: Final = reopen
+        self._reopening: asyncio.Task[None] | None = None
+        self._unanswered_ns: int | None = None  # the first write since the last byte or reopening
         # bytes that the kernel has not accepted yet; bounded because the pump pauses
         self._waiting = bytearray()
         self._drained_ns = 0  # the time at which all written bytes will have been transmitted
@@ -94,10 +107,14 @@ class SerialTransport(asyncio.Transport):
         if self._is_closing or not data:
             return
         now_ns = self._clock.monotonic_ns()
+        if self._unanswered_ns is None:
+            self._unanswered_ns = now_ns
+        elif now_ns - self._unanswered_ns >= SILENCE_NS:
+            self._reopen_if_idle(now_ns)
         if self._drained_ns <= now_ns:
             self._drained_ns = now_ns + self._lead_ns
         self._drained_ns += len(data) * self._character_ns
-        if not self._waiting:
+        if not self._waiting and self._reopening is None:
             data = memoryview(data)[self._write_some(data) :]
             if not data or self._is_lost:
                 return
@@ -112,7 +129,8 @@ class SerialTransport(asyncio.Transport):
         if self._is_closing:
             return
         self._is_closing = True
-        self._loop.remove_reader(self._fd)
+        if self._reopening is None:
+            self._loop.remove_reader(self._fd)
         self._close_drained()
 
     def abort(self) -> None:
@@ -122,9 +140,40 @@ class SerialTransport(asyncio.Transport):
 
     # Internal methods
 
+    def _reopen_if_idle(self, now_ns: int) -> None:
+        if self._reopen is None or self._waiting or now_ns < self._drained_ns or self._kernel_queue_bytes():
+            return
+        self._unanswered_ns = now_ns
+        self._loop.remove_reader(self._fd)
+        self._fd = -1
+        self._reopening = self._loop.create_task(self._resume(self._reopen))
+
+    async def _resume(self, reopen: Callable[[], Awaitable[int]]) -> None:
+        """Wait for the reopened port, and send what was written in the meantime."""
+        try:
+            async with asyncio.timeout(REOPEN_TIMEOUT_S):
+                self._fd = await reopen()
+        except TimeoutError:
+            silence = f"nothing was received for {SILENCE_NS / 1e9:g} s"
+            self._force_close(
+                OSError(f"{silence}, and the port did not reopen within {REOPEN_TIMEOUT_S:g} s")
+            )
+            return
+        except OSError as error:
+            self._force_close(error)
+            return
+        self._reopening = None
+        self._drained_ns = (
+            self._clock.monotonic_ns() + self._lead_ns + len(self._waiting) * self._character_ns
+        )
+        if not self._is_closing:
+            self._loop.add_reader(self._fd, self._on_readable)
+        self._loop.add_writer(self._fd, self._on_writable)
+        self._on_writable()
+
     def _drain_wait_s(self) -> float:
-        if self._is_lost:
-            return _DRAIN_POLL_S  # never drained
+        if self._is_lost or self._reopening is not None:
+            return _DRAIN_POLL_S  # not drained
         now_ns = self._clock.monotonic_ns()
         left = len(self._waiting) or self._kernel_queue_bytes()
         if left and now_ns > self._drained_ns + STALL_NS:
@@ -170,6 +219,7 @@ class SerialTransport(asyncio.Transport):
             self._force_close(_readable_error(error))
             return
         if data:
+            self._unanswered_ns = None
             self._protocol.data_received(data)
         else:  # with VMIN 1, an empty read means a hang-up, termios(3)
             self._force_close(OSError("port disconnected: the adapter was unplugged, or hung up"))
@@ -186,8 +236,11 @@ class SerialTransport(asyncio.Transport):
         if self._is_lost:
             return
         self._is_lost = self._is_closing = True
-        self._loop.remove_reader(self._fd)
-        self._loop.remove_writer(self._fd)
+        if self._reopening is None:
+            self._loop.remove_reader(self._fd)
+            self._loop.remove_writer(self._fd)
+        elif self._reopening is not asyncio.current_task(self._loop):
+            self._reopening.cancel()
         self._waiting.clear()
         fd, self._fd = self._fd, -1
         self._closed(fd)

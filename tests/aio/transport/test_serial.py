@@ -12,7 +12,7 @@ import sys
 import termios
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -20,7 +20,6 @@ import serial
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint, LinkState
-from gateway.aio.host.loop import loop_factory
 from gateway.aio.tasks.backoff import Backoff
 from gateway.aio.transport import serial as port_module
 from gateway.aio.transport.serial import SerialOpener, explain
@@ -29,10 +28,10 @@ from gateway.core.serial_line import SerialLine
 from tests.aio.memory import LoopClock, until
 from tests.aio.ports import Port
 from tests.aio.scripted_session import RecordingOwner, ScriptedSession
+from tests.aio.transport.serial_rig import LOOPS, run_endpoint
 from tests.support.timeouts import scaled_timeout
 from tests.support.virtual_time import run
 
-LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
 LINE = SerialLine(115200)
 S = 1_000_000_000
 
@@ -53,27 +52,6 @@ def endpoint(path: Path | str, line: SerialLine = LINE, *, open_timeout_s: float
         open_timeout_s=open_timeout_s or scaled_timeout(5),
         backoff=Backoff(first_s=0.01, limit_s=0.05),
     )
-
-
-def run_endpoint(
-    script: Callable[[], Awaitable[None]],
-    link: Endpoint,
-    owner: RecordingOwner,
-    factory: Callable[[], asyncio.AbstractEventLoop] = asyncio.new_event_loop,
-) -> None:
-    async def main() -> None:
-        task = asyncio.get_running_loop().create_task(link.keep_connected(owner))
-        try:
-            async with asyncio.timeout(scaled_timeout(10)):
-                await script()
-        finally:
-            task.cancel()
-            await asyncio.wait([task])
-        if not task.cancelled():
-            task.result()
-
-    with asyncio.Runner(loop_factory=factory) as runner:
-        runner.run(main())
 
 
 @LOOPS
@@ -514,3 +492,26 @@ def test_a_read_error_is_explained_and_the_port_is_reopened(port, monkeypatch, n
     monkeypatch.setattr(os, "read", read_or_fail)
     run_endpoint(script, link, owner)
     assert owner.events[1][1].startswith(reason)
+
+
+@pytest.mark.parametrize("path", ["/dev/serial0", "/dev/ttyAMA0", "/dev/ttyS0"])
+def test_missing_built_in_port_error_says_to_enable_the_uart(
+    path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(port_module, "is_container", lambda: False)
+    assert "enable the UART" in explain(FileNotFoundError(errno.ENOENT, "No such file"), path, LINE)
+
+
+@pytest.mark.parametrize(("group", "consoles"), [("tty", "tty1"), ("root", "tty1 ttyAMA0")])
+def test_permission_error_names_the_login_console(
+    group: str, consoles: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "active").write_text(consoles + "\n")
+    (tmp_path / "ttyAMA0").touch(0o620)
+    (tmp_path / "serial0").symlink_to("ttyAMA0")
+    monkeypatch.setattr(port_module, "CONSOLES", tmp_path / "active")
+    monkeypatch.setattr(port_module, "group_name", lambda _gid: group)
+    output = explain(PermissionError(errno.EACCES, "Permission denied"), str(tmp_path / "serial0"), LINE)
+    assert "it is a login console" in output
+    assert "raspi-config" in output
+    assert "udev" not in output
