@@ -197,6 +197,7 @@ class Gateway:
             run_in_thread=self._auditing.run,
         )
         audit = Audit(self._store.filesystem, self._state / "audit")
+        audit.keep_up_to(self.compiled.site.journal.audit_max_bytes)
         try:
             with self._crashes.collecting():
                 await self._serve(audit)

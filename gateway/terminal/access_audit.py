@@ -5,13 +5,17 @@ gateway's audit files.
 from __future__ import annotations
 
 import getpass
+import logging
 import os
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Final
 
 from gateway.core.errors import GatewayError
+
+SERVICE_STATES: Final = Path("/var/lib")  # where systemd puts a StateDirectory
 
 
 @contextmanager
@@ -60,12 +64,42 @@ def audit_directory(state: Path, stem: str) -> Iterator[Path]:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         give_to_owner(directory)
-        with locked(directory):
+        with locked(directory), _logged_to_journald(state):
             yield directory
         for path in directory.glob(f"{stem}-*"):
             give_to_owner(path)
     except (GatewayError, OSError) as error:
         raise GatewayError(f"{error}; actions that cannot be audited are not performed") from error
+
+
+@contextmanager
+def _logged_to_journald(state: Path) -> Iterator[None]:
+    """Send the block's audit records to journald, if there is one and the state is that of a service.
+
+    A command's standard error is a terminal, so its log does not get there by itself.
+    """
+    from gateway.aio.host import journald, logs
+    from gateway.disk.audit.log_copy import LOGGER
+
+    handler = None
+    if state.absolute().is_relative_to(SERVICE_STATES):
+        with suppress(OSError):  # no journald, as in a container; the audit file has the record
+            handler = journald.JournalHandler(
+                format_message=logs.format_message, extra_fields=logs.extra_fields, address=journald.SOCKET
+            )
+    if handler is None:
+        yield
+        return
+    logger = logging.getLogger(LOGGER)
+    level = logger.level
+    logger.addHandler(handler)
+    logger.setLevel(logging.INFO)
+    try:
+        yield
+    finally:
+        logger.setLevel(level)
+        logger.removeHandler(handler)
+        handler.close()
 
 
 def audit_user() -> str:

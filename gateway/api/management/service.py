@@ -30,6 +30,7 @@ from gateway.api.request import APPLICATION, ApiError, Caller, Listener, Respons
 from gateway.config.site import Site
 from gateway.core.alarms import AlarmPriority, Alarms
 from gateway.core.health.components import Component, ComponentKind, ComponentState
+from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.health.peer_log import PeerLog
 from gateway.core.role import Role
 from gateway.core.service import Service, ServiceHealth
@@ -198,6 +199,17 @@ class ManagementService(Service[CompiledSite]):
                 *expiring,
             ),
             expiring_certificates=expiring,
+        )
+
+    def metrics(self) -> Iterator[MetricFamily]:
+        """Yield the count of failed logins."""
+        yield MetricFamily(
+            name="gateway_login_failures_total",
+            help="Wrong passwords, setup codes and tokens at the console, including blocked attempts.",
+            kind="counter",
+            samples=(
+                MetricSample(0 if self._resources is None else self._resources.access.log.failed_logins),
+            ),
         )
 
     def components(self) -> Iterator[Component]:

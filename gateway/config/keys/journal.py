@@ -120,6 +120,13 @@ class JournalSection(Model):
         description="What to do if the disk cannot be written: stop, or deliver live values without "
         "storing them.",
     )
+    audit_max_bytes: Annotated[int, Size("8MB", "1GB")] = Field(
+        "8MB",
+        validate_default=True,
+        alias="audit_max",
+        description="Size of each audit of commands: accepted, rejected, of bridges, and overrides. 8MB "
+        "holds about 25,000 commands. It does not count towards `max`.",
+    )
     history: HistorySection | None = Field(
         None, description="Which past values are kept for `gateway history`. Default: none."
     )

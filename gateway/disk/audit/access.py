@@ -25,6 +25,7 @@ class AccessRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     whom: str = ""  # the affected user, token or session
     why_not: str = ""  # rejection reason; empty on success
     skipped: int = 0  # attempts rejected by the rate limit, unchecked, since the previous record
+    is_unknown_user: bool = False  # `by` is a typed name that no account has
 
 
 class AccessAudit:

@@ -12,11 +12,15 @@ import msgspec
 
 from gateway.config.permissions import describe_os_error
 from gateway.core.errors import StorageError, StorageFull
+from gateway.disk.audit.log_copy import LogCopy
 from gateway.disk.failed_disk import UNWRITABLE_ERRNOS, disk_errno
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 
 FILE_BYTES_MAX: Final = 1 << 20
-FILES_MAX: Final = 8  # per series
+# Limit (Audit): Files of 1 MiB in each series of the audit log, such as logins or accepted commands.
+# Beyond: The oldest file is deleted. 8 files hold about 25,000 commands.
+# Key: `audit_max` of `journal`, for commands and overrides
+FILES_MAX: Final = 8
 FILE_NAME: Final = re.compile(r"(.+)-(\d{6,})\.jsonl")  # the stem of the series, and the number
 
 
@@ -24,6 +28,7 @@ class Series:
     """Numbered files of lines. The newest is appended to, and the oldest is deleted when there are too many.
 
     Every method blocks, and all but `close` raise `StorageError`. One thread may use it at a time.
+    New records are also logged: see `log_copy`.
     """
 
     def __init__(
@@ -35,6 +40,8 @@ class Series:
         file_bytes_max: int = FILE_BYTES_MAX,
         files_max: int = FILES_MAX,
     ) -> None:
+        self.files_kept = 0  # keeps more files than `files_max` on the disk; `open` does not read those
+        self._log_copy = LogCopy(stem)
         self._files = files
         self._directory = directory
         self._stem = stem
@@ -57,12 +64,12 @@ class Series:
         except StorageError as error:
             if disk_errno(error) not in UNWRITABLE_ERRNOS:
                 raise
-            self.close()
+            self._close_file()
             return self._read(is_newest_enough=is_newest_enough), [str(error)]
 
     def _read(self, *, is_newest_enough: bool) -> list[bytes]:
         try:
-            numbers = self._numbers()[-1 if is_newest_enough else 0 :]
+            numbers = self._numbers()[-1 if is_newest_enough else -self._files_max :]
             return [line for number in numbers for line in self._lines(number)]
         except OSError as error:
             raise _storage_error(self._directory, error) from error
@@ -76,7 +83,7 @@ class Series:
         problems: list[str] = []
         try:
             self._files.make_directory(self._directory)
-            numbers = self._numbers()[-1 if is_newest_enough else 0 :]
+            numbers = self._numbers()[-1 if is_newest_enough else -self._files_max :]
             for number in numbers:
                 path = self._path(number)
                 file = self._files.open(path)
@@ -119,6 +126,14 @@ class Series:
 
         If another program has removed, renamed, replaced or truncated the open file, a new one is started.
         """
+        try:
+            self._append(line, sync=sync)
+        except StorageError:
+            self._log_copy.log(line, is_stored=False)
+            raise
+        self._log_copy.log(line, is_stored=True)
+
+    def _append(self, line: bytes, *, sync: bool) -> None:
         if not self._was_opened:
             self._open(is_newest_enough=True)
         try:
@@ -169,18 +184,22 @@ class Series:
 
     def close(self) -> None:
         """Close the open file."""
+        self._log_copy.end_minute()
+        self._close_file()
+
+    def _close_file(self) -> None:
         if self._file is not None:
             self._file.close()
             self._file = None
 
     def _rotate(self) -> File:
-        self.close()
+        self._close_file()
         self._files.make_directory(self._directory)  # it may have been moved away with its files
         self._number += 1
         file = self._files.create(self._path(self._number))
         self._files.sync_directory(self._directory)
         self._file, self._size = file, 0
-        for number in self._numbers()[: -self._files_max]:
+        for number in self._numbers()[: -max(self._files_max, self.files_kept)]:
             self._files.unlink(self._path(number))
         return file
 

@@ -127,6 +127,18 @@ def restore_command(
     )
 
 
+def _audit(state: Path, action: str, target: str) -> None:
+    """Audit a finished backup or restore. A failure is only a warning: both are needed when a disk fails."""
+    from gateway.disk.gateway_user import GatewayUser
+
+    try:
+        with GatewayUser.from_state_dir(state).acting():
+            write_audit(state, action, target)
+    except GatewayError as error:
+        noun = "backup" if action == "backup" else "restore"
+        echo(f"warning: cannot write the {noun} to the audit log: {error.__cause__}", err=True)
+
+
 def back_up(
     file: Path,
     *,
@@ -148,16 +160,20 @@ def back_up(
     passphrase = _new_passphrase(file, passphrase_file) if encrypt or passphrase_file else ""
     os.nice(NICE)
     config_path, state = find_site(config, state)
+    state = state or state_dir_of(config_path)
     saved = save(
         file,
         config=config_path,
-        state=state or state_dir_of(config_path),
+        state=state,
         with_secrets=with_secrets,
         version=software_version(),
         passphrase=passphrase,
         with_objects=with_objects,
         without_history=without_history,
     )
+    if state.is_dir():
+        contents = "with documents and secrets" if passphrase else "with secrets" if with_secrets else ""
+        _audit(state, "backup", f"{file} {contents}".rstrip())
     emit(
         {
             **_head_record(file, saved.head),
@@ -254,7 +270,6 @@ def run_restore(
     passphrase_file: Path | None = None,
 ) -> None:
     """Restore a backup, or finish an interrupted restore, and print the result."""
-    from gateway.disk.gateway_user import GatewayUser
     from gateway.features.backup.archive import BackupError
     from gateway.features.backup.restore import CannotStartError, Check, OccupiedError, restore
     from gateway.features.backup.scope import Scope
@@ -291,11 +306,7 @@ def run_restore(
             f"{error}\nTo restore it anyway and correct it afterwards, add --no-check."
         ) from error
     _print_restored(done)
-    try:
-        with GatewayUser.from_state_dir(to_state).acting():
-            write_audit(to_state, "restored", done.description)
-    except GatewayError as error:
-        echo(f"warning: cannot write the restore to the audit log: {error.__cause__}", err=True)
+    _audit(to_state, "restored", done.description)
 
 
 def finish_factory_reset(*, config: Path | None, state: Path | None) -> None:

@@ -157,6 +157,11 @@ class Audit:
             files, directory, "interventions", file_bytes_max=file_bytes_max, files_max=files_max
         )
 
+    def keep_up_to(self, size_bytes: int) -> None:
+        """Set the size of each series. A start still reads only the newest files. Does not block."""
+        for series in (self._commands, self._rejections, self._bridges, self._interventions):
+            series.files_kept = -(-size_bytes // FILE_BYTES_MAX)
+
     def open(self, now_ns: int) -> AuditContents:
         """Read all files, truncate torn last lines, and finalise commands that a crash interrupted.
 

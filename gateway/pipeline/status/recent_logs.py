@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.host.logs import format_message
+from gateway.disk.audit.log_copy import LOGGER as AUDIT_LOGGER
 
 LINES_MAX: Final = 1000
 CHARACTERS_MAX: Final = 2000  # per line; tracebacks can be long
@@ -33,7 +34,9 @@ class RecentLogs(logging.Handler):
         self._count = 0
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Add a log record to the buffer."""
+        """Add a log record to the buffer, unless it copies the audit log, which has its own page."""
+        if record.name == AUDIT_LOGGER:
+            return
         self._count += 1
         self._lines.append(
             LogLine(

@@ -8,8 +8,6 @@ import json
 import logging
 import os
 import re
-import socket
-import struct
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,6 +17,7 @@ import pytest
 
 from gateway.aio.host.journald import JournalHandler
 from gateway.aio.host.logs import TerminalLines, log_levels, set_up_logs
+from tests.aio.host.fake_journald import Journald
 from tests.support.timeouts import scaled_timeout
 
 
@@ -45,30 +44,6 @@ def line(stream: io.StringIO, root: logging.Logger) -> str:
     root.warning("link is down", extra={"link": "plc 1", "wait_s": 2})
     root.handlers[0].flush()
     return stream.getvalue()
-
-
-class Journald:
-    """A fake journald socket that receives log entries."""
-
-    def __init__(self, path: Path) -> None:
-        self.path = str(path)
-        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self.socket.bind(self.path)
-        self.socket.setblocking(False)
-
-    def entry(self) -> dict[str, str]:
-        """Receive the next entry and parse it according to journald's native protocol."""
-        data, fields = self.socket.recv(1 << 20), dict[str, str]()
-        while data:
-            head, _, data = data.partition(b"\n")
-            name, equals, value = head.partition(b"=")
-            if not equals:
-                length = struct.unpack_from("<Q", data)[0]
-                value, data = data[8 : 8 + length], data[8 + length :]
-                assert data[:1] == b"\n"
-                data = data[1:]
-            fields[name.decode()] = value.decode()
-        return fields
 
 
 @pytest.fixture

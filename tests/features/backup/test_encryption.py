@@ -189,7 +189,7 @@ def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -
     assert {name for name in tree(other.state) if name.startswith("dicom")} == {"dicom/pseudonyms.key"}
     run("backup", file, "--encrypt", "--with-secrets", *directory_options(box), typed=f"{PASSPHRASE}\n")
     run("restore", file, *directory_options(other), "--force", typed=f"{PASSPHRASE}\n")
-    names = {name for name in before if not name.endswith("epoch")}
+    names = {name for name in before if not name.endswith("epoch") and "access-terminal" not in name}
     restored = tree(other.state)
     assert {name: restored[name] for name in names} == {name: before[name] for name in names}
 

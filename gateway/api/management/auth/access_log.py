@@ -15,6 +15,7 @@ from gateway.pipeline.translate.payload import rfc3339
 _log = logging.getLogger("gateway.management")
 
 RATE_LIMITED_MAX: Final = 1000  # maximum addresses whose rate-limited attempts are counted
+_LOGINS: Final = frozenset({"log-in", "change-password", "first-administrator", "use-token"})
 
 
 class AccessLog:
@@ -26,6 +27,7 @@ class AccessLog:
         self._worker: Final = worker
         self._skipped: Final[dict[str, int]] = {}  # address → attempts not audited while it is rate-limited
         self.error = ""  # the current write error, if any
+        self.failed_logins = 0
 
     async def change(self, caller: Caller, action: str, target: str = "") -> None:
         """Audit a change before it is made.
@@ -36,24 +38,47 @@ class AccessLog:
             reason = f"{self.error}; actions that cannot be audited are not performed"
             raise ApiError(503, reason, headers=(("Retry-After", "10"),))
 
-    async def record(self, by: str, peer: str, action: str, *, whom: str = "", why_not: str = "") -> None:
+    async def record(
+        self,
+        by: str,
+        peer: str,
+        action: str,
+        *,
+        whom: str = "",
+        why_not: str = "",
+        is_unknown_user: bool = False,
+    ) -> None:
         """Audit an event, ignoring write errors: users must be able to log in to fix a full disk."""
-        await self._write(by, peer, action, whom, why_not)
+        self.failed_logins += bool(why_not) and action in _LOGINS
+        await self._write(by, peer, action, whom, why_not, is_unknown_user=is_unknown_user)
 
-    async def record_rate_limited(self, by: str, peer: str, action: str, wait_s: int) -> None:
+    async def record_rate_limited(
+        self, by: str, peer: str, action: str, wait_s: int, *, is_unknown_user: bool = False
+    ) -> None:
         """Audit a rate-limited attempt.
 
         Only the first gets a record; the next record counts those that followed.
         """
+        self.failed_logins += action in _LOGINS
         if peer in self._skipped:
             self._skipped[peer] += 1
             return
-        await self._write(by, peer, action, why_not=f"too many failed attempts: blocked for {wait_s} s")
+        why_not = f"too many failed attempts: blocked for {wait_s} s"
+        await self._write(by, peer, action, why_not=why_not, is_unknown_user=is_unknown_user)
         if len(self._skipped) >= RATE_LIMITED_MAX:
             del self._skipped[next(iter(self._skipped))]
         self._skipped[peer] = 0
 
-    async def _write(self, by: str, peer: str, action: str, target: str = "", why_not: str = "") -> bool:
+    async def _write(
+        self,
+        by: str,
+        peer: str,
+        action: str,
+        target: str = "",
+        why_not: str = "",
+        *,
+        is_unknown_user: bool = False,
+    ) -> bool:
         now_ns = self._clock.wall_ns()
         line = AccessRecord(
             time=rfc3339(now_ns) or str(now_ns),
@@ -63,6 +88,7 @@ class AccessLog:
             whom=target[:200],
             why_not=why_not,
             skipped=self._skipped.pop(peer, 0),
+            is_unknown_user=is_unknown_user,
         )
         try:
             await self._worker.run(lambda: self._audit.write(line))

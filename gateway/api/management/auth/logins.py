@@ -182,7 +182,9 @@ class Logins:
         await self._check_rate_limit(source, login.name, "first-administrator")
         if not await self._passwords.run(lambda: self._code.verify(login.code)):
             why_not = "the code is invalid or has expired. For a new one: sudo gateway console code"
-            await self._log.record(login.name, caller.peer, "first-administrator", why_not=why_not)
+            await self._log.record(
+                login.name, caller.peer, "first-administrator", why_not=why_not, is_unknown_user=True
+            )
             raise ApiError(401, why_not, field="code")
         self.attempts.record_success(source)
         name = normalise_name(login.name)
@@ -225,14 +227,18 @@ class Logins:
         await self._check_rate_limit(source, name, action)
         account = await self._run_password_check(lambda: self._accounts.store.log_in(name, password))
         if account is None:
-            await self._log.record(name, source.peer, action, why_not=INVALID_CREDENTIALS)
+            is_unknown = name not in await self._accounts.current()
+            await self._log.record(
+                name, source.peer, action, why_not=INVALID_CREDENTIALS, is_unknown_user=is_unknown
+            )
             raise ApiError(401, INVALID_CREDENTIALS)
         self.attempts.record_success(source)
         return account
 
     async def _check_rate_limit(self, source: AttemptSource, by: str, action: str) -> None:
         if wait_s := self.attempts.register(source, self._clock.monotonic_ns()):
-            await self._log.record_rate_limited(by, source.peer, action, wait_s)
+            is_unknown = by not in await self._accounts.current()
+            await self._log.record_rate_limited(by, source.peer, action, wait_s, is_unknown_user=is_unknown)
             reason = f"too many failed attempts: retry in {wait_s} s"
             raise ApiError(429, reason, headers=(("Retry-After", str(wait_s)),))
 
