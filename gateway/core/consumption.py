@@ -11,15 +11,18 @@ from gateway.core.point import Point
 
 
 class Doubt(enum.Enum):
-    """The reason why a consumption is an estimate or unknown. Of several reasons, the first one is given."""
+    """The reason why a consumption is an estimate or unknown. The most important one is first."""
 
     NO_READINGS = "no readings"
     OTHER_UNIT = "readings were recorded without a unit, or with one that cannot be converted"
     REDEFINED = "the meter was replaced, or the tag's address or scaling changed"
     JUMP = "the reading was reset or jumped"
+    TOO_FAST = "the reading rose much faster than usual, as after a leak or with another meter"
+    MOVED = "the link's address changed, and the readings continue as if from the same meter"
     STUCK = "the reading has stood still since it dropped or jumped"
     INPUT = "an input of the calculation was reset, jumped or changed"
     CLOCK = "the clock was set back"
+    UNSYNCHRONISED = "the gateway's clock was not synchronised"
     BOTH_ENDS = "no reading at the start or the end"
     START = "no reading at the start"
     END = "no reading at the end"
@@ -46,6 +49,12 @@ class Consumption(msgspec.Struct, frozen=True, gc=False):
     first: MeterReading | None = None  # both readings are None if the amount is
     last: MeterReading | None = None
     doubt: Doubt | None = Doubt.NO_READINGS  # None if the amount is exact
+    further_doubts: tuple[Doubt, ...] = ()  # the less important ones
+
+    @property
+    def doubts(self) -> tuple[Doubt, ...]:
+        """All reasons why the amount is not exact."""
+        return () if self.doubt is None else tuple(dict.fromkeys((self.doubt, *self.further_doubts)))
 
 
 class MeterPeriods(msgspec.Struct, frozen=True):

@@ -56,7 +56,15 @@ def replay(readings, *, falls=False):
         ([1020, 1000], (-20, False, "correction")),
         ([5, 0, 6], (1, False, "reset dropout")),
         ([50_000, 0, 1000, 2000, 0, 2001], (2001, False, "reset reset dropout")),
-        ([100, 90_000_000, 90_000_004], (4, False, "leap")),
+        ([100, 90_000_000], (0, False, "leap")),
+        ([100, 90_000_000, 90_000_004], (89_999_904, False, "leap")),
+        ([100, 90_000_000, 90_000_004, 102], (2, False, "leap correction")),
+        ([412, 8123, 413, 414, 8123, 415], (3, False, "correction correction")),
+        ([0.25, 8123.0, 0.5], (0.25, False, "correction")),
+        ([5.125, 0.0, 5.25], (0.125, True, "reset dropout")),
+        ([8200, 7000, 7200], (200, False, "reset")),
+        ([20_100, 18_900, 19_100], (200, False, "reset")),
+        ([0, 50, 0, 20], (70, False, "reset")),
     ],
 )
 def test_a_total_that_only_rises(readings, expected):

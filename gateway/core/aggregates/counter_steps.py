@@ -1,21 +1,26 @@
 """Plausibility rules for consecutive counter readings. `meter` combines them.
 
-The rules use the readings alone, not their rate: a counter may be idle for days and then count in a burst.
+Limits are proportions of the reading or of the meter's pace, so that they treat Wh, kWh and m³ alike. The few
+numbers of counts describe registers: their ranges, torn reads, and "not available".
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from operator import le, sub
+from itertools import repeat
+from operator import gt, le, mul, sub
 from typing import Any, Final
 
-RESET_BELOW: Final = 0.9  # fraction of the previous value; a smaller drop is a correction, and is subtracted
 NOISE: Final = 0.001  # fraction of the previous value; a larger drop is implausible
+STEEP: Final = 0.04  # likewise; a larger rise may be a wrong reading, and a larger drop is not subtracted
 WRAP_PART: Final = 16  # a wrap advances the counter by at most this part of its range
 LEAP_FACTOR: Final = 1000  # a rise by more than this multiple of the previous value is implausible...
 LEAP_MIN: Final = 1 << 24  # ...if it is also larger than this: a young counter multiplies quickly
 BURST_FACTOR: Final = 9  # a step back to the level before a drop is this much larger than the rise since
-STEEP_FROM: Final = 1000  # a counter below this rises steeply all the time
+FEW_COUNTS: Final = 100  # a counter may count this many in one step, whatever it did before
+_PACE_FACTOR: Final = 5  # a meter may keep up this multiple of its average pace...
+_BURST_HOURS: Final = 96  # ...and count the average of this many hours at once
+_LIFE_HOURS: Final = 87_600  # a meter has needed at most about ten years for its reading
 WORD: Final = 1 << 16  # the error of a torn read, whose two registers are from different moments
 TORN_COUNTS: Final = 256  # maximum increase of the counter during a torn read
 _SCALES: Final = (1, 10, 100, 1000)  # divisors at which torn reads and markers are recognised
@@ -55,21 +60,39 @@ def is_leap(before: Any, after: Any) -> bool:
 
 def is_steep(before: Any, after: Any) -> bool:
     """Return whether a rise is so large that its undoing would look like a reset."""
-    return bool(STEEP_FROM <= before < RESET_BELOW * after)
+    return bool(before >= 0 and after > before * (1 + STEEP))
 
 
 def is_odd_rise(before: Any, after: Any) -> bool:
     """Return whether the next reading may show that a rise was not real."""
-    return STEEP_FROM <= before < RESET_BELOW * after or is_leap(before, after)
+    return is_steep(before, after) or is_leap(before, after)
+
+
+def is_too_fast(rise: Any, hours: float, *, level: Any, counted: Any, counted_hours: float) -> bool:
+    """Return whether a meter at `level` cannot plausibly have counted `rise` in `hours`.
+
+    `counted` in `counted_hours` is what it has shown otherwise. A meter that counts 6 kWh a day may count
+    24 kWh at once, and 234 kWh during an outage of a week.
+    """
+    if not counted and (not level or in_counts(rise, level, level + rise) <= FEW_COUNTS):
+        return False
+    pace = max(counted / max(counted_hours, 1), abs(level) / _LIFE_HOURS)
+    return bool(rise > pace * (_BURST_HOURS + _PACE_FACTOR * max(hours, 0)))
+
+
+def in_counts(amount: Any, *readings: Any) -> Any:
+    """Return an amount in units of the last decimal that the readings use: 5.123 m³ is like 5,123 litres."""
+    whole = (scale for scale in _SCALES if all((value * scale + 1e-3) % 1 < 2e-3 for value in readings))
+    return amount * next(whole, _SCALES[-1])
 
 
 def has_odd_rise(values: Sequence[Any]) -> bool:
     """Return whether `is_odd_rise` holds for any step of ascending readings. Most need no call for each."""
     first = values[0]
     rise = values[-1] - first
-    if rise < WORD and rise * WRAP_PART <= first:
+    if rise < WORD and values[-1] <= first * (1 + STEEP):
         return False
-    if values[-1] > STEEP_FROM and any(map(is_steep, values, values[1:])):
+    if _has_steep(values, values[1:]):
         return True
     if _MARKERS.isdisjoint(values) and (rise < WORD or max(map(sub, values[1:], values)) < WORD):
         return False
@@ -78,13 +101,16 @@ def has_odd_rise(values: Sequence[Any]) -> bool:
 
 def are_small_rises(before: Sequence[Any], after: Sequence[Any]) -> bool:
     """Return True only if none of several counters dropped or rose oddly. Most need no call for each."""
-    rise = sum(after) - sum(before)
     return (
         all(map(le, before, after))
-        and rise < WORD
+        and sum(after) - sum(before) < WORD
         and _MARKERS.isdisjoint(after)
-        and (rise * WRAP_PART < STEEP_FROM or not any(map(is_steep, before, after)))
+        and not _has_steep(before, after)
     )
+
+
+def _has_steep(before: Sequence[Any], after: Sequence[Any]) -> bool:
+    return any(map(gt, after, map(mul, before, repeat(1 + STEEP)))) and any(map(is_steep, before, after))
 
 
 def is_marker(reading: Any) -> bool:

@@ -15,11 +15,15 @@ from msgspec.structs import replace
 
 from gateway.core.aggregates.counter_steps import (
     BURST_FACTOR,
+    FEW_COUNTS,
+    STEEP,
     WORD,
     has_marker,
     has_odd_rise,
+    in_counts,
     is_odd_rise,
     is_steep,
+    is_too_fast,
 )
 from gateway.core.aggregates.delta_state import (
     DOUBT,
@@ -341,8 +345,20 @@ def rise_result(state: Any, _argument: float) -> float | None:
 
 
 def is_rise_doubtful(state: Any) -> bool:
-    """Return whether the rise is an estimate."""
-    return bool(state[DOUBT])
+    """Return whether the rise is an estimate, as after a step that dwarfs a meter's other ones.
+
+    A state has no times, so the rest of it counts as an hour. A young counter has shown no pace yet.
+    """
+    if state[DOUBT] or not is_steep(state[0], state[LAST]):
+        return bool(state[DOUBT])
+    delta = unpack(state)
+    for before, after in delta.changes if delta.rule == CounterRule.RISING else ():
+        step = after - before
+        if 0 < (rest := delta.rise - step) < STEEP * before < step:
+            counted = max(rest, FEW_COUNTS / in_counts(1, before, after, state[0], state[LAST]))
+            if is_too_fast(step, 0, level=before, counted=counted, counted_hours=1):
+                return True
+    return False
 
 
 def proven_rise(state: Any, steps: int = 1) -> float:

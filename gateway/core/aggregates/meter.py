@@ -7,7 +7,8 @@
     increase(start, end), is_exact(start, end)  # 3, True
 
 A drop is first taken for a reset, and the level before it is remembered. If the counter returns to that
-level, the drop was a dropout, and the total is again what it would have been without it.
+level, the drop was a dropout, and the total is again what it would have been without it. The same holds for
+the level before a steep rise. A rise that persists counts.
 """
 
 from __future__ import annotations
@@ -19,8 +20,10 @@ from typing import Any, Final, NamedTuple
 
 from gateway.core.aggregates.counter_steps import (
     BURST_FACTOR,
-    RESET_BELOW,
+    FEW_COUNTS,
+    STEEP,
     has_odd_rise,
+    in_counts,
     is_drop,
     is_leap,
     is_marker,
@@ -31,7 +34,7 @@ from gateway.core.aggregates.counter_steps import (
 from gateway.core.point import Point
 
 LEVELS_MAX: Final = 3  # jumps that are remembered at a time
-CLEAR_DEPTH: Final = 100  # a counter that is reset below this may really count back to its level in one step
+NEAR: Final = 4  # a reading is back at a level if it is within this part of the jump, or of the level
 COLLAPSE: Final = 100  # a total that may fall was reset if one step leaves less than this part of it...
 SUDDEN_COLLAPSE: Final = 10  # ...or than this part, if the step is `COLLAPSE` times the one before
 
@@ -40,10 +43,10 @@ class Step(enum.Enum):
     """The interpretation of a reading."""
 
     PLAIN = "plain"  # the difference counts; this includes a fall that is only noise
-    CORRECTION = "correction"  # a drop by up to a tenth, or back from a steep rise, which is subtracted
+    CORRECTION = "correction"  # a drop that is not steep, or is back from a steep rise; it is subtracted
     WRAP = "wrap"  # the integer has overflowed
-    RESET = "reset"  # counting has restarted at 0, unless a later step is `DROPOUT` or `RECOVERY`
-    LEAP = "leap"  # an implausible rise, which counts as 0
+    RESET = "reset"  # a restart at 0 or another meter, unless a later step is `DROPOUT` or `RECOVERY`
+    LEAP = "leap"  # a rise that looks like a register's error; it counts once the meter counts on from there
     DROPOUT = "dropout"  # the previous reading was wrong, and this one is back at the level before it
     RECOVERY = "recovery"  # the meter counted from 0 for a while, and is back at its level
 
@@ -140,13 +143,13 @@ def advance(meter: Meter, reading: Any, *, may_fall: bool = False) -> tuple[Mete
     step, counted = _interpret_signed(last, reading, stride) if may_fall else _interpret(last, reading)
     if step is Step.PLAIN:
         stride = abs(counted) if may_fall else 0
+        if levels and not may_fall and last == levels[-1].after > levels[-1].before:
+            offset = levels[-1].offset  # the rise persists
         levels = levels and _open_levels(levels, reading)
         if not may_fall and is_steep(last, reading):
             levels = (*levels, Level(last, reading, offset, jumps))[-LEVELS_MAX:]
         return Meter(reading, offset, jumps, levels, stride), step
     if not may_fall and levels and _is_steep_rise(levels[-1]):
-        if step is Step.RESET and _is_back(levels[-1], reading):
-            step = Step.CORRECTION
         levels = levels[:-1]
     if abs(reading) < abs(last):  # an open drop has become deeper
         levels = tuple([old._replace(after=reading) if _is_deeper(old, reading) else old for old in levels])
@@ -176,9 +179,9 @@ def _interpret(before: Any, after: Any) -> tuple[Step, Any]:
         return Step.PLAIN, after - before
     if (wrapped := wrapped_increase(before, after)) is not None:
         return Step.WRAP, wrapped
-    if before - after <= (1 - RESET_BELOW) * abs(before):
+    if before - after <= STEEP * abs(before):
         return Step.CORRECTION, after - before
-    return Step.RESET, max(after, 0)
+    return Step.RESET, after if 0 < after < before / 2 else 0  # a higher one is another meter's
 
 
 def _interpret_signed(before: Any, after: Any, stride: Any) -> tuple[Step, Any]:
@@ -190,9 +193,9 @@ def _interpret_signed(before: Any, after: Any, stride: Any) -> tuple[Step, Any]:
     if is_leap(before, after) if after > before else is_leap(-before, -after):
         return Step.LEAP, 0
     size = abs(before)
-    if abs(after) * COLLAPSE <= size and size > (BURST_FACTOR * stride if stride else CLEAR_DEPTH):
+    if abs(after) * COLLAPSE <= size and size > (BURST_FACTOR * stride if stride else FEW_COUNTS):
         return Step.RESET, after
-    if abs(after) * SUDDEN_COLLAPSE <= size and size > COLLAPSE * (stride or CLEAR_DEPTH):
+    if abs(after) * SUDDEN_COLLAPSE <= size and size > COLLAPSE * (stride or FEW_COUNTS):
         return Step.RESET, after
     return Step.PLAIN, after - before
 
@@ -200,9 +203,12 @@ def _interpret_signed(before: Any, after: Any, stride: Any) -> tuple[Step, Any]:
 def _undo_jump(meter: Meter, reading: Any, *, may_fall: bool) -> tuple[Meter, Step] | None:
     """Return the result of `advance` if the reading shows that a remembered jump was not real."""
     for index, level in enumerate(meter.levels):
-        if not may_fall and _is_steep_rise(level):
-            continue
         earlier = Meter(level.before, level.offset, level.jumps, meter.levels[:index], meter.stride)
+        if not may_fall and level.after > level.before and level.offset == meter.offset:  # a counted rise
+            if is_drop(meter.last, reading) and _is_back(level, reading):
+                restored = advance(earlier, reading)[0]
+                return restored._replace(jumps=meter.jumps + 1), Step.CORRECTION
+            continue
         # Mirror a negative total, so that a dropout is always a drop.
         sign = -1 if may_fall and level.before < 0 else 1
         peak, trough, last, after = sign * level.before, sign * level.after, sign * meter.last, sign * reading
@@ -214,14 +220,16 @@ def _undo_jump(meter: Meter, reading: Any, *, may_fall: bool) -> tuple[Meter, St
         if after <= last or is_marker(peak) or is_leap(peak, after):
             continue
         depth = peak - trough
-        if last == trough and (not is_drop(peak, after) or (may_fall and peak - after <= depth / 4)):
+        if last == trough and (not is_drop(peak, after) or (may_fall and peak - after <= depth / NEAR)):
             step = Step.DROPOUT
         elif is_recovery(peak, trough, last, after):
             step = Step.RECOVERY
         else:
             continue
         is_clear = (
-            depth >= CLEAR_DEPTH and after - peak <= depth / 4 and (may_fall or not is_drop(peak, after))
+            in_counts(depth, peak, after) >= FEW_COUNTS  # or else it may have been reset, and counted as much
+            and after - peak <= depth / NEAR
+            and (may_fall or not is_drop(peak, after))
         )
         return earlier._replace(last=reading, jumps=level.jumps if is_clear else meter.jumps + 1), step
     return None
@@ -233,9 +241,10 @@ def _is_steep_rise(level: Level) -> bool:
 
 
 def _is_back(level: Level, reading: Any) -> bool:
-    """Return whether the reading after a steep rise continues from the level before it."""
-    rise = reading - level.before
-    return not is_drop(level.before, reading) and rise * 4 <= min(level.before, level.after - level.before)
+    """Return whether a reading continues from the level before a rise, rather than from a reset to 0."""
+    before, after = level[:2]
+    is_near = (reading - before) * NEAR <= max(before, (after - before) * STEEP)
+    return bool(before > 0 and not is_drop(before, reading) and (is_near or reading >= after / 2))
 
 
 def _is_deeper(level: Level, reading: Any) -> bool:
@@ -248,7 +257,7 @@ def _open_levels(levels: tuple[Level, ...], reading: Any) -> tuple[Level, ...]:
         [
             level
             for level in levels
-            if abs(level.after) < abs(level.before)
+            if (abs(level.after) < abs(level.before) or is_leap(level.before, level.after))
             and abs(reading - level.after) * (BURST_FACTOR - 1) < abs(level.before - level.after)
         ]
     )

@@ -32,6 +32,7 @@ class PastPoint(Point, frozen=True, kw_only=True):
     is_superseded: bool = False  # its values cannot be converted to the tag's current type and unit
     removals_ns: tuple[int, ...] = ()  # each time at which the tag left the configuration, ascending
     redefinitions_ns: tuple[int, ...] = ()  # each time at which its address, scaling or calculation changed
+    moves_ns: tuple[int, ...] = ()  # those of them at which only its link's address changed
 
 
 class PastNames(Protocol):
@@ -64,6 +65,12 @@ def is_redefined(point: Point, one_ns: int, other_ns: int) -> bool:
     return isinstance(point, PastPoint) and any(
         (one_ns < at_ns) != (other_ns < at_ns) for at_ns in point.redefinitions_ns
     )
+
+
+def is_only_moved(point: PastPoint, one_ns: int, other_ns: int) -> bool:
+    """Return whether all changes of a tag's input between two times were of its link's address."""
+    changes_ns = [at_ns for at_ns in point.redefinitions_ns if (one_ns < at_ns) != (other_ns < at_ns)]
+    return set(changes_ns) <= set(point.moves_ns)
 
 
 def removals_of(point: Point) -> tuple[int, ...]:

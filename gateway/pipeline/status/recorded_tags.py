@@ -70,9 +70,10 @@ def scalings_of(specs: Mapping[str, TagSpec]) -> dict[str, Scaling]:
 
 def _redefined_tags(
     old: Mapping[str, _Device], new: Mapping[str, _Device], lineage: Lineage, *, digits: int | None
-) -> Iterator[str]:
-    """Yield the identities of the tags with another origin, allowing for the conversion of recorded units.
+) -> Iterator[tuple[str, bool]]:
+    """Yield the identity of each tag with another origin, and whether only its link's address differs.
 
+    Recorded units are converted.
     `digits` is how much of `Scaling.decoding` was stored in `old`, or None for all of it.
     """
     by_identity = {device.uid or name: device for name, device in old.items()}
@@ -96,11 +97,13 @@ def _redefined_tags(
             scaling = new_scalings.get(name, Scaling())
             scaling = scaling._replace(decoding=scaling.decoding[:digits])
             if (
-                before.place != after.place
+                before.place[1] != after.place[1]
                 or not old_tag.is_at(tag)
                 or not _is_equivalent(old_scalings.get(old_name, Scaling()), scaling, ratio)
             ):
-                yield identity
+                yield identity, False
+            elif before.place != after.place:
+                yield identity, True
 
 
 def _is_equivalent(old: Scaling, new: Scaling, unit_ratio: float) -> bool:
@@ -141,12 +144,21 @@ class Calculations:
         )
         found = {*others, *(tag for tag, new in after.items() if before.get(tag, new) != new)}
         # Origins cover the tags that are read. A new unit alone changes nothing that is calculated from one.
-        pending = list(found if old.origins is None else found & self.origins.keys())
+        return sorted(found | self._with_dependents(found if old.origins is None else found & after.keys()))
+
+    def only_moved(self, old: _Tags, changes: Mapping[str, bool]) -> set[str]:
+        """Return the tags that `_redefined_tags` gives as only moved, and those calculated from no others."""
+        edited = {tag for tag, new in self.digests.items() if old.calculations.get(tag, new) != new}
+        edited |= {tag for tag, is_moved in changes.items() if not is_moved}
+        return self._with_dependents(changes) - self._with_dependents(edited)
+
+    def _with_dependents(self, tags: Iterable[str]) -> set[str]:
+        result, pending = set(tags), list(tags)
         while pending:
-            dependents = set(self._dependents.get(pending.pop(), ())) - found
-            found |= dependents
+            dependents = set(self._dependents.get(pending.pop(), ())) - result
+            result |= dependents
             pending += dependents
-        return sorted(found)
+        return result
 
     def meters(self, site: Site) -> dict[str, MeterFacts]:
         """Return the facts of the meters, with identities instead of names."""
@@ -222,8 +234,9 @@ def _lineage_after(
     )
     lineage = lineage.with_corrected_units(calculated.corrected_units)
     digits = DECODING_DIGITS if old.origins is None else None
-    redefined = calculated.redefined(old, _redefined_tags(before, after, lineage, digits=digits))
-    return lineage.with_redefined(redefined, now_ns)
+    changes = dict(_redefined_tags(before, after, lineage, digits=digits))
+    redefined, moved = calculated.redefined(old, changes), calculated.only_moved(old, changes)
+    return lineage.with_redefined(redefined, now_ns, [tag for tag in redefined if tag in moved])
 
 
 class _Stored(msgspec.Struct, frozen=True, kw_only=True):

@@ -87,7 +87,8 @@ class HistoryNames:
             return point
         device, _, tag = name.partition("/")
         fields = msgspec.structs.asdict(point) | {"device": device, "tag": tag, "removals_ns": removals_ns}
-        fields["redefinitions_ns"] = redefinitions_ns
+        moves_ns = self._lineage.link_moves.get(identity, ())
+        fields |= {"redefinitions_ns": redefinitions_ns, "moves_ns": moves_ns}
         if not is_convertible((point.type, point.unit), (type_, unit)):
             return PastPoint(**fields, is_superseded=True)
         if unit == point.unit:
@@ -102,6 +103,7 @@ class HistoryNames:
             conversion=stored_conversion(point.unit, unit),
             removals_ns=removals_ns,
             redefinitions_ns=redefinitions_ns,
+            moves_ns=moves_ns,
         )
 
     def _resolve(self, layout: Layout, point: Point) -> tuple[str, TagOutline | RemovedTag | None]:

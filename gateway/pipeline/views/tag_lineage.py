@@ -33,6 +33,7 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
     merged: dict[str, str] = {}  # an identity that a tag had temporarily → the one that it returned to
     absences: dict[str, tuple[int, ...]] = {}  # when tags were removed that have returned since
     redefinitions: dict[str, tuple[int, ...]] = {}  # when the address or scaling of tags changed
+    link_moves: dict[str, tuple[int, ...]] = {}  # those of them at which only the link's address changed
     corrected_units: dict[str, tuple[str, str]] = {}  # the wrong and the right unit, from `corrected_unit`
     meters: dict[str, MeterFacts] = {}  # of the removed tags that were meters
 
@@ -41,12 +42,11 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
         meters = {identity: facts for identity, facts in known.items() if identity in self.removed}
         return msgspec.structs.replace(self, meters=meters)
 
-    def with_redefined(self, identities: Iterable[str], now_ns: int) -> Lineage:
-        """Return the lineage after the address or scaling of some tags has changed."""
-        times = dict(self.redefinitions)
-        for identity in identities:
-            times[identity] = (*times.pop(identity, ()), now_ns)[-_TIMES:]
-        return msgspec.structs.replace(self, redefinitions=dict(list(times.items())[-_REMEMBERED:]))
+    def with_redefined(self, identities: Iterable[str], now_ns: int, moved: Iterable[str] = ()) -> Lineage:
+        """Return the lineage after some tags' origins have changed; of `moved`, only the link's address."""
+        redefinitions = _with_time(self.redefinitions, identities, now_ns)
+        link_moves = _with_time(self.link_moves, moved, now_ns)
+        return msgspec.structs.replace(self, redefinitions=redefinitions, link_moves=link_moves)
 
     def with_corrected_units(self, configured: Mapping[str, tuple[str, str]]) -> Lineage:
         """Return the lineage with the corrections of a configuration. Removed tags keep theirs."""
@@ -97,11 +97,21 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
                 absences[identity] = tuple(times_ns[-_TIMES:])
         return Lineage(
             redefinitions=redefinitions,
+            link_moves=self.link_moves,
             corrected_units=self.corrected_units,
             absences=dict(list(absences.items())[-_REMEMBERED:]),
             removed=dict(left[-_REMEMBERED:]),
             merged=dict([item for item in merged.items() if item[0] not in configured][-_REMEMBERED:]),
         )
+
+
+def _with_time(
+    earlier: Mapping[str, tuple[int, ...]], identities: Iterable[str], now_ns: int
+) -> dict[str, tuple[int, ...]]:
+    times = dict(earlier)
+    for identity in identities:
+        times[identity] = (*times.pop(identity, ()), now_ns)[-_TIMES:]
+    return dict(list(times.items())[-_REMEMBERED:])
 
 
 def _is_calculated_return(change: Succession, name: str, earlier: RemovedTag | None) -> bool:

@@ -44,9 +44,15 @@ counters:
     status: todo
     kind: defect
     risk: wrong
-    when: "If the very first reading of a meter is a wrong 0, its step to the real reading counts as exact consumption. After a dropout to 0 with another wrong reading in it, that step counts as an estimate."
+    when: "If the very first reading of a meter is a wrong 0, its step to the real reading counts as consumption, which a window gives as exact. So does a wrong reading of a meter that still shows 0, or a second one within a dropout to 0, as an estimate."
     remedy: "Set `invalid: [0]` on a counter that is never really 0."
     why: "a new counter that starts with a burst has the same readings"
+  a wrong reading at the end of a period is recognised:
+    status: exempt
+    risk: wrong
+    when: "If the last reading of a period is wrong by less than 4 %, its figure is exact, and the next period has the correction as an estimate. A window that has ended keeps a wrong last reading of any size."
+    remedy: "Check the period before an estimate with the reason that the reading jumped."
+    why: "only the next reading shows it, and to wait for that would make every meter's query read on"
   every reset of a total that may fall is recognised:
     status: exempt
     risk: wrong
@@ -110,7 +116,7 @@ counters:
     status: exempt
     risk: wrong
     common: "Replaced meters"
-    when: "If the new meter has the same address and a higher reading, the difference counts as consumption."
+    when: "If the new meter has the same address and a higher reading, the difference counts as consumption. It is marked only if it is far more than the meter usually counts."
     remedy: "Follow [Replace a meter](../operate/consumption.md#replace-a-meter)."
     proof:
       - tests/system/test_common_limits.py::test_an_offset_keeps_the_reading_of_a_used_meter_out_of_the_consumption
@@ -123,4 +129,4 @@ counters:
     status: todo
     kind: defect
     proof: [tests/pipeline/windows/test_same_aggregates.py::test_windows_history_and_opc_ua_agree]
-    why: "around an outage or a dropout, one of them can be marked or unknown where the other is exact, mostly because only the history sees the later readings"
+    why: "around an outage or a dropout, one of them can be marked or unknown where the other is exact, and their estimates can differ, mostly because only the history sees the later readings"

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from gateway.core.quality import PARTIAL, UNCERTAIN
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.windows.packed_tags import RunningTags
 from gateway.pipeline.windows.saved import SavedSpans, SavedTag
@@ -45,7 +46,7 @@ def test_tags_are_packed_between_updates_and_unpack_unchanged(tmp_path: Path) ->
     run(site, 100, (1 << 70) + 5)
     run(site, 3400, (1 << 70) + 7)
     assert site.published["hall/last"][0][0] == float((1 << 70) + 7)
-    assert site.published["hall/sum"][0] == (float((1 << 70) + 7 - (1 << 62)), 0, START)
+    assert site.published["hall/sum"][0] == (float((1 << 70) + 7 - (1 << 62)), UNCERTAIN | PARTIAL, START)
 
 
 def test_state_saved_in_the_plain_text_format_is_still_read() -> None:

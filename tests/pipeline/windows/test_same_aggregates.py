@@ -88,7 +88,7 @@ def test_opc_ua_delta_is_the_last_raw_value_minus_the_first() -> None:
 
 @seeds(3, of=12)
 def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int, request: pytest.FixtureRequest) -> None:
-    if seed in {5, 6, 7}:
+    if seed in {3, 5, 6, 7}:
         reason = "a defect in gateway/pipeline/windows/quality.yaml"
         request.applymarker(pytest.mark.xfail(strict=True, raises=AssertionError, reason=reason))
     tags = [

@@ -300,6 +300,16 @@ def test_partial_value_changes_an_alarm_only_if_it_decides_it(tmp_path, keys, ex
     assert alarm.current_state().quality == PARTLY
 
 
+@pytest.mark.parametrize("burst", [30_000, 90_000_000])
+def test_a_rise_that_persists_is_an_estimate_and_raises_its_alarm(tmp_path, burst):
+    site = SpanSite(tmp_path, {"a/used": "expr: delta(energy), every: 10s, alarm: {high: 1000}"})
+    for second in range(20):
+        site.run(1, a={"energy": 12_000 + second + burst * (second > 13)})
+    site.run(1, a={"energy": 12_020 + burst})
+    alarm = site.alarms.get("a/used:high").current_state()
+    assert (alarm.is_active, alarm.quality) == (True, PARTLY)
+
+
 def test_alarm_clears_exactly_at_its_deadband(tmp_path):
     site = SpanSite(tmp_path, TOTAL | {"x/it": "expr: a/load / 10, alarm: {high: 0.3, deadband: 0.1}"})
     for load in (4, 2):

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from gateway.core.consumption import Consumption, Doubt, MeterInputs, MeterPeriods
 
-_JUMPS: Final = frozenset({Doubt.REDEFINED, Doubt.JUMP, Doubt.STUCK})
+_JUMPS: Final = frozenset({Doubt.REDEFINED, Doubt.JUMP, Doubt.TOO_FAST, Doubt.STUCK})
+_OWN_JUMPS: Final = frozenset({Doubt.JUMP, Doubt.TOO_FAST})  # which exact inputs refute
 
 
 def checked_against(
@@ -41,18 +42,18 @@ def _checked(
     has_jump = any(term.doubt in _JUMPS for term in counters) or any(
         factor.amount or factor.doubt in _JUMPS for factor in factors
     )
-    if not has_jump and (own.doubt is not Doubt.JUMP or any(term.doubt for term, _ in terms)):
+    if not has_jump and (own.doubt not in _OWN_JUMPS or any(term.doubt for term, _ in terms)):
         return own
     if not factors and len(counters) == len(terms) and _is_sum(own, terms):
         amount = math.fsum([(term.amount or 0) * weight for term, weight in terms])
-        return replace(own, amount=amount, doubt=Doubt.INPUT if has_jump else None)
+        return replace(own, amount=amount, doubt=Doubt.INPUT if has_jump else None, further_doubts=())
     return replace(own, doubt=Doubt.INPUT) if has_jump else own
 
 
 def _is_low_register(term: Consumption, weight: float, largest: float) -> bool:
     """Return whether a term has restarted with a carry, as `kwh` does in `mwh * 1000 + kwh`."""
     return (
-        term.doubt is Doubt.JUMP
+        term.doubt in _OWN_JUMPS
         and abs(weight) < largest
         and all(end is not None and 0 <= end.value * abs(weight) < largest for end in (term.first, term.last))
     )

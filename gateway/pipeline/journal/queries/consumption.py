@@ -72,12 +72,13 @@ class ConsumptionPass:
         yield from self._look_back(feed, dict.fromkeys(selected, 0))
         yield from self._read_range(feed, selected)
         reaches = {name: replays[0].reach for name, replays in feed.replays.items() if replays}
+        too_fast = {name for name in reaches if feed.replays[name][0].too_fast_steps()}
         for name, replays in feed.replays.items():
             self._late.update(
                 ((name, series_of(replay.point)), replay.late) for replay in replays if replay.late
             )
         has_late = {name for name, _ in self._late}
-        # Repeat the meters with a step that may end an earlier dropout, and those with late readings.
+        # Repeat the meters with late readings, or a step that earlier readings may explain.
         second = self._new_feed()
         reaches = {
             name: reach
@@ -88,7 +89,7 @@ class ConsumptionPass:
         repeated = has_late | {
             name
             for name, replays in second.replays.items()
-            if any(replay.meter is not None and replay.meter.levels for replay in replays)
+            if name in too_fast or any(replay.meter and replay.meter.levels for replay in replays)
         }
         yield from self._read_range(second, repeated)
         results = feed.replays | {name: second.replays.get(name, []) for name in repeated}
@@ -223,7 +224,7 @@ def _is_settled(replays: Sequence[MeterReplay] | None, reach: float, since_ns: i
         return False
     if last.time_ns < since_ns:  # another lane may have a later one
         return False
-    if meter.jumps or meter.levels:
+    if meter.jumps:
         return True
     if (meter.last == 0 or is_marker(meter.last)) and length_ns < ZERO_LOOK_BACK_NS:
         return False

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Any, Final
 
+from gateway.core.aggregates.counter_steps import is_steep
 from gateway.core.aggregates.meter import Meter, advance_all, may_fall
 from gateway.core.changes.past_points import PastPoint, series_of
 from gateway.core.point import Point
@@ -98,6 +99,8 @@ class MeterFeed:
             if (rise := rises.rises.get(number)) is None:
                 if number in rises.others and point.name in self._names:
                     remaining += ((number, point),)
+            elif is_steep(rise.first, rise.last):  # releases up to 0.5.0 stored steep steps as a rise
+                remaining += ((number, point),) * (point.name in self._names)
             elif (replay := self._replay(point, entry.low_ns + rise.first_ns)) is not None:
                 first_ns, offset_ns = entry.low_ns + rise.first_ns, rises.clock_offset_ns
                 last = _sample(entry.last, point, entry.low_ns + rise.last_ns, rise.last, offset_ns)

@@ -5,30 +5,54 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from gateway.core.aggregates.counter_steps import BURST_FACTOR, WORD, WRAP_PART, is_drop, is_marker
+from gateway.core.aggregates.counter_steps import (
+    BURST_FACTOR,
+    NOISE,
+    STEEP,
+    WORD,
+    is_drop,
+    is_marker,
+    is_steep,
+)
 from gateway.core.aggregates.meter import Level, Meter, Step, advance, increase, is_exact, may_fall, rebase
-from gateway.core.changes.past_points import PastPoint, is_redefined
+from gateway.core.changes.past_points import PastPoint, is_only_moved, is_redefined
 from gateway.core.consumption import Consumption, Doubt, MeterReading
 from gateway.core.point import Point
+from gateway.core.quality import CLOCK_NOT_SYNCHRONISED
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.buckets import held_until_ns, is_late
+from gateway.pipeline.journal.queries.meter_pace import LargeStep, too_fast
 from gateway.pipeline.journal.queries.value_ends import read_ns, removal_ns, value_end_ns
 from gateway.pipeline.journal.segment_index import Run
 from gateway.pipeline.journal.span_summary import is_usable, to_number
 
 NEVER_NS: Final = 1 << 63
-_SMALL_RISE_MAX: Final = WORD * WRAP_PART  # a rise below a word, and below this part of the level, is no leap
 _IDLE_MAX_NS: Final = 7 * 86_400_000_000_000  # a meter that stands still for longer after a reset was dead
 _AHEAD_MAX_NS: Final = 86_400_000_000_000  # a device's time that is further in the future is not used
+_IMPLIED: Final = {  # a reason makes these others redundant
+    Doubt.REDEFINED: (Doubt.JUMP,),
+    Doubt.JUMP: (Doubt.STUCK,),
+    Doubt.BOTH_ENDS: (Doubt.START, Doubt.END),
+}
 
 
 def _is_overtaken(last: Sample, sample: Sample) -> bool:
     """Return whether a sample is from another lane, and was recorded before the last reading."""
     return sample.time_ns < last.time_ns and sample.key < last.key
+
+
+def _is_undated(sample: Sample) -> bool:
+    return bool(sample.time_quality & CLOCK_NOT_SYNCHRONISED and not sample.is_device_time)
+
+
+def _key(level: Level) -> Level:
+    """Return what identifies a jump, even after it has become deeper."""
+    return level._replace(after=None)
 
 
 class _Period(msgspec.Struct, gc=False):
@@ -37,11 +61,26 @@ class _Period(msgspec.Struct, gc=False):
     amount: Any = 0
     last: MeterReading | None = None
 
+    def result(self, start_ns: int, end_ns: int) -> Consumption:
+        if self.last is None:
+            return Consumption(start_ns, end_ns)
+        amount, doubts = float(self.amount), self.doubts
+        if not doubts:
+            return Consumption(start_ns, end_ns, amount, self.first, self.last, None)
+        if isinstance(self.amount, float) and not doubts.isdisjoint({Doubt.JUMP, Doubt.REDEFINED}):
+            amount = float(f"{amount:.10g}")  # the rounding of offsets depends on where the replay began
+        if {Doubt.START, Doubt.END} <= doubts:
+            doubts = doubts | {Doubt.BOTH_ENDS}
+        implied = {other for doubt in doubts for other in _IMPLIED.get(doubt, ())}
+        doubt, *further = [doubt for doubt in Doubt if doubt in doubts - implied]
+        return Consumption(start_ns, end_ns, amount, self.first, self.last, doubt, tuple(further))
+
 
 class _Jump(NamedTuple):
     period: int
     before_ns: int  # the time of the reading before it, which is long ago for an idle meter
     at_ns: int
+    counted: Any
 
 
 class MeterReplay:
@@ -73,7 +112,10 @@ class MeterReplay:
         self._index = -1  # of the period of the last reading; it can be before or after all periods
         self._entry: Meter | None = None  # the state at the start of that period
         self._periods: Final[dict[int, _Period]] = {}
-        self._jumped_in: Final[dict[Level, _Jump]] = {}  # the jumps that may still be undone
+        self._jumped_in: Final[dict[Level, _Jump]] = {}  # the jumps that may still be undone, by `_key`
+        self._large: list[LargeStep] = []  # the steps that are judged by the meter's pace
+        self._earliest_ns = 0
+        self._fallen: Any = 0  # the sum of the plain falls of a total that may fall
 
     def start_range(self) -> None:
         """Note that the samples before the parts of the range have been added."""
@@ -86,9 +128,15 @@ class MeterReplay:
             return False
         count = len(self._boundaries_ns) - 1
         is_in_gap = self._index < count and self._held_until_ns(self.last) < self._boundaries_ns[-1]
-        return is_in_gap or any(
-            self._jumped_in[level].period < count for level in self.meter.levels if level in self._jumped_in
-        )
+        jumps = [self._jumped_in.get(_key(level)) for level in self.meter.levels]
+        return is_in_gap or any(jump is not None and jump.period < count for jump in jumps)
+
+    def too_fast_steps(self) -> list[LargeStep]:
+        """Return the steps so far that the meter cannot plausibly have counted."""
+        if not self._large or self.meter is None or self.last is None:
+            return []
+        counted = self.meter.total - self.earliest + 2 * self._fallen
+        return too_fast(self._large, counted, self.last.time_ns - self._earliest_ns)
 
     def interrupt(self, at_ns: int) -> None:
         """Record that the reading is unknown from a time until the next sample."""
@@ -134,13 +182,14 @@ class MeterReplay:
             or type(value) is not type(before)
             or not last.time_ns <= first_ns <= sample.time_ns < self.end_ns
             or sample.is_device_time
-            or not 0 <= (first - before) * WRAP_PART < min(before, _SMALL_RISE_MAX)
+            or not 0 <= first - before < min(before * STEEP, WORD)
+            or self._follows_outage(last, sample)
         ):
             return False
         if value - before > before - self.origin:
             self._note_step(meter, value)
         self.meter, self.last = Meter(value, offset, jumps, levels, stride), sample
-        self._gap_ns, self._is_ended = None, False
+        self._is_ended = False
         return True
 
     def rise_to(self, sample: Sample) -> bool:
@@ -164,7 +213,7 @@ class MeterReplay:
             if value != meter.last and self._stuck_since() is not None:
                 return False
             advanced, step = advance(meter, value, may_fall=self._may_fall)
-            if step is not Step.PLAIN or advanced.levels != meter.levels:
+            if step is not Step.PLAIN or (advanced.levels, advanced.offset) != (meter.levels, meter.offset):
                 return False
         self._note_step(meter, value)
         self.meter, self.last = Meter(value, meter.offset, meter.jumps, meter.levels, meter.stride), sample
@@ -178,21 +227,28 @@ class MeterReplay:
         if self.last is not None:
             self._pass_boundaries(len(boundaries_ns) - 1, self._held_until_ns(self.last), Doubt.END)
             self._mark_stuck(NEVER_NS)
-        results = []
-        for index in range(len(boundaries_ns) - 1):
-            start_ns, end_ns = boundaries_ns[index], boundaries_ns[index + 1]
-            period = self._periods.get(index)
-            if period is None or period.last is None:
-                results.append(Consumption(start_ns, end_ns))
+        self._judge_large_steps()
+        return [
+            self._periods[index].result(*ends) if index in self._periods else Consumption(*ends)
+            for index, ends in enumerate(pairwise(boundaries_ns))
+        ]
+
+    def _judge_large_steps(self) -> None:
+        """Mark a rise that is too fast. Leave it out if there is another sign of a different meter."""
+        implausible = self.too_fast_steps()
+        for step in self._large:
+            if (period := self._periods.get(step.period)) is None:
                 continue
-            doubts = period.doubts
-            if Doubt.START in doubts and Doubt.END in doubts:
-                doubts.add(Doubt.BOTH_ENDS)
-            doubt = next(doubt for doubt in Doubt if doubt in doubts) if doubts else None
-            results.append(
-                Consumption(start_ns, end_ns, float(period.amount), period.first, period.last, doubt)
-            )
-        return results
+            if step not in implausible:
+                period.doubts.update([Doubt.MOVED] * step.is_moved)
+            elif step.is_moved or step.is_reset:
+                period.amount -= step.amount
+                period.doubts.add(Doubt.REDEFINED if step.is_moved else Doubt.JUMP)
+            else:
+                period.doubts.add(Doubt.TOO_FAST)
+
+    def _follows_outage(self, last: Sample, sample: Sample) -> bool:
+        return self._gap_ns is not None or last.key[0] != sample.key[0]
 
     def _use_point(self, point: Point) -> None:
         self.point, self._may_fall = point, may_fall(point)
@@ -217,6 +273,7 @@ class MeterReplay:
             self._use_point(point)
         if meter is None or last is None:
             self.meter, self.earliest, self.origin = Meter(value), value, value
+            self._earliest_ns = sample.time_ns
             index = bisect_right(self._boundaries_ns, sample.time_ns) - 1
             is_known = index < 0 or sample.time_ns == self._boundaries_ns[index]
             self._enter(index, MeterReading(sample.time_ns, value), None if is_known else Doubt.START)
@@ -234,13 +291,10 @@ class MeterReplay:
             if meter.levels and (is_changed or value != meter.last):
                 self._mark_stuck(NEVER_NS if is_changed else sample.time_ns)
             if is_changed:
-                self.meter = rebase(meter, value)
-                if self._index in self._periods:
-                    self._periods[self._index].doubts.add(Doubt.REDEFINED)
+                self._change_input(last, sample, value)
             else:
-                for reading in omitted or ():
-                    self._advance(reading, sample.time_ns)
-                self._advance(value, sample.time_ns)
+                for reading in (*(omitted or ()), value):
+                    self._advance(last, sample, reading)
         self.last, self._gap_ns, self._is_ended = sample, None, False
 
     def _step_start_ns(self, last: Sample, sample: Sample, omitted: Sequence[Any] | None) -> int:
@@ -253,24 +307,58 @@ class MeterReplay:
             return value_end_ns(last, self._runs)
         return removal_ns(last, read_ns(sample)) or held_until_ns(last, sample)
 
-    def _advance(self, value: Any, at_ns: int) -> None:
+    def _change_input(self, last: Sample, sample: Sample, value: Any) -> None:
+        """Leave out the step to a changed input, unless it may be the same meter behind a new converter."""
+        meter, point = self.meter, sample.point
+        assert meter is not None
+        assert isinstance(point, PastPoint)
+        moved, step = advance(Meter(meter.last, meter.offset, meter.jumps), value, may_fall=self._may_fall)
+        if step is Step.PLAIN and is_only_moved(point, last.received_ns, sample.received_ns):
+            self._note_step(meter, value)
+            self._add_large(last, sample, meter, value - meter.last, is_moved=True)
+            self.meter = moved._replace(levels=())
+        else:
+            self.meter = rebase(meter, value)
+            if self._index in self._periods:
+                self._periods[self._index].doubts.add(Doubt.REDEFINED)
+
+    def _advance(self, last: Sample, sample: Sample, value: Any) -> None:
         before = self.meter
         assert before is not None
         self._note_step(before, value)
         self.meter, step = advance(before, value, may_fall=self._may_fall)
+        levels, rise = self.meter.levels, value - before.last
         if step is Step.PLAIN:
-            return
-        levels = self.meter.levels
-        if step in {Step.DROPOUT, Step.RECOVERY}:
-            self._undo_jump(before.levels[min(len(levels), len(before.levels) - 1)])
-        jump = _Jump(self._index, 0 if self.last is None else self.last.time_ns, at_ns)
-        jumped_in = {level: self._jumped_in.get(level, jump) for level in levels}
-        self._jumped_in.clear()
-        self._jumped_in.update(jumped_in)
+            is_gap = self._follows_outage(last, sample) and abs(rise) > NOISE * abs(before.last)
+            if is_gap or (not self._may_fall and is_steep(before.last, value)):
+                self._add_large(last, sample, before, rise)
+        elif step is Step.RESET and (counted := increase(before, self.meter)) > 0:
+            self._add_large(last, sample, before, counted, is_reset=True)
+        elif step is not Step.LEAP and not (levels and levels[-1].before == before.last):
+            self._undo_jump(next(level for level in before.levels if level not in levels))
+        if levels or self._jumped_in:
+            jumped_in = {
+                _key(level): self._jumped_in.get(_key(level))
+                or _Jump(
+                    self._index, last.time_ns, sample.time_ns, self.meter.total - level.before - level.offset
+                )
+                for level in levels
+            }
+            self._jumped_in.clear()
+            self._jumped_in.update(jumped_in)
+
+    def _add_large(self, last: Sample, sample: Sample, before: Meter, amount: Any, **kind: bool) -> None:
+        self._large.append(LargeStep(self._index, before.last, amount, last.time_ns, sample.time_ns, **kind))
+        self.reach = max(self.reach, abs(amount) / (BURST_FACTOR - 1) - abs(before.last - self.origin))
 
     def _undo_jump(self, level: Level) -> None:
-        """Replace the false readings at the boundaries within a dropout by the last true one."""
-        since, time_ns, _ = self._jumped_in.get(level, _Jump(self._index, 0, 0))
+        """Take back what a wrong reading has counted, and give later boundaries the last true one."""
+        since, time_ns, at_ns, counted = self._jumped_in.pop(_key(level), _Jump(self._index, 0, NEVER_NS, 0))
+        while self._large and self._large[-1].at_ns >= at_ns:
+            self._large.pop()
+        for index, amount in ((since, -counted), (self._index, counted)) if since < self._index else ():
+            if (period := self._periods.get(index)) is not None:
+                period.amount += amount
         for index in range(since, self._index + 1) if since < self._index else ():
             if (period := self._periods.get(index)) is not None:
                 period.doubts.add(Doubt.JUMP)
@@ -288,7 +376,7 @@ class MeterReplay:
         is_large = abs(level.after - level.before) * 2 > abs(level.before)
         is_large &= not is_marker(level.before)  # a replay can begin within a dropout
         is_stuck = is_large and level.after == meter.last and level.jumps != meter.jumps
-        return self._jumped_in.get(level) if is_stuck else None
+        return self._jumped_in.get(_key(level)) if is_stuck else None
 
     def _mark_stuck(self, until_ns: int) -> None:
         """Mark the periods in which the meter stood still after a jump, unless it soon counted again."""
@@ -298,6 +386,10 @@ class MeterReplay:
                     self._periods[index].doubts.add(Doubt.STUCK)
 
     def _note_step(self, meter: Meter, value: Any) -> None:
+        if value < meter.last and self._may_fall:
+            self._fallen += meter.last - value
+        elif meter.last == self.origin and not self.reach and is_drop(meter.last, value):
+            self.reach = (meter.last - value) * NOISE  # `origin` may be a wrong reading
         reach = abs(value - meter.last) / (BURST_FACTOR - 1) - abs(meter.last - self.origin)
         if reach > self.reach and not meter.jumps and is_drop(abs(value), abs(meter.last)):
             self.reach = reach
@@ -333,17 +425,18 @@ class MeterReplay:
                 self._periods[index].doubts.add(Doubt.CLOCK)
             else:
                 self._periods[index] = _Period(reading, set() if doubt is None else {doubt})
+            if self.last is not None and _is_undated(self.last):
+                self._periods[index].doubts.add(Doubt.UNSYNCHRONISED)
 
     def _leave(self, reading: MeterReading, doubt: Doubt | None) -> None:
         period, entry, meter = self._periods.get(self._index), self._entry, self.meter
         if period is None or entry is None or meter is None:
             return
-        amount = increase(entry, meter)
-        if isinstance(amount, float) and entry.offset != meter.offset:
-            amount = float(f"{amount:.10g}")  # the rounding of offsets depends on where the replay began
-        period.amount += amount
+        period.amount += increase(entry, meter)
         period.last = reading
         if doubt is not None:
             period.doubts.add(doubt)
+        if self.last is not None and _is_undated(self.last):
+            period.doubts.add(Doubt.UNSYNCHRONISED)
         if not is_exact(entry, meter):
             period.doubts.add(Doubt.JUMP)
