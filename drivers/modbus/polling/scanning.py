@@ -34,7 +34,7 @@ _LOST_WAIT_NS: Final = 1_000_000_000  # retry delay for a device that is lost bu
 # interval at which a skipped scan checks whether its link is known to be down
 _DOWN_WAIT_NS: Final = 500_000_000
 GATHER_NS: Final = 5_000_000  # how long the result of a continuous scan may wait for those of others
-GATHERED_SCANS: Final = 12  # results are delivered as soon as there are this many
+GATHERED_SCANS: Final = 24  # results are delivered as soon as there are this many
 
 
 class Scanning:
