@@ -48,12 +48,12 @@ reports:
   missing triggers and optional fields, and new revisions, are made up for and named: {status: done, proof: [tests/drivers/iec61850/test_iec61850_block_gaps.py]}
   resuming a buffer that has neither entryID nor timeStamp: {status: todo, kind: not-planned, why: "nothing identifies an entry, so the relay decides where to continue, and the status warns of lost or repeated events"}
   a group signal reports replayed trips: {status: done, proof: [tests/conformance/test_replayed_events.py, tests/pipeline/flow/calculated/test_replay_model.py]}
-  late results of calculated tags outlast a stop:
+  late results of calculated tags outlast a kill:
     status: todo
     kind: defect
     risk: lost
     proof: [tests/pipeline/flow/calculated/test_replay.py::test_the_trip_of_a_group_is_stored_together_with_its_event]
-    when: "If the gateway stops within about 2 s after a device has replayed events, calculated tags with several inputs lack their late results. This applies to every driver. The events themselves are stored."
+    when: "If the gateway is killed or loses power within about 2 s after a device has replayed events, calculated tags with several inputs lack their late results. This applies to every driver. The events themselves are stored."
     remedy: "Give the inputs of a group signal their own alarms."
   another client's block is never taken: {status: done, proof: *reports}
   values in order while the relay holds the block:

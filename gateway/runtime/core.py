@@ -397,6 +397,7 @@ class Core:
         self.written.close()
         await self.links.stop(timeout_s=LINKS_STOP_S)
         self.hub.abandon_scans()
+        self.hub.derived.finish_replays()
         await self.overrides.store_known_values()
         await self._calculated.close()
         await self.server_events.save()

@@ -260,6 +260,11 @@ class DerivedTags:
         if self.windows is not None and self.windows.deadline_ns() <= now_ns:
             self._advance_windows(now_ns)
 
+    def finish_replays(self) -> None:
+        """Put the late results that still wait for the end of a replay, because the gateway stops."""
+        if self._replay is not None and not self._hub.is_blocked():
+            self._put(self._replay.finish(*self._now()))
+
     def on_clock_step(self) -> None:
         """Let the windows follow a clock step now, instead of at their next deadline."""
         self._advance_windows(self._clock.monotonic_ns())

@@ -155,6 +155,15 @@ def test_a_site_without_device_times_records_nothing():
     assert rig.hub.derived._replay is None
 
 
+def test_a_stop_during_a_replay_keeps_the_trip_and_invents_no_reset():
+    rig = started()
+    on, off = replay(rig, [True, False])  # x/b may have been on meanwhile
+    rig.hub.derived.finish_replays()
+    assert rig.late("own") == [(on, True, 0), (off, None, LOST)]
+    assert rig.current("trips") == (1, 0)
+    assert rig.records("own")[-1][1:3] == (False, 0)
+
+
 @pytest.mark.xfail(strict=True, reason="late results wait in memory for the end of the replay")
 def test_the_trip_of_a_group_is_stored_together_with_its_event():
     rig = started()

@@ -250,6 +250,14 @@ class Replay:
             oldest_ns = min(oldest_ns for oldest_ns, _ in self._due.values())
             self._replayed.difference_update([at_ns for at_ns in self._replayed if at_ns < oldest_ns])
 
+    def finish(self, wall_ns: int, now_ns: int) -> Iterator[Batch]:
+        """Yield the waiting results before a stop. A device that is not quiet may have further events."""
+        for leaf in {leaf for result in self._due for leaf in result.leaves}:
+            if now_ns - leaf.track.origin.busy_ns < QUIET_NS:
+                leaf.track.lose(wall_ns)
+        self._due.update({result: (at_ns, now_ns - WAIT_NS_MAX) for result, (at_ns, _) in self._due.items()})
+        yield from self.due(wall_ns, now_ns)
+
     def _publish(
         self, moments: Iterable[Moment], wall_ns: int, now_ns: int, *, counts_events: bool
     ) -> Iterator[Batch]:
