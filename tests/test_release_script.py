@@ -198,11 +198,10 @@ def test_a_release_needs_the_results_of_its_campaigns_in_its_commit(checkout):
     assert checkout.release() == (0, GATE)
 
 
-def test_an_edit_of_the_results_or_of_a_page_repeats_the_gate_but_no_campaign(checkout):
+def test_a_commit_of_the_results_or_of_a_page_repeats_the_gate_but_no_campaign(checkout):
     checkout.commit_results()
     assert checkout.release("campaigns", "gate") == (0, GATE)
-    checkout.results.write_text(checkout.results.read_text().replace(" 3\n", " 4.5  # alone\n"))
-    checkout.git("commit", "-am", "Correct the minutes")
+    checkout.commit_results()
     assert checkout.release("campaigns", "gate") == (0, GATE)
     checkout.commit("docs/operate/upgrading.md", "To", "Upgrading to")
     assert checkout.release("campaigns", "gate") == (0, GATE)
@@ -235,6 +234,52 @@ def test_a_campaign_counts_for_descendants_until_it_fails_or_is_released(checkou
     assert re.match("not passed .* outdated", checkout.row("seeds-gateway"))
 
 
+PYTEST_OUTPUT = """printf '%s\\n' 'FAILED tests/drivers/test_a.py::test_b[x y] - assert 1' \\
+    'FAILED tests/drivers/test_a.py::test_b[z]' 'ERROR tests/drivers/test_c.py'"""
+SUMMARY = "echo '2 failed, 9 passed, 1 error in 3.2s'"
+
+
+@pytest.mark.parametrize(
+    ("name", "at", "action", "repeated"),
+    [
+        (
+            "seeds-cluster",
+            "--objects",
+            "echo 'simulate: failed seeds: 5 8'",
+            [f"script/simulate --objects --start {seed} --jobs 1 --seeds 1" for seed in (5, 8)],
+        ),
+        (
+            "long-drivers",
+            "-m pytest",
+            f"{PYTEST_OUTPUT}; {SUMMARY}",
+            ["script/test long tests -- tests/drivers/test_a.py::test_b tests/drivers/test_c.py"],
+        ),
+    ],
+)
+def test_only_failures_are_repeated_and_the_report_says_so(checkout, name, at, action, repeated):
+    failed_at = checkout.head()
+    assert checkout.release(name, AT=at, ACTION=f"{action}; exit 1") == (1, [name])
+    checkout.commit("gateway/product.py", "old", "no fix")
+    assert checkout.release(name, AT=at, ACTION="exit 1") == (1, [name])
+    assert checkout.row(name).endswith("FAILED")
+    checkout.commit("gateway/product.py", "old", "the fix")
+    assert checkout.release(name) == (0, [name])
+    assert re.findall(r"release: at \w+: (.*)", checkout.find(f"steps/{name}.log").read_text()) == repeated
+    assert re.match(f"repaired {checkout.head()} .* it failed at {failed_at}", checkout.row(name))
+    checkout.commit("gateway/product.py", "old", "more")
+    assert checkout.release(name) == (0, [name])
+    assert checkout.row(name).startswith("passed")
+
+
+@pytest.mark.parametrize("end", ["true", f"echo '!!! Interrupted: 1 error during collection'; {SUMMARY}"])
+def test_tests_that_did_not_run_to_their_end_are_all_repeated(checkout, end):
+    checkout.release("long-drivers", AT="-m pytest", ACTION=f"{PYTEST_OUTPUT}; {end}; exit 1")
+    checkout.commit("gateway/product.py", "old", "the fix")
+    assert checkout.release("long-drivers")[0] == 0
+    assert "tests/firmware_bridge" in checkout.find("steps/long-drivers.log").read_text()
+    assert checkout.row("long-drivers").startswith("passed")
+
+
 def test_a_campaign_does_not_count_for_another_branch(checkout):
     checkout.commit("gateway/product.py", "old", "abandoned")
     checkout.release("seeds-gateway")
@@ -256,6 +301,7 @@ def test_an_interruption_does_not_hide_the_failure_of_a_campaign(checkout, signa
     [
         ("lowest 1234567 pased 3", "line 1: found 'lowest 1234567 pased 3', expected"),
         ("lowest 1 passed 3", "line 1: found 'lowest 1 passed 3', expected"),
+        ("lowest 1234567 repaired 3", "line 1: found 'lowest 1234567 repaired 3', expected a second commit"),
         ("\nbench 1234567 passed 3", "line 2: found bench, expected one of: toolchains"),
         ("lowest 1234567 failed 3\nlowest 1234567 passed 3", "line 2: lowest is listed twice"),
     ],

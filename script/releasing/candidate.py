@@ -43,9 +43,9 @@ class Candidate:
             return load_campaigns(self.campaigns).get(name)
         return load_marker(self.step_file(name, "result"), self.checksums(name))
 
-    def save(self, name: str, verdict: Verdict, minutes: float) -> None:
+    def save(self, name: str, verdict: Verdict, minutes: float, failed_commit: str = "") -> None:
         """Replace a step's result."""
-        result = Result(name, self.commit, verdict, minutes)
+        result = Result(name, self.commit, verdict, minutes, failed_commit)
         if name in self.campaigns:
             save_campaign(result)
         else:
@@ -53,12 +53,16 @@ class Candidate:
 
     def is_current(self, result: Result) -> bool:
         """Return whether a result is from this commit, or from an ancestor after the previous release."""
-        return any(commit.startswith(result.commit) for commit in self._commits)
+        return all(map(self.descends_from, filter(None, (result.commit, result.failed_commit))))
+
+    def descends_from(self, commit: str) -> bool:
+        """Return whether a commit is this one, or an ancestor after the previous release."""
+        return any(ancestor.startswith(commit) for ancestor in self._commits)
 
     def has_passed(self, name: str, *, is_exact: bool = False) -> bool:
         """Return whether a step's result is a current pass. With `is_exact`, no ancestor's counts."""
         result = self.result(name)
-        if result is None or result.verdict is not Verdict.PASSED:
+        if result is None or not result.verdict.is_success:
             return False
         return self.commit.startswith(result.commit) if is_exact else self.is_current(result)
 

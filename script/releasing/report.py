@@ -5,7 +5,6 @@ from __future__ import annotations
 from script.releases import PREVIOUS_RELEASE
 from script.releasing.candidate import Candidate
 from script.releasing.checkout import CAMPAIGNS, is_committed, read_commit_time
-from script.releasing.results import Verdict
 from script.releasing.steps import BUILDS, RELEASED_CHECK
 
 
@@ -37,13 +36,15 @@ def _row(name: str, verdict: str, commit: str, minutes: str, note: str = "") -> 
 def _step_row(candidate: Candidate, name: str) -> str:
     if (result := candidate.result(name)) is None:
         return _row(name, "not passed", "", str(candidate.steps[name].minutes or "< 1"), "estimated")
-    if result.verdict is not Verdict.PASSED:
+    if not result.verdict.is_success:
         note = result.verdict.upper()
     elif not candidate.is_current(result):
         note = f"outdated: not between {PREVIOUS_RELEASE} and this commit"
+    elif result.failed_commit:
+        note = f"it failed at {result.failed_commit[:12]}, and only its failures were repeated"
     else:
         note = (
             "FLAKY: it failed before at this commit" if candidate.step_file(name, "failed").exists() else ""
         )
-    verdict = "passed" if candidate.has_passed(name) else "not passed"
+    verdict = result.verdict if candidate.has_passed(name) else "not passed"
     return _row(name, verdict, result.commit, f"{result.minutes:.1f}", note)

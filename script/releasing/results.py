@@ -17,11 +17,18 @@ class Verdict(StrEnum):
     """The outcome of a run."""
 
     PASSED = "passed"
+    REPAIRED = "repaired"  # it failed, and the failed tests or seeds passed when they were repeated
     FAILED = "failed"
     UNFINISHED = "unfinished"  # saved at the start, so that an interruption cannot hide a failure
 
+    @property
+    def is_success(self) -> bool:
+        """Whether the result counts for a release."""
+        return self in {Verdict.PASSED, Verdict.REPAIRED}
 
-_LINE: Final = re.compile(rf"(\S+)\s+([0-9a-f]{{7,40}})\s+({'|'.join(Verdict)})\s+(\d+(?:\.\d+)?)")
+
+_COMMIT: Final = "([0-9a-f]{7,40})"
+_LINE: Final = re.compile(rf"(\S+)\s+{_COMMIT}\s+({'|'.join(Verdict)})\s+(\d+(?:\.\d+)?)(?:\s+{_COMMIT})?")
 
 
 @dataclass(frozen=True)
@@ -32,10 +39,12 @@ class Result:
     commit: str  # possibly abbreviated
     verdict: Verdict
     minutes: float
+    failed_commit: str = ""  # of the complete run, if only its failures were repeated at `commit`
 
     def format(self) -> str:
         """Return the line that stores this result."""
-        return f"{self.step:<19} {self.commit[:12]}  {self.verdict:<10} {self.minutes:>8.1f}"
+        line = f"{self.step:<19} {self.commit[:12]}  {self.verdict:<10} {self.minutes:>8.1f}"
+        return f"{line}  {self.failed_commit[:12]}".rstrip()
 
 
 def parse_result(line: str, position: str) -> Result:
@@ -44,7 +53,11 @@ def parse_result(line: str, position: str) -> Result:
         raise ReleaseError(
             f"{position}: found {line!r}, expected a name, a commit, {' or '.join(Verdict)}, and minutes"
         )
-    return Result(match[1], match[2], Verdict(match[3]), float(match[4]))
+    if (match[3] == Verdict.REPAIRED) != bool(match[5]):
+        raise ReleaseError(
+            f"{position}: found {line!r}, expected a second commit after repaired, and only then"
+        )
+    return Result(match[1], match[2], Verdict(match[3]), float(match[4]), match[5] or "")
 
 
 def load_campaigns(names: Collection[str]) -> dict[str, Result]:

@@ -21,6 +21,7 @@ from script.releasing.checkout import (
     read_modification_times,
     read_output,
 )
+from script.releasing.repeats import Repeat, load_repeat, narrow, save_repeat
 from script.releasing.results import Verdict
 from script.releasing.steps import BUILDS, PYTHON
 
@@ -85,23 +86,46 @@ class Runner:
         candidate, times, started = self._candidate, read_modification_times(), time.monotonic()
         if read_commit() != candidate.commit:
             raise ReleaseError("another commit was checked out: start again")
+        repeat = self._repeat_of(name)
         candidate.save(name, Verdict.UNFINISHED, 0)
         if name in BUILDS and (candidate.output / name).exists():
             shutil.rmtree(candidate.output / name)
         log = candidate.step_file(name, "log")
         log.parent.mkdir(parents=True, exist_ok=True)
         print(f"release: {time.strftime('%X')} {name}, output in {log}", flush=True)
-        verdict = Verdict.PASSED
-        for command in candidate.steps[name].commands:
+        remaining = []
+        for command in repeat.commands if repeat else candidate.steps[name].commands:
+            offset = log.stat().st_size if log.exists() else 0
             if code := self._call(name, command, log):
-                verdict = Verdict.FAILED
-                print(*log.read_text(errors="replace").splitlines()[-20:], sep="\n")
+                output = log.read_bytes()[offset:].decode(errors="replace")
+                remaining += narrow(command, output)
+                print(*output.splitlines()[-20:], sep="\n")
                 print(f"release: {name} FAILED with exit code {code}: {command}", flush=True)
         if changed := sorted({path for path, _ in times.items() ^ read_modification_times().items()}):
             raise ReleaseError(f"{name} does not count, because files changed meanwhile: {' '.join(changed)}")
-        if verdict is Verdict.FAILED:
+        self._record(name, repeat, remaining, (time.monotonic() - started) / 60)
+
+    def _repeat_of(self, name: str) -> Repeat | None:
+        """Return the failures to repeat, or None if the whole step must run."""
+        candidate, result, repeat = self._candidate, self._candidate.result(name), load_repeat(name)
+        if repeat is None or result is None or result.verdict is not Verdict.FAILED:
+            return None
+        is_part = repeat.commands != candidate.steps[name].commands
+        return repeat if is_part and candidate.descends_from(repeat.commit) else None
+
+    def _record(self, name: str, repeat: Repeat | None, remaining: list[str], minutes: float) -> None:
+        candidate = self._candidate
+        minutes += repeat.minutes if repeat else 0
+        if name in candidate.campaigns:
+            first_commit = repeat.commit if repeat else candidate.commit
+            save_repeat(name, Repeat(first_commit, minutes, remaining) if remaining else None)
+        if remaining:
             candidate.step_file(name, "failed").touch()  # the report then flags a later pass
-        candidate.save(name, verdict, (time.monotonic() - started) / 60)
+            candidate.save(name, Verdict.FAILED, minutes)
+        elif repeat:
+            candidate.save(name, Verdict.REPAIRED, minutes, repeat.commit)
+        else:
+            candidate.save(name, Verdict.PASSED, minutes)
 
     def _call(self, name: str, command: str, log: Path) -> int:
         candidate, environment = self._candidate, self._environment.copy()

@@ -62,40 +62,46 @@ def main() -> int:
         name = f"sites, {args.sites}" if args.sites else "objects"
         trial = partial(try_sites, trial=args.sites) if args.sites else object_schedule.try_seed
         return _run_trial(name, trial, seeds, jobs=args.jobs, minutes=args.minutes or math.inf)
-    steps = violations = unknown = done = 0
+    steps = unknown = done = 0
+    failed = []
     with multiprocessing.get_context("spawn").Pool(args.jobs) as pool:
-        for result in pool.imap_unordered(partial(try_seed, algorithm=args.algorithm), seeds):
+        results = pool.imap(partial(try_seed, algorithm=args.algorithm), seeds)
+        for seed, result in zip(seeds, results, strict=True):
             done += 1
             if isinstance(result, str):
-                violations += 1
+                failed.append(seed)
                 print(f"simulate: {result}", file=sys.stderr, flush=True)
             else:
                 steps += result.steps
                 unknown += result.unknown_keys
+    if failed and not unknown:
+        print("simulate: failed seeds:", *failed)
     undecided = f", {unknown} histories too long to judge" if unknown else ""
     print(
         f"simulate: {args.algorithm}, {done} seeds from {args.start}, {steps} steps,"
-        f" {violations} violations{undecided}"
+        f" {len(failed)} violations{undecided}"
     )
-    return 1 if violations or unknown else 0
+    return 1 if failed or unknown else 0
 
 
 def _run_trial(
     name: str, trial: Callable[[int], str | None], seeds: range, *, jobs: int, minutes: float
 ) -> int:
-    violations = done = 0
+    failed, done = [], 0
     until_s = time.monotonic() + 60 * minutes
     spawn = multiprocessing.get_context("spawn")
     with spawn.Pool(jobs, initializer=prepare) as pool:
-        for result in pool.imap(trial, seeds):
+        for seed, result in zip(seeds, pool.imap(trial, seeds), strict=True):
             done += 1
             if result is not None:
-                violations += 1
+                failed.append(seed)
                 print(f"simulate: {result}", file=sys.stderr, flush=True)
             if time.monotonic() > until_s:
                 break
-    print(f"simulate: {name}, {done} seeds from {seeds.start}, {violations} violations")
-    return 1 if violations else 0
+    if failed:
+        print("simulate: failed seeds:", *failed)
+    print(f"simulate: {name}, {done} seeds from {seeds.start}, {len(failed)} violations")
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":

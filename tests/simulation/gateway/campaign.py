@@ -77,6 +77,11 @@ def main(arguments: list[str]) -> int:
         print(_shrink(*min(cases, key=lambda case: len(case[0].site)), runs_max=args.shrink), flush=True)
     for kind, cases in failures.items():
         print(f"{len(cases):5} x {kind}: seeds", *(story.seed for story, _ in cases[:8]))
+    if failed:
+        print(
+            "simulate: failed seeds:",
+            *sorted({story.seed for cases in failures.values() for story, _ in cases}),
+        )
     print(f"simulate: gateway, {done} stories, {total_s / max(1, done):.2f} s of CPU each, {failed} failed")
     return 1 if failed else 0
 
