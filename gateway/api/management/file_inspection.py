@@ -12,6 +12,7 @@ from gateway.core.encoding.code_pages import CODE_PAGES, sample_words
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.plugins import load_driver_part
+from gateway.pipeline.plan.signals.signal_sheet import is_signal_list
 from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
 
 _log = logging.getLogger("gateway.management")
@@ -37,17 +38,21 @@ class FileFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     encodings: list[EncodingChoice]  # the most plausible first; none for Unicode and for binary files
     is_table: bool  # it has the columns for `POST /config/tags/import`
+    is_signal_list: bool  # it has those for `POST /config/signals/import`
     formats: list[str]  # those of the device's driver, for `POST /import`
 
 
 def inspect_file(data: bytes, driver: str) -> FileFacts:
     """Describe a file. Its errors are left for the import to report, which knows its format."""
     try:
-        is_table = read_tag_sheet(data, "").is_native
+        sheet = read_tag_sheet(data, "")
     except ConfigError:
-        is_table = False
+        sheet = None
     return FileFacts(
-        encodings=_encodings(data), is_table=is_table, formats=import_formats(driver) if driver else []
+        encodings=_encodings(data),
+        is_table=sheet is not None and sheet.is_native,
+        is_signal_list=sheet is not None and is_signal_list(sheet),
+        formats=import_formats(driver) if driver else [],
     )
 
 

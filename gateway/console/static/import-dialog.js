@@ -1,14 +1,16 @@
-// The entrance for all imports: a table of tags and devices, another program's file, or a device that describes itself.
+// The entrance for all imports: a table of tags and devices, a signal list, another program's file, or a device that describes itself.
 
 import { api, base } from "./console.js";
 import { button, openDialog, useStyles } from "./dialogs.js";
 import { chosen, field } from "./discovery.js";
 import { refreshDraft } from "./draft.js";
 import { element } from "./elements.js";
+import { signalPreview } from "./signal-list.js";
 import { changeCount, hint, notice, previewOf } from "./tag-files.js";
 
 const POLL_MS = 400;
 const TABLE = ""; // the format of an export
+const SIGNALS = "signal list"; // unlike the names of the drivers' formats, it has a space
 const BY_SUFFIX = {
   xlsx: "csv", xlsm: "csv", xlsb: "csv", xls: "csv", ods: "csv", tsv: "csv", txt: "csv", conf: "telegraf", toml: "telegraf", dcf: "eds",
   sdf: "tia", db: "tia", udt: "tia", scl: "tia", awl: "tia", asc: "tia", yaml: "homeassistant", yml: "homeassistant", json: "thingsboard",
@@ -31,10 +33,11 @@ export async function openImport(device = "", onJob = null) {
 
 class ImportDialog {
   #file = element("input", { type: "file", name: "file", onchange: () => this.#inspect(this.#file.files[0]) });
-  #format = element("select", { name: "format", onchange: () => this.#useFormat() }, option(TABLE, "Table of tags and devices"));
+  #format = element("select", { name: "format", onchange: () => this.#useFormat() }, option(TABLE, "Table of tags and devices"), option(SIGNALS, "Signal list (addresses on servers)"));
   #encoding = element("select", { name: "encoding", onchange: () => this.#preview() });
   #words = element("p", { className: "words" });
   #remove = element("input", { type: "checkbox", name: "remove", onchange: () => this.#preview() });
+  #keep = element("input", { type: "checkbox", name: "keep", onchange: () => this.#preview() });
   #address = element("input", { name: "address", autocomplete: "off", oninput: () => this.#preview() });
   #password = element("input", { name: "password", type: "password", autocomplete: "off" });
   #options = element("div", { className: "fields", oninput: () => this.#preview() });
@@ -55,10 +58,12 @@ class ImportDialog {
       encoding: element("div", {}, labelled("Encoding", element("small", {}, "The file does not state its encoding. Choose the one in which the words below are right."), this.#encoding), this.#words),
       table: element("div", {}, hint(`Use the columns of an export, such as tag, at, type and unit.${device ? "" : " A list with the columns device, link, unit and use creates devices."} An empty cell removes that setting of a tag.`),
         element("label", { className: "check" }, this.#remove, "Remove tags that are not in the file")),
+      signals: element("div", {}, hint("Each row has a tag and its addresses, in columns that start with a server's name, such as “scada address” and “scada type”. Empty cells and other columns change nothing."),
+        element("label", { className: "check" }, this.#keep, "Skip the rows that would move an address")),
       options: element("details", { className: "advanced" }, element("summary", {}, "Options"), this.#options),
     };
     this.dialog = openDialog("tag-import", device ? `Import tags into ${device}` : "Import",
-      hint("An edited export, a register list, a PLC project or another program's configuration. Nothing runs until you apply the draft."),
+      hint("An edited export, a signal list, a register list, a PLC project or another program's configuration. Nothing runs until you apply the draft."),
       Object.values(this.#parts), this.#result, element("div", { className: "dialog-actions" }, button("Cancel", () => this.dialog.close()), this.#next));
     this.dialog.classList.add("wide");
     this.dialog.ondragover = (event) => event.preventDefault();
@@ -131,7 +136,7 @@ class ImportDialog {
       const suffix = file.name.split(".").pop().toLowerCase();
       const usual = BY_SUFFIX[suffix] || suffix;
       const likely = this.#tools.find(({ name }) => name === usual) ?? (this.device && (this.#tools.find(({ name }) => name.endsWith(usual)) ?? this.#tools[0]));
-      const format = facts.is_table || !likely ? TABLE : likely.name;
+      const format = facts.is_signal_list ? SIGNALS : facts.is_table || !likely ? TABLE : likely.name;
       if (format === this.#format.value || (this.#format.dataset.chosen && !this.#tool?.asks_device)) return this.#preview();
       this.#format.value = format;
       return this.#useFormat("");
@@ -149,12 +154,29 @@ class ImportDialog {
   #preview() {
     const [tool, upload] = [this.#tool, this.#upload];
     const encoding = !tool?.asks_device && upload?.encodings[this.#encoding.selectedIndex];
-    const shown = { file: !tool?.asks_device, format: !this.device || upload, peer: tool?.asks_device, encoding, table: !tool, options: tool?.options?.length };
+    const signals = this.#format.value === SIGNALS;
+    const shown = { file: !tool?.asks_device, format: !this.device || upload, peer: tool?.asks_device, encoding, table: !tool && !signals, signals, options: tool?.options?.length };
     for (const [name, part] of Object.entries(this.#parts)) part.hidden = !shown[name];
     this.#words.replaceChildren(...(encoding?.words ?? []).map((word) => element("samp", {}, word)));
     if (tool) return this.#step("", () => this.#offer("Read", () => this.#convert(), this.#canConvert));
     this.#offer("Add to the draft", () => this.#sendTable(true), false);
-    return upload ? this.#sendTable(false) : this.#step("", () => {});
+    if (!upload) return this.#step("", () => {});
+    return signals ? this.#sendSignals() : this.#sendTable(false);
+  }
+
+  /** Previews a signal list, or saves it with the user's `answers`. */
+  #sendSignals(answers = null) {
+    return this.#step(answers ? "Importing …" : "Checking …", async (isCurrent) => {
+      const moves = this.#keep.checked ? "keep" : "ask";
+      const query = new URLSearchParams({ file: this.#upload.name, encoding: this.#encoding.value, moves, save: Boolean(answers), ...answers });
+      const preview = await api("POST", `config/signals/import?${query}`, this.#upload.body);
+      if (preview.is_saved) {
+        await refreshDraft();
+        this.dialog.close("saved");
+      } else if (isCurrent()) {
+        this.#result.replaceChildren(...signalPreview(preview, (given) => this.#offer("Add to the draft", () => this.#sendSignals(given), Boolean(given))));
+      }
+    });
   }
 
   #sendTable(save) {

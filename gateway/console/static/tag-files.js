@@ -4,7 +4,7 @@ import { base } from "./console.js";
 import { button, openDialog } from "./dialogs.js";
 import { element } from "./elements.js";
 
-const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
+export const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
 export const hint = (text) => element("p", { className: "hint" }, text);
 export const notice = (level, text) => element("p", { className: `notice ${level}`, role: level === "bad" ? "alert" : null }, text);
 
@@ -36,20 +36,25 @@ export const changeCount = ({ devices, added, changed, missing }, isRemoving) =>
 export function previewOf(preview, isRemoving) {
   const changes = changeCount(preview, isRemoving);
   const notes = preview.notes.map((note) => notice("uncertain", note));
-  if (preview.error_count) return [notice("bad", `${counted(preview.error_count, "error")}. Correct the file and choose it again.`), errorTable(preview), ...notes];
-  const list = ({ count, first }, what, noun = "tag") => count && element("details", { open: count <= 10 },
-    element("summary", {}, `${counted(count, noun)} ${what}`),
-    element("ul", {}, first.map((text) => element("li", {}, text)), count > first.length ? element("li", {}, `and ${(count - first.length).toLocaleString("en")} more`) : null));
+  if (preview.error_count) return [...errorsOf(preview), ...notes];
   return [
     ...notes,
-    list(preview.links, "to create", "link"),
-    list(preview.devices, "to create", "device"),
-    list(preview.added, "to add"),
-    list(preview.changed, "to change"),
-    list(preview.missing, isRemoving ? "to remove" : "not in the file, kept"),
+    listOf(preview.links, "to create", "link"),
+    listOf(preview.devices, "to create", "device"),
+    listOf(preview.added, "to add"),
+    listOf(preview.changed, "to change"),
+    listOf(preview.missing, isRemoving ? "to remove" : "not in the file, kept"),
     hint(`${counted(preview.unchanged, "tag")} unchanged.${changes ? "" : " There is nothing to import."}`),
   ].filter(Boolean);
 }
+
+/** Returns a list that can be folded, or 0 if it is empty. */
+export const listOf = ({ count, first }, what, noun = "tag") => count && element("details", { open: count <= 10 },
+  element("summary", {}, `${counted(count, noun)} ${what}`),
+  element("ul", {}, first.map((text) => element("li", {}, text)), count > first.length ? element("li", {}, `and ${(count - first.length).toLocaleString("en")} more`) : null));
+
+/** Returns the nodes that show the errors of a table. */
+export const errorsOf = (preview) => [notice("bad", `${counted(preview.error_count, "error")}. Correct the file and choose it again.`), errorTable(preview)];
 
 function errorTable({ errors }) {
   const row = (name, ...cells) => element("tr", {}, cells.map((cell) => element(name, {}, String(cell))));

@@ -3,91 +3,18 @@
 import codecs
 import csv
 import io
-import shlex
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
-from gateway.cli.main import cli
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.tables.spreadsheet import workbook
+from tests.config.imports.signal_rig import BARE, SITE, Station
 from tests.kit.simulate.simulator import gateway
 
-BARE = """\
-version: 1
-gateway: {name: gw1}
-links:
-  centre: {driver: iec104, role: server, listen: "127.0.0.1:0"}
-  scada: {driver: dnp3, role: outstation, listen: "127.0.0.1:0", local: 10, masters: {one: 1},
-          outstations: {bay-2: 11}}
-  hmi: {driver: modbus, role: server, listen: "127.0.0.1:0"}
-devices:
-  bay:
-    host: 127.0.0.1
-    unit: 7
-    tags:
-      u1: {at: "hr:0", type: float32, description: "=Voltage, L1"}
-      u2: {at: "hr:2", type: float32}
-      u3: {at: "hr:4", type: float32}
-      trip: {at: "di:0"}
-      breaker: {at: "co:0", write: {}}
-      reset: {at: "co:1", write: {}}
-      name: {at: "hr:20", type: string, length: 4}
-"""
-SITE = f"""{BARE}\
-expose:
-  - link: centre
-    common_address: 1
-    points:
-      bay/u*: {{at: 100, type: float, stride: 1, group: 2}}
-      bay/breaker: {{at: 200, type: single, write: true, select: true}}  # Q0
-      bay/reset: {{at: 300, type: single, write: true, command_only: true}}
-  - {{link: centre, common_address: 2, points: {{bay/u1: {{at: 100, type: M_ME_NC_1, expr: value / 2}}}}}}
-  - link: scada
-    points:
-      bay/u1: {{at: "ai:0", event_deadband: 2}}
-      bay/breaker: {{at: "bo:0", write: true, select: true}}
-  - {{link: scada, outstation: bay-2, points: {{bay/trip: {{at: "bi:0", event_class: 3}}}}}}
-  - link: hmi
-    unit: 1
-    gaps: zero
-    points:
-      bay/u1: {{at: 40001, type: float32, order: CDAB}}
-      bay/trip: {{at: "hr:9", bit: 3}}
-"""
+BRIDGE = 'bridge:\n  - {from: bay/u1, to: {point: "scada/ai:3"}}\n'
 ALL = "--yes --accept '*' --confirm-outputs '*'"
-
-
-class Station:
-    def __init__(self, root, text):
-        self.root, self.file = root, root / "gateway.yaml"
-        self.file.write_text(text)
-
-    def run(self, table, options="--yes", *, code=0):
-        """Import a table, and return the output. A failure must not change the site."""
-        before, sheet = self.file.read_bytes(), self.root / "list.csv"
-        sheet.write_bytes(table.encode() if isinstance(table, str) else table)
-        into = ["--into", str(self.root), "--state", str(self.root / "state")]
-        done = gateway("import", "signals", str(sheet), *into, *shlex.split(options))
-        assert done.returncode == code, done.stdout + done.stderr
-        assert code == 0 or self.file.read_bytes() == before
-        return done.stdout + done.stderr
-
-    def export(self, form="csv"):
-        done = CliRunner().invoke(cli, ["points", str(self.root), "--format", form])
-        assert done.exit_code == 0, done.output
-        return done.stdout_bytes
-
-    def points(self, server):
-        """Return the models of a server's points by tag, the last one for a tag that has several."""
-        return {
-            point.path[-1]: point.model
-            for rule in load(self.root, kinds()).expose
-            if rule.model.server == server
-            for point in rule.points
-        }
 
 
 @pytest.fixture
@@ -137,14 +64,14 @@ def test_a_change_keeps_the_keys_points_and_comments_that_the_sheet_omits(site):
 
 
 def test_an_address_moves_only_if_that_is_accepted(site):
-    table = "tag,scada address\nbay/u1,ai:5\nbay/u2,ai:6\n"
-    assert "? bay/u1:scada  moves from ai:0 to ai:5" in site.run(table, code=78)
+    table = "tag,scada address,scada class\nbay/u1,ai:5,1\nbay/u2,ai:6\n"
+    assert "? bay/u1:scada  moves from ai:0 to ai:5; class 2 -> 1" in site.run(table, code=78)
     site.run(table, "--yes --keep '*'")
     assert {tag: str(point.at) for tag, point in site.points("scada").items()} == {
         "bay/u1": "ai:0", "bay/u2": "ai:6", "bay/breaker": "bo:0",
     }  # fmt: skip
     site.run(table, "--yes --accept bay/u1")
-    assert 'bay/u1: {at: "ai:5", event_deadband: 2}' in site.file.read_text()
+    assert 'bay/u1: {at: "ai:5", event_deadband: 2, event_class: 1}' in site.file.read_text()
 
 
 def test_a_moved_address_leaves_the_command_address_in_place(site):
@@ -224,6 +151,21 @@ def test_an_entry_without_points_is_removed(site):
     assert site.points("centre")["bay/u1"].expr == "value / 2"
 
 
+def test_a_point_of_a_bridge_is_unchanged_or_rejected(tmp_path):
+    station = Station(tmp_path, BARE + BRIDGE)
+    assert "1 unchanged" in station.run(station.export())
+    assert "a bridge serves bay/u1" in station.run("tag,scada address\nbay/u1,ai:4", ALL, code=78)
+
+
+def test_the_entries_of_an_included_file_are_edited_there(tmp_path):
+    station = Station(tmp_path, BARE + "include: [served.yaml]\n")
+    (tmp_path / "served.yaml").write_text(SITE.removeprefix(BARE))
+    assert "Files to write: served.yaml\n" in station.run(
+        "tag,scada address,hmi unit,hmi address\nbay/trip,bi:1,2,di:0", ALL
+    )
+    assert str(station.points("hmi")["bay/trip"].at) == "di:0"
+
+
 def test_a_second_row_serves_a_tag_at_a_second_address(site):
     site.run("tag,hmi address,hmi type\nbay/u1,40001,\nbay/u1,ir:0,float32\n")
     rules = load(site.root, kinds()).exposed_on("hmi")
@@ -277,9 +219,10 @@ TEXT = "\r\n".join(";".join(map(str, row)) for row in ROWS)
         TEXT.replace(";", "\t").encode("utf-16"),
         f"Signal list;;\r\n\r\n{TEXT}\r\nBay 2;;;;\r\n;spare;1;1002;float\r\nbay/u2;;1;-;-".encode(),
         TEXT.replace("1001", " 1001,00 ").encode(),
+        TEXT.replace("float", "Float").encode(),
         workbook("signals", ROWS[0], ROWS[1:]),
     ],
-    ids=["bom", "cp1252", "utf-16", "headings", "decimals", "xlsx"],
+    ids=["bom", "cp1252", "utf-16", "headings", "decimals", "case", "xlsx"],
 )
 def test_files_as_spreadsheets_save_them(bare, data):
     assert "Columns that are not imported: text." in bare.run(data)

@@ -16,7 +16,10 @@ from gateway.api.management.editor.configuration_texts import decode_text, diges
 from gateway.api.request import ApiError
 from gateway.config.editing.merge import merge_entries
 from gateway.config.editing.workspace import Workspace
+from gateway.config.load import check
+from gateway.config.site import Site
 from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.trial.staged_secrets import staged_kinds
 
 _WORKSPACES_MAX: Final = 4  # parsed configurations that are kept for reading
 _CONFLICT: Final = (
@@ -119,6 +122,13 @@ class DraftFiles:
         workspace = self._workspaces.pop(key, None) or self._workspace(draft, locks)
         self._workspaces = dict([*self._workspaces.items(), (key, workspace)][-_WORKSPACES_MAX:])
         return workspace
+
+    def site(self, draft: OpenDraft) -> Site | None:
+        """Validate a draft with the secrets that wait in it. Return None if it has errors."""
+        changes = {**draft.changes, **self.files().secret_paths(draft.secrets.values)}
+        instead = {self._main_file.parent / name: data for name, data in changes.items()}
+        with staged_kinds(self._state, instead) as site_kinds:
+            return check(self._main_file, site_kinds).site
 
     def clear_cache(self) -> None:
         """Release the parsed configurations. Any thread may call this."""

@@ -19,6 +19,7 @@ from gateway.api.management.editor.configuration_draft_files import DraftFiles
 from gateway.api.management.editor.configuration_edit_routes import EditRoutes
 from gateway.api.management.editor.configuration_editor import DraftEditor
 from gateway.api.management.editor.configuration_files import ConfigurationFiles
+from gateway.api.management.editor.configuration_signals import SignalRoutes
 from gateway.api.management.editor.configuration_tag_files import TagFileRoutes
 from gateway.api.management.restart import RestartRoutes
 from gateway.api.ports import Configuration, Ports
@@ -73,6 +74,7 @@ def configuration_resource(
             *restart.routes(),
             *EditRoutes(editor).routes(),
             *TagFileRoutes(editor, worker).routes(),
+            *SignalRoutes(editor, worker).routes(),
         ],
         try_out=configuration.try_out,
         worker=worker,

@@ -41,7 +41,7 @@ class SignalImport:
         self._review: Final = review
         self._sheet: Final = SignalSheet(table, site, workspace.kinds)
         self._edits: Final[list[PointEdit]] = []
-        self._rows: Final[dict[tuple[str, str], int]] = {}  # of the edits, by link and tag
+        self._rows: Final[dict[object, int]] = {}  # the first row that edits each tag
         self.errors: Final = self._sheet.errors
         self.notes: Final = self._sheet.notes
         self.unchanged = 0  # points that are in the sheet
@@ -62,8 +62,7 @@ class SignalImport:
         """Return an error of the resulting configuration with the row that causes it, or with row 0."""
         match path:
             case ("expose", _, "points", tag, *_):
-                rows = (row for (_, name), row in self._rows.items() if name == tag)
-                return RowError(next(rows, 0), "", text)
+                return RowError(self._rows.get(tag, 0), "", text)
         return RowError(0, "", text)
 
     def _import(self, server: ListedServer) -> None:
@@ -188,27 +187,27 @@ class SignalImport:
         if old.model.write and COMMAND in self._sheet.columns[signal.server].keys() - signal.values.keys():
             self._review.report("=", subject, "still takes commands: to stop that, remove its `write`")
         signal = self._without_forbidden_command(signal)
-        new, keys = old, {}
+        new, keys = old, Keys()
         if any(str(value) != old.cells.get(column) for column, value in signal.values.items()):
             new, keys = build_point(signal, self._keys(served), old)
         if (new.cells, new.model.write) == (old.cells, old.model.write):
             self.unchanged += 1
             return
-        moves = [f"from {old.place} to {new.place}"] if old.place != new.place else []
-        is_separate = (old.command_place, new.command_place) != (old.place, new.place)
-        if is_separate and old.command_place not in {"", new.command_place}:
-            moves.append(f"its command from {old.command_place} to {new.command_place}")
-        is_accepted = self._review.decide(subject, f"moves {', and '.join(moves)}") if moves else True
+        changes = {
+            column: f"{column} {old.cells.get(column) or 'none'} -> {cell or 'none'}"
+            for column, cell in new.cells.items()
+            if cell != old.cells.get(column)
+        }
+        is_accepted: bool | None = True
+        if move := _describe_move(old, new):
+            places = {ADDRESS, COMMAND, *signal.server.station_columns}
+            others = [text for column, text in changes.items() if column not in places]
+            is_accepted = self._review.decide(subject, "; ".join([move, *others]))
         if is_accepted is False:
             return
         served.result, served.is_placed = new, new.spans != old.spans
-        changes = [
-            f"{column} {old.cells.get(column) or 'none'} -> {cell or 'none'}"
-            for column, cell in new.cells.items()
-            if cell != old.cells.get(column)
-        ]
         if changes and is_accepted:
-            self._review.report("~", subject, ", ".join(changes))
+            self._review.report("~", subject, ", ".join(changes.values()))
         self._review_command(signal, old, new)
         self._record(signal, PointEdit(tag=signal.tag, station=new.station, keys=keys, old=served.source))
 
@@ -227,7 +226,7 @@ class SignalImport:
 
     def _record(self, signal: Signal, edit: PointEdit) -> None:
         self._edits.append(edit)
-        self._rows.setdefault((signal.server.name, signal.tag), signal.row)
+        self._rows.setdefault(signal.tag, signal.row)
 
     def _report_duplicates(self, server: ListedServer, points: list[_Served]) -> None:
         """Report each point that the import places on an address of another one."""
@@ -256,3 +255,12 @@ class SignalImport:
 
 def _subject(signal: Signal) -> str:
     return f"{signal.tag}:{signal.server.name}"
+
+
+def _describe_move(old: ListedPoint, new: ListedPoint) -> str:
+    """Return how the addresses that clients use change, or "" if they stay."""
+    moves = [f"from {old.place} to {new.place}"] if old.place != new.place else []
+    is_separate = (old.command_place, new.command_place) != (old.place, new.place)
+    if is_separate and old.command_place not in {"", new.command_place}:
+        moves.append(f"its command from {old.command_place} to {new.command_place}")
+    return f"moves {', and '.join(moves)}" if moves else ""

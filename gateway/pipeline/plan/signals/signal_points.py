@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -69,7 +70,20 @@ class ListedPoint(msgspec.Struct, frozen=True, eq=False):
 
 def build_point(signal: Signal, written: Keys, old: ListedPoint | None) -> tuple[ListedPoint, Keys]:
     """Return the point of a row, and its keys. `written` has the keys of `old`. Raises `SignalError`."""
-    server, values = signal.server, signal.values
+    try:
+        return _build(signal.server, signal.values, written, old)
+    except SignalError:
+        lower = {
+            name: value.lower() if isinstance(value, str) else value for name, value in signal.values.items()
+        }
+        with suppress(SignalError):  # lists often have Float or AI:4; any other error names the cell as typed
+            return _build(signal.server, lower, written, old)
+        raise
+
+
+def _build(
+    server: ListedServer, values: Keys, written: Keys, old: ListedPoint | None
+) -> tuple[ListedPoint, Keys]:
     exposure = server.models.exposure
     station, keys = dict(server.keys if old is None else old.station), dict(written)
     for column in exposure.signal_keys:
