@@ -250,6 +250,6 @@ def simulated_surroundings(machines: dict[int, Machine], chance: Random) -> Iter
         stack.enter_context(patch.object(index, "open_database", open_index))
         stack.enter_context(patch.object(space, "FOLDERS", 1))
         stack.enter_context(
-            patch.object(grpc.aio, "insecure_channel", lambda to, **_: Line(machines[int(to)], chance))
+            patch.object(grpc.aio, "insecure_channel", lambda to, *_, **__: Line(machines[int(to)], chance))
         )
         yield
