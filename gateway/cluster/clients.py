@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.strategy import NOBODY
 from gateway.cluster.keyvalue.queries import history_marks, look_up
-from gateway.cluster.keyvalue.reserved_keys import is_authority_update
+from gateway.cluster.keyvalue.reserved_keys import is_authority_update, is_move_update
 from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.remote.vouching import authenticate_reply
 from gateway.cluster.server.member import Member
@@ -80,7 +80,7 @@ def execute(
         session=request.session,
         serial=request.serial,
         settled=request.settled,
-        may_change_reserved=is_local and is_authority_update(body),
+        may_change_reserved=is_local and (is_authority_update(body) or is_move_update(body)),
     )
     on_result = partial(_reply_with_result, request.id, reply)
     submit_write(rules, member, body, on_result, propose=propose, wall_ms=wall_ms, now_ns=now_ns)

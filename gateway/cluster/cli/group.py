@@ -7,7 +7,7 @@ from typing import BinaryIO, Final
 
 import click
 
-from gateway.cluster.cli import agreement, authority, chunks, conflicts, drain, sites
+from gateway.cluster.cli import agreement, authority, chunks, conflicts, drain, move, sites
 from gateway.terminal.control_options import state_option
 from gateway.terminal.json_output import emit, json_option
 from gateway.terminal.locate import machine_state_dir, state_dir_of
@@ -294,5 +294,6 @@ for command in (
     *drain.COMMANDS,
     *authority.COMMANDS,
     *chunks.COMMANDS,
+    *move.COMMANDS,
 ):
     cluster.add_command(command)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 from pathlib import Path
-from typing import NoReturn
+from typing import Final, NoReturn
 from urllib.parse import quote
 
 import msgspec
@@ -24,6 +24,8 @@ from gateway.terminal.control_client import ControlRequestError, call
 from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo
+
+SNAPSHOT_TIMEOUT_S: Final = 120.0  # for a large store on a slow disk
 
 
 def show_status(state: Path | None) -> None:
@@ -214,10 +216,15 @@ def format_result(done: Applied) -> str:
 
 def save_snapshot(file: Path, state: Path | None) -> str:
     """Make the gateway write a snapshot, and copy it to `file`."""
-    change("PUT", "", state, do="snapshot")
+    shutil.copyfile(write_snapshot(state), file)
+    return f"{file}: {file.stat().st_size} bytes"
+
+
+def write_snapshot(state: Path | None) -> Path:
+    """Make the gateway write a snapshot, and return its file."""
+    call("PUT", PATH, state, {"do": "snapshot"}, timeout_s=SNAPSHOT_TIMEOUT_S)
     state_dir = default_state_dir() if state is None else state
     snapshots = checked_glob(state_dir / DIRECTORY / "snapshots", "*.snapshot", GatewayError)
     if not snapshots:
         raise GatewayError("the gateway reported that it wrote a snapshot, but no snapshot file was found")
-    shutil.copyfile(snapshots[-1], file)
-    return f"{file}: {file.stat().st_size} bytes"
+    return snapshots[-1]

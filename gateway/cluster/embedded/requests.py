@@ -103,12 +103,12 @@ class ClusterRequests:
             else:
                 self._write(change, on_result, refused, until_ns=until_ns)
         elif request.action == "snapshot":
-            if member.store.applied_index:
-                member.take_snapshot(
-                    lambda: done(Applied(done="snapshot written to disk", revision=member.store.revision))
-                )
-            else:
+            if not member.store.applied_index:
                 refused(409, "nothing has been committed yet")
+            elif not member.take_snapshot(
+                lambda: done(Applied(done="snapshot written to disk", revision=member.store.revision))
+            ):
+                refused(503, "another snapshot is being written: try again")
         else:
             members = member.strategy.audit().members
             if request.action == "transfer":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from gateway.cluster.keyvalue.guards import guard_of_prefix
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Operation, Put, Renew, Revoke, Transaction
@@ -12,6 +13,7 @@ RESERVED: Final = b"\x00gateways/"
 RESERVED_ERROR: Final = "the state that the gateways share is reserved: a client cannot change it"
 STORAGE_AUTHORITY: Final = RESERVED + b"storage-authority"  # the gateway's storage process may change it
 STORAGE_MOVE: Final = RESERVED + b"storage-move"  # `gateway cluster move` may change it
+MOVE_GUARD: Final = guard_of_prefix(b"")  # locks the programs' keys during and after a move
 _END: Final = end_of(RESERVED)
 
 
@@ -35,6 +37,14 @@ def is_authority_update(operation: Operation) -> bool:
         return False
     (step,) = operation.then
     return isinstance(step, Put) and step.key == STORAGE_AUTHORITY and not step.lease
+
+
+def is_move_update(operation: Operation) -> bool:
+    """Return whether an operation does nothing but change `STORAGE_MOVE` and `MOVE_GUARD`."""
+    if not isinstance(operation, Transaction) or operation.otherwise or len(operation.then) != 2:
+        return False
+    is_plain = not any(step.lease if isinstance(step, Put) else step.end for step in operation.then)
+    return is_plain and [step.key for step in operation.then] == [STORAGE_MOVE, MOVE_GUARD]
 
 
 def needs_current_copy(operation: Operation, store: Store) -> bool:

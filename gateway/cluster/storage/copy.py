@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from bisect import bisect_left, bisect_right
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing, suppress
 from functools import partial
 from operator import attrgetter
@@ -61,7 +61,11 @@ class StoreCopy:
     contact.
     """
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(
+        self, engine: Engine, *, admit: Callable[[Callable[[bytes], Item | None]], None] = lambda _get: None
+    ) -> None:
+        """`admit` reads each new state, and raises `GatewayError` if the copy must not advance to it."""
+        self._admit: Final = admit
         self._engine: Final = engine
         self._items = ItemMap()
         self._updates: list[Update] = []
@@ -298,6 +302,7 @@ class StoreCopy:
         oldest, history = await replay(
             self._engine, begin=first_revision, upto=upto, apply=partial(_apply, items)
         )
+        self._admit(items.get)
         self.last_contact_s = asyncio.get_running_loop().time()
         self._updates.clear()
         self._changes = self._bytes = 0
@@ -337,6 +342,7 @@ class StoreCopy:
 
     def _apply_update(self, update: Update) -> None:
         _apply(self._items, update)
+        self._admit(self._items.get)
         self.revision = max(self.revision, update.revision)
         if update.changes:
             self._retain(update)

@@ -22,6 +22,8 @@ MEMBERS: Final = INTERNAL_PREFIX + b"members/"  # the address of each member's s
 LEAVING: Final = INTERNAL_PREFIX + b"leaving/"  # followed by a member that is about to be removed
 IDENTITY: Final = INTERNAL_PREFIX + b"objects/identity"  # the random name of the store that owns the chunks
 STAMPS: Final = INTERNAL_PREFIX + b"objects/stamps/"  # followed by a member; see `objects.ownership`
+MOVE_MARK: Final = INTERNAL_PREFIX + b"move/mark"  # in the target of a move: a copy of its record
+OLD_CHUNKS: Final = INTERNAL_PREFIX + b"move/chunks/"  # there too: the digests that the old copy refers to
 
 # Limit (Storage platform): Size of one value.
 # Beyond: The request is rejected as `Invalid`. Store it as an object.

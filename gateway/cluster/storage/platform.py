@@ -75,6 +75,7 @@ class Platform(msgspec.Struct, frozen=True, kw_only=True):
     grace: ClockGrace
     supervisor: Supervisor
     at_end: contextlib.AsyncExitStack  # cleanup that runs after those tasks have ended
+    is_moved: bool = False  # the store was moved to its engine, so it keeps the chunks and index that it had
 
 
 class OfferedServices(msgspec.Struct, frozen=True, kw_only=True):
@@ -96,7 +97,7 @@ def create_services(platform: Platform) -> OfferedServices:
     """Create all services of the storage platform."""
     engine, copy, clock = platform.engine, platform.copy, platform.clock
     files, cluster = platform.files, platform.settings.cluster
-    if platform.settings.engine:  # keep this data separate from that of the embedded store
+    if platform.settings.engine and not platform.is_moved:  # separate from the embedded store's data
         files, cluster = files / platform.settings.engine, f"{cluster}/{platform.settings.engine}"
         RealFileSystem().make_directory(files)
     index_file = files / "labels.sqlite"

@@ -24,10 +24,11 @@ from gateway.api.web.server_tls import NoCertificateError, ServerTls
 from gateway.cluster.storage.api.agreement import DrainChange, DrainView
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.drain import CALLS_TIMEOUT_S, REDIRECT_S, Drain, DrainingAuthoriser
-from gateway.cluster.storage.engines.choice import open_engine
+from gateway.cluster.storage.engines.choice import OpenEngine, open_engine
 from gateway.cluster.storage.engines.monitor import monitor_writes
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.http.server import HttpServer
+from gateway.cluster.storage.move.gate import StoreGate, StoreRefusedError
 from gateway.cluster.storage.objects.members import MemberRecord
 from gateway.cluster.storage.objects.object_storage import ObjectStorage
 from gateway.cluster.storage.platform import OfferedServices, Platform, create_services
@@ -73,6 +74,7 @@ class StorageProcess:
         self._authority: SiteAuthority | None = None  # while the process serves with TLS
         self._settings: StorageSettings | None = None
         self._changed: Final = asyncio.Event()
+        self._gate: Final = StoreGate(clock, restart=self._changed.set)
         self._probation: Final = Probation()
         self._grace: Final = ClockGrace(clock)
         self._drain: Final = Drain()
@@ -103,8 +105,13 @@ class StorageProcess:
                         self._gateway.report_state(self._state)
                         self._gateway.answer = partial(self._handle_request, None, None)
                         continue
+                    try:
+                        engine = await self._gate.open(settings)
+                    except StoreRefusedError as error:
+                        await self._refuse(str(error))
+                        continue
                     with self._crashes.collecting():
-                        await self._serve(settings)
+                        await self._serve(settings, engine)
         finally:
             linking.cancel()
         return 0
@@ -127,14 +134,25 @@ class StorageProcess:
         if self._objects is not None and settings is not None:
             self._objects.follow(settings.members, copies=settings.copies, copies_min=settings.copies_min)
 
-    async def _serve(self, settings: StorageSettings) -> None:
+    async def _refuse(self, reason: str) -> None:
+        """Report why programs are not served, and wait before the next attempt."""
+        if reason != self._state.trouble:
+            _log.error("cannot serve applications", extra={"reason": reason})
+        self._state = StorageState(trouble=reason)
+        self._gateway.report_state(self._state)
+        self._gateway.answer = partial(self._handle_request, None, None)
+        await wait_at_most(RETRY_S, self._changed)
+        self._changed.set()
+
+    async def _serve(self, settings: StorageSettings, engine: OpenEngine) -> None:
         """Serve with `settings` until they change, a drain takes effect or the process stops."""
         self._probation.is_active = settings.is_on_probation
-        engine = open_engine(settings, self._clock)
-        copy = StoreCopy(engine)
+        copy = StoreCopy(engine, admit=self._gate.admit)
         try:
             async with contextlib.AsyncExitStack() as at_end, Supervisor() as supervisor:
                 supervisor.spawn("copy of the store", copy.run)
+                if self._gate.is_moved:
+                    supervisor.spawn("record of the move", self._gate.follow)
                 platform = Platform(
                     settings=settings,
                     engine=engine,
@@ -147,6 +165,7 @@ class StorageProcess:
                     at_end=at_end,
                     probation=self._probation,
                     grace=self._grace,
+                    is_moved=self._gate.is_moved,
                 )
                 offer = create_services(platform)
                 self._objects = offer.objects
@@ -194,7 +213,7 @@ class StorageProcess:
         """
         if request.path != DRAIN_PATH:
             if others is None:
-                return error_reply(request, 503, DRAINED)
+                return error_reply(request, 503, self._state.trouble)
             return await others(request)
         if request.method == "POST":
             try:

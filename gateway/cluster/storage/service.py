@@ -34,7 +34,7 @@ from gateway.api.management.wire import (
 from gateway.api.ports import Ports
 from gateway.api.request import ApiError, ProblemDetails, Response
 from gateway.cluster.settings.storage import StorageSection
-from gateway.cluster.storage.api.removal import MOVE_PATH, MoveProgress
+from gateway.cluster.storage.api.removal import MOVE_PATH, RUNNING_PATH, MoveProgress, RunningStorage
 from gateway.cluster.storage.application_metrics import application_metrics
 from gateway.cluster.storage.applications.pending_records import PENDING
 from gateway.cluster.storage.components import (
@@ -276,6 +276,8 @@ class StorageAccess(Service[StorageSetup]):
 
     async def forward_request(self, method: str, path: str, body: bytes, by: str) -> Response:
         """Send a request to the process, which may still be reconnecting after a restart of the gateway."""
+        if path == RUNNING_PATH:
+            return Response(200, msgspec.json.encode(self._running()))
         if not self._processes:
             missing_s = (self._clock.monotonic_ns() - self._missing_since_ns) / NS_PER_S
             await wait_at_most(RECONNECT_WAIT_S - missing_s, self._is_connected)
@@ -286,6 +288,17 @@ class StorageAccess(Service[StorageSetup]):
                 return ApiError(503, f"the storage service is not responding: {error}").to_response()
             return Response(reply.code, reply.body, reply.content_type)
         return ApiError(503, NOT_RUNNING).to_response()
+
+    def _running(self) -> RunningStorage:
+        settings = self._settings
+        return RunningStorage(
+            cluster=settings.cluster,
+            member=settings.member,
+            socket=settings.store,
+            engine=settings.engine,
+            has_sites=settings.sites is not None,
+            is_on_probation=self._probation.is_active,
+        )
 
     # ObjectKeeper
 

@@ -61,6 +61,11 @@ class Storage:
 
     def start(self, *before: str) -> None:
         """Start the process and wait until it listens. `before` is a command prefix."""
+        self.launch(*before)
+        self.read_address()
+
+    def launch(self, *before: str) -> None:
+        """Start the process without waiting."""
         command = [sys.executable, "-m", "gateway.cli.main", "storage", "--state", str(self.gateway.state)]
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(
@@ -70,7 +75,6 @@ class Storage:
                 env={**os.environ, "PYTHONPATH": str(ROOT)},
                 start_new_session=self.is_apart,
             )
-        self.read_address()
 
     def read_address(self, which: int = -1) -> None:
         """Read the listen address from the log. `which` selects among all logged addresses."""

@@ -1,4 +1,4 @@
-"""The requests with which a gateway has its storage process move a member's chunks, or adopt all chunks."""
+"""The requests for moving a member's chunks, adopting all chunks, and moving the store to another engine."""
 
 from __future__ import annotations
 
@@ -8,6 +8,18 @@ import msgspec
 
 MOVE_PATH: Final = "/objects/move"  # the body is the member's number
 ADOPT_PATH: Final = "/sites/adopt-chunks"  # the control socket forwards everything under /sites
+RUNNING_PATH: Final = "/sites/running-storage"  # the gateway responds itself, so the platform may be stopped
+
+
+class RunningStorage(msgspec.Struct, frozen=True, kw_only=True):
+    """What `gateway cluster move` must know about the running gateway."""
+
+    cluster: str
+    member: int
+    socket: str  # of the embedded store
+    engine: str  # empty for the embedded store
+    has_sites: bool
+    is_on_probation: bool
 
 
 class MoveProgress(msgspec.Struct, frozen=True, kw_only=True):

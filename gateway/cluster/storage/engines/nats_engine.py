@@ -17,12 +17,13 @@ from gateway.cluster.keyvalue.leases import Leases
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up, read_changes
 from gateway.cluster.storage.embedded_engine import error_from_text
 from gateway.cluster.storage.engine import Compacted, Gather, NoAnswer, RangeResult, Update, WriteIdentity
-from gateway.cluster.storage.engines.nats_link import TIMEOUT_S, NatsLink, build_tls_context
+from gateway.cluster.storage.engines.nats_link import TIMEOUT_S, NatsLink
 from gateway.cluster.storage.engines.nats_log import JetStream
 from gateway.cluster.storage.engines.nats_replica import LOG_BYTES, StoreReplica
 from gateway.cluster.storage.engines.nats_servers import ServerCheck
 from gateway.cluster.storage.engines.nats_snapshots import Snapshots
 from gateway.cluster.storage.engines.nats_writer import NO_IDENTITY, LogWriter
+from gateway.cluster.storage.engines.server_tls import build_tls_context
 from gateway.cluster.storage.internal_session import InternalSession
 from gateway.cluster.wire.commands import Open, Operation, Outcome, Transaction, operation_error
 from gateway.cluster.wire.files import FileReference

@@ -12,13 +12,12 @@ import msgspec
 from nats import errors
 from nats.aio.client import Client
 
-from gateway.aio.tls import verifying_context
 from gateway.api.management.wire import NatsSettings
 from gateway.cluster.storage.engine import NoAnswer
+from gateway.cluster.storage.engines.server_tls import build_tls_context
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.core.errors import GatewayError
-from gateway.disk.memory_file import create_memory_file
 
 TIMEOUT_S: Final = 15.0  # NATS takes up to 10 s to elect a new leader
 ATTEMPT_TIMEOUT_S: Final = 3.0  # per attempt; then the request is retried
@@ -207,17 +206,3 @@ class NatsLink:
         if api_error.get("code") == _UNAVAILABLE or number == _NO_PEERS:
             return str(reason)
         raise NatsError(number, reason)
-
-
-def build_tls_context(settings: NatsSettings) -> ssl.SSLContext | None:
-    """Return the TLS context for connections to the servers, or None if TLS is not configured."""
-    if not settings.ca:
-        return None
-    context = verifying_context(pem=settings.ca)
-    if settings.certificate:
-        # `ssl` loads certificates only from files
-        with open(create_memory_file("certificate"), "w+b") as file:
-            file.write(settings.certificate_key + b"\n" + settings.certificate)
-            file.flush()
-            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=lambda: b"")
-    return context

@@ -15,13 +15,14 @@ import msgspec
 from gateway.api.management.wire import CopyCount
 from gateway.cluster.storage.conflicting_values import conflicting_chunks
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import DETAILS, decode_details, digests_of
+from gateway.cluster.storage.entries import DETAILS, OLD_CHUNKS, decode_details, digests_of
 from gateway.cluster.storage.objects.chunk_files import FOLDERS
 from gateway.cluster.storage.objects.members import ChunkHolder, MemberUnavailableError
 from gateway.cluster.storage.objects.replicas import Replicas
 from gateway.cluster.storage.objects.set_aside import set_aside_chunks
 from gateway.cluster.storage.search.index import EntryIndex
 from gateway.cluster.storage.search.indexer import Indexer
+from gateway.cluster.wire.changes import end_of
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
@@ -197,8 +198,10 @@ class Census:
     # Finding copies
 
     def unindexed_chunks(self) -> set[bytes]:
-        """Return the chunks of set-aside and conflicting objects, which the index does not list."""
-        return set_aside_chunks(self._copy) | conflicting_chunks(self._copy)
+        """Return the chunks of set-aside and conflicting objects, and of the old copy of a moved store."""
+        lists = self._copy.range(OLD_CHUNKS, end_of(OLD_CHUNKS))
+        old_chunks = {digest for _, item in lists for digest in digests_of(item.value)}
+        return set_aside_chunks(self._copy) | conflicting_chunks(self._copy) | old_chunks
 
     async def used_chunks(self, group: range, unindexed: Collection[bytes]) -> set[bytes]:
         """Return the chunks of a group that objects refer to. Raises `StorageError`."""

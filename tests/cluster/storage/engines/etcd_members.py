@@ -30,9 +30,10 @@ class EtcdMembers:
         *,
         authority: Authority | None = None,
         before: tuple[str, ...] = (),
+        peer: str = "etcd",
         **options: Any,
     ) -> None:
-        self._program: Final = require("etcd")
+        self._program: Final = require(peer)
         self._before: Final = before  # command prefix
         self._folder: Final = folder
         self._authority: Final = authority

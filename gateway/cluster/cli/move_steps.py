@@ -1,0 +1,142 @@
+"""Connects `gateway cluster move` to the running gateway and to the target."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from gateway.aio.clock import SystemClock
+from gateway.api.management.wire import StorageSettings
+from gateway.cluster.api import PATH
+from gateway.cluster.cli.storage_requests import request_storage
+from gateway.cluster.cli.store import write_snapshot
+from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.server.snapshots import check_snapshot, decode_verified_state
+from gateway.cluster.settings.storage import StorageSection
+from gateway.cluster.storage.api.removal import RUNNING_PATH, RunningStorage
+from gateway.cluster.storage.embedded_engine import EmbeddedEngine
+from gateway.cluster.storage.engines.choice import open_engine
+from gateway.cluster.storage.move.old_copy import OldCopy
+from gateway.cluster.storage.move.procedure import Move, return_to_embedded
+from gateway.cluster.storage.move.record import engine_title
+from gateway.cluster.storage.move.target import Target
+from gateway.cluster.storage.process_settings import load_settings
+from gateway.config.load import load
+from gateway.core.errors import ConfigError, GatewayError
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.views.source import ClusterView
+from gateway.terminal.control_client import call
+from gateway.terminal.text import echo
+
+
+def move_store(config: Path, state: Path) -> None:
+    """Move the store to the engine of a configuration. Raises `GatewayError`."""
+    running = _running_storage(state)
+    settings = _target_settings(config, state, running)
+    if running.has_sites or settings.sites is not None:
+        raise GatewayError(
+            "a site with `sites` cannot be moved by this command: see 'Moving a site that shares keys' in "
+            "gateways/storage.md"
+        )
+    if running.engine not in {"", settings.engine}:
+        raise GatewayError(
+            f"programs use {engine_title(running.engine)}: only the embedded store can be moved"
+        )
+    _require_no_probation(running)
+    _require_same_release(state)
+    asyncio.run(_run(Move.run, settings, running, state))
+    echo(f"the store has moved to {engine_title(settings.engine)}, and the old copy is kept")
+    echo(f"set `storage.engine: {settings.engine}` on every gateway, and start their storage platforms")
+
+
+def delete_old_copy(config: Path, state: Path) -> None:
+    """Delete the programs' data from the embedded store. Raises `GatewayError`."""
+    running = _running_storage(state)
+    _require_no_probation(running)
+    asyncio.run(_run(Move.delete_old_copy, _target_settings(config, state, running), running, state))
+    echo("the old copy is deleted")
+
+
+def return_store(state: Path) -> None:
+    """Let programs use the embedded store again. Raises `GatewayError`."""
+
+    async def run(running: RunningStorage) -> str:
+        embedded = _open_embedded(running)
+        try:
+            return await return_to_embedded(OldCopy(embedded))
+        finally:
+            await embedded.close()
+
+    echo(asyncio.run(run(_running_storage(state))))
+
+
+async def _run(
+    step: Callable[[Move], Awaitable[None]], settings: StorageSettings, running: RunningStorage, state: Path
+) -> None:
+    clock = SystemClock()
+    embedded, external = _open_embedded(running), open_engine(settings, clock)
+    try:
+        target = Target(external, engine_title(settings.engine))
+        load_store = partial(asyncio.to_thread, _load_store, state)
+        await step(Move(OldCopy(embedded), target, settings, load_store=load_store, report=echo, clock=clock))
+    finally:
+        await asyncio.gather(embedded.close(), external.close())
+
+
+def _open_embedded(running: RunningStorage) -> EmbeddedEngine:
+    socket = Path(running.socket)
+    return EmbeddedEngine(socket, cluster=running.cluster, member=running.member, clock=SystemClock())
+
+
+def _load_store(state: Path) -> Store:
+    """Read the store from a new snapshot, which is faster than listing it and also has the leases."""
+    file = write_snapshot(state)
+    try:
+        data = file.read_bytes()
+    except OSError as error:
+        raise GatewayError(f"{file}: {error.strerror}") from error
+    check_snapshot(data)
+    if not (encoded := decode_verified_state(data)):
+        raise GatewayError("this gateway is a witness, which has no data: run the command on another member")
+    return Store.decode(encoded)
+
+
+def _running_storage(state: Path) -> RunningStorage:
+    missing = "this gateway's configuration has no `storage` section"
+    return msgspec.json.decode(
+        request_storage("GET", RUNNING_PATH, state, missing=missing), type=RunningStorage
+    )
+
+
+def _target_settings(config: Path, state: Path, running: RunningStorage) -> StorageSettings:
+    site = load(config, kinds(state=state))
+    section = site.section(StorageSection)
+    if section is None or section.engine == "embedded":
+        raise ConfigError(f"{config}: found no external engine, expected `storage.engine`: etcd or nats")
+    settings = load_settings(site, Path(running.socket))
+    if settings.cluster != running.cluster:
+        raise ConfigError(f"{config}: found the cluster {settings.cluster}, expected {running.cluster}")
+    return settings
+
+
+def _require_no_probation(running: RunningStorage) -> None:
+    if running.is_on_probation:
+        raise GatewayError(
+            "a configuration change or an update of this gateway is on probation: wait until it is confirmed"
+        )
+
+
+def _require_same_release(state: Path) -> None:
+    """Refuse while an update is rolled out, because an earlier release would ignore the move."""
+    view = msgspec.json.decode(call("GET", PATH, state, {}), type=ClusterView)
+    own = next((member.version for member in view.members if member.number == view.member), "")
+    for member in view.members:
+        if member.version not in {"", own}:
+            raise GatewayError(
+                f"found version {member.version} on member {member.number}, expected {own} on all members: "
+                "complete the update first"
+            )

@@ -1,0 +1,65 @@
+"""The embedded store's side of a move: its record, the lock on programs' keys, and their deletion."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.keyvalue.reserved_keys import MOVE_GUARD, STORAGE_MOVE
+from gateway.cluster.storage.engine import Engine, WriteIdentity
+from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, LEASES
+from gateway.cluster.storage.move.content import FIRST_KEY, LAST_KEY, MOVED_PREFIXES, read_range
+from gateway.cluster.storage.move.record import MoveRecord, Stage, decode_move
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.core.errors import GatewayError
+
+_NO_SESSION: Final = WriteIdentity(0, 0)  # opening one would change the revision; every write is conditional
+
+
+class OldCopy:
+    """The programs' data in the embedded store. Call `read` first. Methods raise `GatewayError`."""
+
+    def __init__(self, engine: Engine) -> None:
+        self.engine: Final = engine
+        self.record: MoveRecord | None = None
+        self.revision = 0  # of the record
+
+    async def read(self) -> None:
+        """Read the record."""
+        for item in (await self.engine.look(STORAGE_MOVE)).held:
+            self.record, self.revision = decode_move(item.value), item.revision
+
+    async def write(self, record: MoveRecord) -> None:
+        """Replace the record, and lock or unlock the programs' keys in the same step."""
+        lock: Put | Delete = Put(MOVE_GUARD, f"{record.summary}, and this is the old copy".encode())
+        if record.stage is Stage.RETURNED:
+            lock = Delete(MOVE_GUARD)
+        steps = Put(STORAGE_MOVE, msgspec.json.encode(record)), lock
+        unchanged = Check(STORAGE_MOVE, revision=self.revision)
+        outcome = await self.engine.change(Transaction((unchanged,), steps), _NO_SESSION)
+        if not outcome.is_done:
+            raise GatewayError("the record of the move has changed: is the command running twice? Repeat it")
+        self.record, self.revision = record, outcome.revision
+
+    async def has_changed(self, applications: dict[bytes, bytes]) -> bool:
+        """Return whether the data may have changed since `write`. The lock does not cover `applications`."""
+        if [item.revision for item in (await self.engine.look(MOVE_GUARD)).held] != [self.revision]:
+            return True
+        stored = await read_range(self.engine, APPLICATIONS, end_of(APPLICATIONS))
+        return {key: item.value for key, item in stored.items()} != applications
+
+    async def delete(self) -> None:
+        """Delete the programs' data, in steps that are too small to block a gateway."""
+        guard = (await self.engine.look(MOVE_GUARD)).held
+        checks = (
+            Check(STORAGE_MOVE, revision=self.revision),
+            *(Check(item.key, revision=item.revision) for item in guard),
+        )
+        ranges = [(prefix, end_of(prefix)) for prefix in (*MOVED_PREFIXES, DETAILS, LEASES)]
+        for first, end in (*ranges, (FIRST_KEY, LAST_KEY)):
+            while held := (await self.engine.look(first, end)).held:
+                step = Delete(held[0].key, held[-1].key + b"\0")
+                if not (await self.engine.change(Transaction(checks, (step,)), _NO_SESSION)).is_done:
+                    raise GatewayError("the record of the move has changed during the deletion")
