@@ -54,7 +54,7 @@ class Program(threading.Thread):
                 self._increment()
             except (eg.Unknown, eg.Unavailable):  # it reads the counter again, as the manual advises
                 pass
-            except Exception as error:  # the test reports it
+            except eg.EdgeGatewayError as error:
                 self.errors.append(error)
 
     def _increment(self) -> None:
@@ -98,7 +98,9 @@ def test_a_program_continues_after_the_move(
     site.storages[1].app("revoke", "retired")
     client = stack.enter_context(site.program("mes", secret))
     for first in range(0, KEYS, 100):
-        client.write_many(eg.Write(f"orders/{n}", str(n), {"line": n % 50}) for n in range(first, first + 100))
+        client.write_many(
+            eg.Write(f"orders/{n}", str(n), {"line": n % 50}) for n in range(first, first + 100)
+        )
     first_version = client.upload("drawing", picture(1))
     client.upload("drawing", picture(2), labels={"part": "lid"}, lock_for=timedelta(days=1))
     old_revisions = {client.write("recipe", "1"), client.write("counter", "0")}
