@@ -183,7 +183,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "grpcurl": Peer("grpcurl", Source.CONDA, "grpcurl", x86_only=True),
         "garage": Peer("garage", Source.BUILT, "garage"),
         "nats-server": Peer("nats-server", Source.BUILT, "nats-server"),
-        "etcd-current": Peer("etcd", Source.CONDA, "etcd"),
+        "etcd-current": Peer("etcd", Source.BUILT, "etcd"),
         "seaweedfs": Peer("weed", Source.CONDA, "seaweedfs", x86_only=True),
         "homeassistant": Peer(".venv-peers", Source.OWN, "homeassistant"),
         "current-homeassistant": Peer(
