@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.keyvalue.reserved_keys import MOVE_GUARD, STORAGE_MOVE
+from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.storage.engine import Engine, WriteIdentity
 from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, LEASES
 from gateway.cluster.storage.move.content import FIRST_KEY, LAST_KEY, MOVED_PREFIXES, read_range
@@ -58,6 +59,7 @@ class OldCopy:
             *(Check(item.key, revision=item.revision) for item in guard),
         )
         ranges = [(prefix, end_of(prefix)) for prefix in (*MOVED_PREFIXES, DETAILS, LEASES)]
+        ranges += (SITES, MOVE_GUARD), (MOVE_GUARD + b"\0", end_of(SITES))  # left from a time with `sites`
         for first, end in (*ranges, (FIRST_KEY, LAST_KEY)):
             while held := (await self.engine.look(first, end)).held:
                 step = Delete(held[0].key, held[-1].key + b"\0")
