@@ -45,7 +45,8 @@ ACTIONS = {
     "addresses": "accept pin",
     "app": "change remove revoke",
     "can": "replay",
-    "cluster": "adopt-chunks delete dismiss drain give-back init join put recover remove replace-authority "
+    "cluster": "adopt-chunks delete dismiss drain give-back init join move put recover remove "
+    "replace-authority "
     "resolve restore take-over transfer",
     "console": "code expose",
     "documents": "catch-up delete dismiss forget hold release replay retry skip",

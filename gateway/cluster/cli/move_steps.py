@@ -39,8 +39,8 @@ def move_store(config: Path, state: Path) -> None:
     settings = _target_settings(config, state, running)
     if running.has_sites or settings.sites is not None:
         raise GatewayError(
-            "a site with `sites` cannot be moved by this command: see 'Moving a site that shares keys' in "
-            "gateways/storage.md"
+            "a site with `sites` cannot be moved by this command: follow 'A site that shares keys' in "
+            "docs/gateways/moving-the-store.md"
         )
     if running.engine not in {"", settings.engine}:
         raise GatewayError(

@@ -101,6 +101,21 @@ engines:
   NATS with credentials files (JWT) or keys: {status: todo, kind: not-planned, why: "users authenticate with passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/cluster/storage/engines/test_s3_chunks.py]}
 
+moving the store:
+  a program continues on etcd or NATS and S3, although the command was killed and a gateway was off: {status: done, proof: &move [tests/cluster/storage/move/test_move_job.py]}
+  the return to the old copy, and its deletion: {status: done, proof: *move}
+  a kill after any write; a target that is not empty, too small or misconfigured; a change during the copy: {status: done, proof: [tests/cluster/storage/move/test_procedure.py]}
+  old revisions, sessions and leases match nothing; the old copy keeps its chunks: {status: done, proof: [tests/cluster/storage/move/test_moved_store.py]}
+  no move during a probation; the procedure for a site with `sites`: {status: done, proof: [tests/cluster/storage/move/test_refused_moves.py]}
+  files of `gateway cluster put --file` are moved: {status: todo, kind: not-planned, why: "etcd and NATS hold no files; the command names them and moves nothing"}
+  a gateway with 0.5.0 or earlier refuses the old copy:
+    status: todo
+    kind: not-planned
+    risk: wrong
+    when: "After a move to etcd or NATS, a gateway that runs or returns to 0.5.0 or earlier unlocks the old copy and serves it. The command sees only its own gateway's probation, and only the versions of members that this gateway has reached."
+    remedy: "Confirm the update on every gateway before you move the store."
+    why: "those releases do not know the record of the move"
+
 the gateway:
   tags, subscriptions, history, commands with the application named in the audit log: {status: done, proof: [tests/cluster/storage/rpc/test_gateway_service.py]}
 

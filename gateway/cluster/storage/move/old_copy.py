@@ -7,11 +7,11 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.keyvalue.reserved_keys import MOVE_GUARD, STORAGE_MOVE
-from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.storage.engine import Engine, WriteIdentity
 from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, LEASES
 from gateway.cluster.storage.move.content import FIRST_KEY, LAST_KEY, MOVED_PREFIXES, read_range
 from gateway.cluster.storage.move.record import MoveRecord, Stage, decode_move
+from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError

@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 import pytest
 
@@ -55,7 +55,7 @@ class Site:
         self.expected: dict[bytes, bytes] = {}
         self.after_write: Any = lambda _operation: asyncio.sleep(0)
 
-    async def __aenter__(self) -> Site:
+    async def __aenter__(self) -> Self:
         self.target = open_engine(self.settings, SystemClock())
         for key, value in OWN_KEYS.items():
             await self.embedded.change(Put(key, value))
@@ -182,7 +182,9 @@ def test_a_key_with_a_lease_still_ends_and_has_no_owner(etcd: EtcdMembers) -> No
         ("embedded", Delete(MOVE_GUARD), "has changed during the copy"),  # as an earlier release would
     ],
 )
-def test_a_change_during_the_copy_is_noticed(store: str, change: Any, message: str, etcd: EtcdMembers) -> None:
+def test_a_change_during_the_copy_is_noticed(
+    store: str, change: Any, message: str, etcd: EtcdMembers
+) -> None:
     async def run() -> None:
         async with Site(etcd=etcd.settings()) as site:
 
@@ -208,10 +210,14 @@ def test_a_target_with_data_and_a_store_with_files_are_refused(etcd: EtcdMembers
     async def run() -> None:
         async with Site(etcd=etcd.settings()) as site:
             await site.target.change(Put(b"theirs", b"1"))
-            await assert_refused(site, "found the key theirs in the target, expected no data under edge-gateway/")
+            await assert_refused(
+                site, "found the key theirs in the target, expected no data under edge-gateway/"
+            )
             assert await site.copied() == {b"theirs": b"1"}
         async with Site(etcd=etcd.settings()) as site:
-            await site.write({b"manual.pdf": FileReference("ab" * 32, 2_000_000, "application/pdf").line().encode()})
+            await site.write(
+                {b"manual.pdf": FileReference("ab" * 32, 2_000_000, "application/pdf").line().encode()}
+            )
             await assert_refused(site, "found 1 file .* such as manual.pdf")
 
     asyncio.run(run())

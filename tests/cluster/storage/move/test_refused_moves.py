@@ -9,10 +9,13 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import edge_gateway as eg
+import msgspec
 import pytest
 
-from gateway.api.management.wire import EtcdSettings
 from gateway.cluster.storage.move.record import STORAGE_MOVE
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import Update
+from gateway.fleet.updates.install_request import InstallerStatus
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.move.moving_site import MovingSite, engine_section
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
@@ -25,13 +28,16 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(300)]
 def test_no_move_begins_during_a_probation_or_without_a_target(tmp_path: Path) -> None:
     with MovingSite(tmp_path / "site") as site, EtcdMembers(tmp_path, max_txn_ops=1024) as etcd:
         site.write_draft({})
-        assert "found no external engine" in site.move(exit_code=1)
-        servers: EtcdSettings = etcd.settings()
-        site.write_draft(engine_section(servers))
+        assert "found no external engine" in site.move(exit_code=2)
+        site.write_draft(engine_section(etcd.settings()))
         gateway = site.members.gateways[1]
         gateway.stop()
-        (gateway.state / "configuration" / "change").mkdir(parents=True)
-        gateway.start(*PROBATION)
+        status = Locations.from_state_dir(gateway.state).installer_status
+        status.parent.mkdir(parents=True, exist_ok=True)
+        status.write_bytes(
+            msgspec.json.encode(InstallerStatus(updates=(Update(rollout=1, phase="watching"),)))
+        )
+        gateway.start()
         assert "is on probation" in site.move(exit_code=1)
         assert not RealSite(site.members).has(STORAGE_MOVE)
 
@@ -62,7 +68,9 @@ def test_procedure_for_a_site_that_shares_keys(tmp_path: Path) -> None:
             gateway.start()
             storage.start()
             name, secret = storage.credentials()
-            program = eg.Client(storage.address, application=name, secret=secret, timeout_s=scaled_timeout(30))
+            program = eg.Client(
+                storage.address, application=name, secret=secret, timeout_s=scaled_timeout(30)
+            )
             return stack.enter_context(program)
 
         def values(client: eg.Client) -> dict[str, str]:
