@@ -22,7 +22,7 @@ from gateway.aio.host.loop import run
 from gateway.api.management.wire import EtcdSettings
 from gateway.cluster.storage.engines.etcd_client import RANGE, TRANSACTION, EtcdClient
 from gateway.cluster.storage.engines.etcd_writes import Layout
-from gateway.cluster.storage.entries import DETAILS, Details
+from gateway.cluster.storage.entries import DETAILS, Details, LabelValue
 from gateway.cluster.storage.generated import etcd_pb2 as m
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.move.moving_site import MovingSite, engine_section
@@ -40,8 +40,8 @@ async def write_directly(settings: EtcdSettings, keys: int) -> float:
     layout, now_ms, pairs = Layout("direct"), time.time_ns() // 1_000_000, []
     for entries in generate_entry_batches(0, keys):
         for entry in entries:
-            labels = {"line": entry.line, "result": entry.result}
-            details = Details(labels=labels, written_ms=now_ms, application=EVERYTHING)  # type: ignore[arg-type]
+            labels: dict[str, LabelValue] = {"line": entry.line, "result": entry.result}
+            details = Details(labels=labels, written_ms=now_ms, application=EVERYTHING)
             key = entry.key.encode()
             pairs += [(key, entry.value), (DETAILS + key, msgspec.msgpack.encode(details))]
     client = EtcdClient(settings)

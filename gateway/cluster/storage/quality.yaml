@@ -109,8 +109,7 @@ moving the store:
   no move during a probation; the procedure for a site with `sites`: {status: done, proof: [tests/cluster/storage/move/test_refused_moves.py]}
   files of `gateway cluster put --file` are moved: {status: todo, kind: not-planned, why: "etcd and NATS hold no files; the command names them and moves nothing"}
   a gateway with 0.5.0 or earlier refuses the old copy:
-    status: todo
-    kind: not-planned
+    status: exempt
     risk: wrong
     when: "After a move to etcd or NATS, a gateway that runs or returns to 0.5.0 or earlier unlocks the old copy and serves it. The command sees only its own gateway's probation, and only the versions of members that this gateway has reached."
     remedy: "Confirm the update on every gateway before you move the store."

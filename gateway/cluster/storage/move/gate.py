@@ -66,7 +66,9 @@ class StoreGate:
         if refusal := self._target_refusal():
             await engine.close()
             raise StoreRefusedError(refusal)
-        return engine if self._mark is None else ShiftedEngine(engine, self._mark.base)
+        if self._mark is None:
+            return engine
+        return ShiftedEngine(engine, self._mark.base, copied_upto=self._mark.copied_upto)
 
     def admit(self, get: Callable[[bytes], Item | None]) -> None:
         """Check a state of the open store before anything is served from it. Raises `StoreRefusedError`."""

@@ -102,7 +102,8 @@ class Move:
             if not is_resumed:
                 await self._recheck_empty_target()
             await self._transfer(content)
-            await target.write_mark(replace(record, stage=Stage.MOVED))
+            copied_upto = await target.engine.confirm()
+            await target.write_mark(replace(record, stage=Stage.MOVED, copied_upto=copied_upto))
         except GatewayError as error:
             raise GatewayError(
                 f"{error}\nThe move is incomplete, and programs are not served. Repeat the command, or run "

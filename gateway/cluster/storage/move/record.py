@@ -35,6 +35,7 @@ class MoveRecord(msgspec.Struct, frozen=True, kw_only=True):
     stage: Stage
     id: str = ""  # random; the target has the same
     base: int = 0  # programs see the engine's revisions plus this number
+    copied_upto: int = 0  # the engine's revision at the end of the copy
     started_ms: int = 0
 
     @property

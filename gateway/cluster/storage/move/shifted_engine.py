@@ -38,9 +38,11 @@ class ShiftedEngine:
     The IDs of leases and sessions are changed too, so that an old one never names a new one.
     """
 
-    def __init__(self, engine: OpenEngine, base: int) -> None:
+    def __init__(self, engine: OpenEngine, base: int, *, copied_upto: int = 0) -> None:
+        """The changes up to the engine's revision `copied_upto` count as compacted, to shorten a start."""
         self._engine: Final = engine
         self._base: Final = base
+        self._oldest: Final = base + copied_upto + 1
 
     def __getattr__(self, name: str) -> Any:
         """Offer the engine's optional abilities, such as `ReconnectingEngine`."""
@@ -73,8 +75,8 @@ class ShiftedEngine:
     ) -> AsyncGenerator[Update, None]:
         """As `Engine.watch`."""
         base = self._base
-        if from_revision <= base:
-            raise Compacted(from_revision, base + 1)
+        if from_revision < self._oldest:
+            raise Compacted(from_revision, self._oldest)
         watch = self._engine.watch(first, end, from_revision=from_revision - base, gather=gather)
         try:
             async with aclosing(watch) as updates:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 from contextlib import ExitStack
@@ -28,7 +29,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(300)]
 def test_no_move_begins_during_a_probation_or_without_a_target(tmp_path: Path) -> None:
     with MovingSite(tmp_path / "site") as site, EtcdMembers(tmp_path, max_txn_ops=1024) as etcd:
         site.write_draft({})
-        assert "found no external engine" in site.move(exit_code=2)
+        assert "found no external engine" in site.move(exit_code=os.EX_CONFIG)
         site.write_draft(engine_section(etcd.settings()))
         gateway = site.members.gateways[1]
         gateway.stop()
