@@ -105,6 +105,12 @@ class Environment:
         """Return an identifier that changes with every boot, when the monotonic clock starts again."""
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
+    def is_in_memory(self, directory: Path) -> bool:
+        """Return whether a reboot undoes what is written to a directory."""
+        from gateway.disk.mounts import memory_mount
+
+        return memory_mount(directory) is not None
+
     def available_memory_bytes(self) -> int | None:
         """Return the memory that is available to new allocations, or None if it is unknown."""
         from gateway.aio.host.memory import available_bytes

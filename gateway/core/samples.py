@@ -17,11 +17,14 @@ Key: TypeAlias = tuple[int, int, int]
 EPOCHS_SPARE: Final = 1_000_000
 """A restored journal continues this far above the highest epoch that the original can have reached.
 
-This many starts since the backup are covered even if a clock is wrong.
+This many starts or seconds since the backup are covered even if a clock is wrong.
 """
 
+CLOCK_EPOCH_MAX: Final = 4_000_000_000
+"""A journal's epoch does not follow a clock beyond this, in 2096: that would use up its 32 bits for good."""
+
 UNSTORED_SEQ_MIN: Final = 1 << 52
-"""A run that cannot store a new epoch continues the last one, from a random number above this.
+"""A run that cannot store a new epoch durably counts its records from a random number above this.
 
 No stored run counts this far, and JSON parsers represent numbers exactly up to twice as much.
 """

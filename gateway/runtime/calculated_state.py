@@ -108,7 +108,7 @@ class CalculatedState(MonitoredPart):
             counts=saved,
             stopped_ns=self._stopped_ns,
             # a run that continues an epoch is later than the run that stored it
-            epoch=self._store.journal.epoch + bool(self._store.journal.start_seq),
+            epoch=self._store.journal.epoch + self._store.journal.continues_epoch,
         )
         if isinstance(windows, PairedWindows):
             windows.held = (

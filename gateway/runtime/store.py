@@ -119,6 +119,7 @@ class Store(MonitoredPart):
             settings=self._settings,
             first_epoch=max(1, clock.wall_ns() // 1_000_000_000),
             epoch_parity=None if site.pair is None else site.pair.side,
+            is_in_memory=self._environment.is_in_memory(self.directory),
         )
         self.history_limits: Final = ConfirmedLimits(
             self.journal, site, AtomicFile(self.filesystem, self.directory / HISTORY_LIMITS), self.probation
@@ -281,7 +282,7 @@ class Store(MonitoredPart):
 
         For rules with `durability: spill`, records acknowledged by the peer count as committed.
         """
-        if self.journal.start_seq:  # receivers would take the numbers before this run's as missing
+        if self.journal.continues_epoch:  # receivers would take the numbers before this run's as missing
             return max(map(self.journal.committed, self._lanes))
         positions = [self.journal.committed(lane) for lane in self.uncommitted_lanes()]
         if self.spool is not None and len(self.spool):

@@ -234,9 +234,9 @@ class Lifecycle(FleetMember):
         self.machine.run("kill", "-KILL", str(before))
         self.wait_for_restart(before)
         after = until(self.status, "the gateway responds", within_s=WAIT_S)["epoch"]
-        assert after == epoch + 1, f"epoch {epoch}, then {after}"
+        assert after > epoch, f"epoch {epoch}, then {after}"
         self.wait_for_values()
-        return f"epoch {epoch} + 1, {self.machine.show('NRestarts')} restart"
+        return f"epoch {epoch}, then {after}, {self.machine.show('NRestarts')} restart"
 
     def survives_a_blocked_loop(self) -> str:
         before, since = self.pid(), self.now()
@@ -271,7 +271,7 @@ class Lifecycle(FleetMember):
         after = until(self.status, "the gateway responds", within_s=WAIT_S)["epoch"]
         starts = self.machine.log("--since", since).count("gateway runs  ")
         assert starts == 1, f"{starts} starts"
-        assert after == epoch + 1, f"epoch {epoch}, then {after}"
+        assert after > epoch, f"epoch {epoch}, then {after}"
         assert (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text() == CONFIG, (
             "the configuration was touched"
         )

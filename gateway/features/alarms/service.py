@@ -23,6 +23,7 @@ from gateway.core.health.metrics import MetricFamily
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.point import Layout
 from gateway.core.probation import Probation
+from gateway.core.samples import EPOCHS_SPARE
 from gateway.core.service import ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
@@ -56,6 +57,7 @@ from gateway.features.alarms.saving.storage import (
 )
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.service import FlowService, Subscription
+from gateway.pipeline.journal.journal import Journal
 
 _log = logging.getLogger("gateway.alarms")
 
@@ -76,6 +78,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         self,
         *,
         hub: Hub,
+        counted_epoch: int = 0,
         clock: Clock,
         filesystem: FileSystem,
         state: Path,
@@ -88,6 +91,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
     ) -> None:
         """Load the saved alarm list from the state directory, `state`. `ports` gives access to uplinks."""
         self._hub: Final = hub
+        self._counted_epoch: Final = counted_epoch or hub.position[0]  # see `Journal.counted_epoch`
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
@@ -198,7 +202,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
                     names += [spec.name for spec in section.specs()]
             self.restatement.names = tuple(dict.fromkeys(names))
             is_single = self._gate.duty is Duty.SINGLE  # a partner may have published later changes
-            if is_single and is_last_published(saved, self._hub.position[0], now.wall_ns):
+            if is_single and is_last_published(saved, self._counted_epoch, now.wall_ns):
                 in_doubt = set(names)
                 self._register.resume(state for state in saved.alarms if state.name not in in_doubt)
         self._configure_receivers(section, saved, last)
@@ -226,7 +230,9 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         if (receivers := self.receivers) is None:
             return
         if saved is not None:
-            receivers.identities = informed_receivers(saved, self._hub.position[0])
+            receivers.identities = informed_receivers(saved, self._counted_epoch)
+            if receivers.identities and self._hub.position[0] - saved.epoch >= EPOCHS_SPARE // 2:
+                self._saver.is_saved &= bool(self._load_error)  # after a crash, it would look like a backup
         before = receivers.identities
         receivers.configure(plan, upto=last)
         self._saver.is_saved &= receivers.identities == before or bool(self._load_error)
@@ -555,6 +561,7 @@ def create(ports: Ports) -> AlarmService:
     """Create the `alarms` service."""
     return AlarmService(
         hub=ports.host(Hub),
+        counted_epoch=ports.host(Journal).counted_epoch,
         clock=ports.clock,
         filesystem=ports.filesystem,
         state=ports.state,

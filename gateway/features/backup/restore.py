@@ -251,9 +251,9 @@ def fleet_warnings(manifest: Manifest) -> list[str]:
 def next_epoch(head: BackupMetadata, now_ns: int) -> int:
     """Return an epoch above any that the original gateway can have used, before or after the backup.
 
-    Epochs advance at most once per second of running, and the first is the time in seconds. The original's
+    An epoch is the time in seconds at a start, or one more than the previous epoch. The original's
     epoch is therefore at most the current time, or the backup's epoch plus the seconds since then. If either
-    machine's clock is behind, `EPOCHS_SPARE` starts since the backup are still covered.
+    machine's clock is behind, `EPOCHS_SPARE` seconds since the backup are still covered.
     """
     now_s, created_s = now_ns // 1_000_000_000, head.created_ns // 1_000_000_000
     epoch = max(now_s, head.epoch + max(0, now_s - created_s)) + EPOCHS_SPARE

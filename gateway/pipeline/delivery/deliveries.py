@@ -104,7 +104,7 @@ class Deliveries(MonitoredPart):
         self._least_buffer_bytes = least_buffer_bytes
         self._spool = spool
         self._fail = fail
-        self._has_disk_failed = bool(journal.start_seq)
+        self._has_disk_failed = journal.continues_epoch
         self.ledger = ledger
         # A feature may replace it before the first configuration is applied.
         self.outbox_factory: Callable[[Subscription], Callable[..., Outbox]] = lambda _subscription: Outbox
@@ -602,7 +602,7 @@ class Deliveries(MonitoredPart):
         outbox.has_alarms = lane is Priority.ALARM
         if self._has_disk_failed:
             outbox.disk_failed()
-        if journal.start_seq:
+        if journal.continues_epoch:
             outbox.keep_until_online()
         if cursor.waiting:
             outbox.stored = stored_backlog(journal, cursor, end, self._reading)

@@ -18,7 +18,7 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock, undetermined_reason
 from gateway.core.errors import InvariantError, StorageError
 from gateway.core.point import Layout, Priority
-from gateway.core.samples import EPOCHS_SPARE, UNSTORED_SEQ_MIN
+from gateway.core.samples import CLOCK_EPOCH_MAX, UNSTORED_SEQ_MIN
 from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 from gateway.disk.number import NumberFile
@@ -68,9 +68,10 @@ class Journal:
     before the loop ends.
 
     `notify` schedules a callable on that thread, like `loop.call_soon_threadsafe`. `clock.monotonic_ns` is
-    the machine's monotonic time, valid within `boot_id`. `first_epoch` is used for an empty journal: pass a
-    number that a predecessor on another disk cannot have used (such as seconds since 1970), or receivers
-    would treat new batches as duplicates. `on_failure` is called on the loop's thread when a lane fails
+    the machine's monotonic time, valid within `boot_id`. `first_epoch` is the lowest epoch of this run: pass
+    a number that no earlier run can have used (such as seconds since 1970), or receivers would treat new
+    batches as duplicates after the disk was replaced or its image restored. `is_in_memory` says that a reboot
+    undoes what is written, including the epoch. `on_failure` is called on the loop's thread when a lane fails
     permanently.
     """
 
@@ -88,6 +89,7 @@ class Journal:
         boot_id: str | None = None,
         first_epoch: int = 1,
         epoch_parity: int | None = None,
+        is_in_memory: bool = False,
         writing: WriteMode = WriteMode.THREAD,
         history_keep_ns: int = 0,
         history_max_bytes: int = 0,
@@ -99,7 +101,10 @@ class Journal:
         `referenced_files` are files that records refer to, which count towards that size.
         """
         self.epoch = 0
-        self.start_seq = 0  # this run's numbers follow it; 0 unless the run continues an earlier epoch
+        self.start_seq = 0  # this run's numbers follow it; 0 unless another run may have the same epoch
+        self.counted_epoch = 0  # the epoch that follows the stored one; `epoch` may skip ahead to the clock
+        self.continues_epoch = False  # the disk had failed, so this run has the epoch of the previous one
+        self.is_in_memory: Final = is_in_memory
         self.is_new = False  # `open` found no earlier run
         self.missing_records = 0  # minimum number of once durable records that were missing at startup
         self._directory = directory
@@ -193,14 +198,13 @@ class Journal:
             self.missing_records = sum(loss.count for lane in recoveries for loss in lane.missing)
             log_epoch = max((lane.startup.epoch_max for lane in self._each_lane), default=0)
             self.is_new = not (file_epoch or log_epoch)
-            self.epoch = self._first_epoch if self.is_new else max(file_epoch, log_epoch) + 1
-            if self._epoch_parity is not None:
-                if self.epoch % 2 == self._epoch_parity:
-                    # The last run had the other parity, so a former partner may have used the next epochs.
-                    # The step stays below that which marks a restore.
-                    self.epoch = max(self.epoch, min(self._first_epoch, self.epoch + EPOCHS_SPARE // 2))
-                self.epoch += (self.epoch + self._epoch_parity) % 2
+            counted = self._first_epoch if self.is_new else max(file_epoch, log_epoch) + 1
+            self.epoch = self.counted_epoch = self._with_parity(counted)
+            if self.epoch < self._first_epoch <= CLOCK_EPOCH_MAX:
+                self.epoch = self._with_parity(self._first_epoch)
             file.write(self.epoch)
+            if self.is_in_memory:
+                self.start_seq = _random_seq(UNSTORED_SEQ_MIN, UNSTORED_SEQ_MIN // 2)
         except OSError as error:
             hint = (
                 "free some disk space"
@@ -211,6 +215,9 @@ class Journal:
             reason = f"{path}: {describe_os_error(error, 'write')}; {hint}"
             raise StorageError(f"cannot open the journal in {self._directory}: {reason}") from error
         return recoveries, file_epoch, log_epoch
+
+    def _with_parity(self, epoch: int) -> int:
+        return epoch if self._epoch_parity is None else epoch + (epoch + self._epoch_parity) % 2
 
     def open_failed(self, failure: StorageError) -> Recovery:
         """Open the journal as it is after a write error: stored records can be read, and no more. Blocks.
@@ -236,9 +243,10 @@ class Journal:
             self.epoch = max(2, self._first_epoch - 1)
             if self._epoch_parity is not None:
                 self.epoch -= (self.epoch + self._epoch_parity) % 2
-        # Random, because neither the disk nor the clock can tell this start from the previous one.
-        offset = int.from_bytes(current_environment().random_bytes(8)) % (UNSTORED_SEQ_MIN // 2)
-        self.start_seq = UNSTORED_SEQ_MIN + offset
+        self.counted_epoch, self.continues_epoch = self.epoch, True
+        # In memory, the stored records of this epoch already have the lower range.
+        lowest = UNSTORED_SEQ_MIN + (UNSTORED_SEQ_MIN // 2 if self.is_in_memory else 0)
+        self.start_seq = _random_seq(lowest, UNSTORED_SEQ_MIN // (4 if self.is_in_memory else 2))
         elapsed_ns = max((lane.startup.elapsed_at_start_ns() for lane in self._each_lane), default=0)
         for lane in self._each_lane:
             lane.start_failed(elapsed_ns=elapsed_ns)
@@ -662,6 +670,11 @@ class Journal:
             self._quarantined.append(damage)
             self._quarantined_ranges += 1
             self._quarantined_bytes += damage.length
+
+
+def _random_seq(lowest: int, count: int) -> int:
+    """Return a start for a run that neither the disk nor the clock can tell from the previous one."""
+    return lowest + int.from_bytes(current_environment().random_bytes(8)) % count
 
 
 def _recovery_messages(recovery: LaneRecovery) -> list[str]:

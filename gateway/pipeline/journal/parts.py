@@ -5,10 +5,11 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.samples import EPOCHS_SPARE, Gap, GapReason
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
@@ -16,6 +17,8 @@ from gateway.pipeline.journal.segment_index import ANY_TIME, NO_TIME, Chunk, Run
 
 IndexedSegments: TypeAlias = list[tuple[Segment, SegmentIndex]]
 """The segments of a lane, oldest first, each with its index."""
+
+_AHEAD_S_MIN: Final = 3600  # a restore puts the epoch `EPOCHS_SPARE` ahead of the clock
 
 
 class SegmentPart(msgspec.Struct, frozen=True):
@@ -182,10 +185,15 @@ def downtime_gaps(runs: Mapping[int, Run]) -> list[Gap]:
             key=(new.epoch, 0, 0),
             from_ns=old.last_ns,
             to_ns=max(old.last_ns, new.first_ns),
-            why=GapReason.RESTORED if new.epoch - old.epoch >= EPOCHS_SPARE else GapReason.OFF,
+            why=GapReason.RESTORED if _is_restored(old, new) else GapReason.OFF,
         )
         for old, new in itertools.pairwise(runs.values())
     ]
+
+
+def _is_restored(old: Run, new: Run) -> bool:
+    """Return whether the epoch jumped beyond the clock. An ordinary start only catches up with it."""
+    return new.epoch - old.epoch >= EPOCHS_SPARE and new.epoch > new.first_ns // NS_PER_S + _AHEAD_S_MIN
 
 
 def _touches(chunk: Chunk, from_ns: int, to_ns: int) -> bool:

@@ -19,6 +19,13 @@ compaction:
   a removed rule without records gives no warning: {status: todo, kind: defect, why: "if its uplink is removed too, the log can warn of a backlog with `records_max=0`"}
   mostly undelivered segments are not compacted: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_safety.py::test_undelivered_segments_are_not_compacted]}
   nothing is compacted while an update can roll back: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_process.py::test_probation_of_a_fleet_release_ends_when_it_is_confirmed]}
+  a restored card image never repeats an epoch:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "If you write an old image to the card, and the gateway starts before its clock is right, it can reuse an epoch. Receivers then drop new values as duplicates."
+    remedy: "Use `gateway backup` and `gateway restore` instead of images, or fit a clock with a battery."
+  the history labels the gap of every restore: {status: todo, kind: defect, why: "if the first start is more than 11 days after the restore, the gap's reason is that the gateway was off"}
   bounded memory: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_retention.py::test_transposition_holds_a_bounded_number_of_samples]}
   hourly aggregates include a rename that was undone:
     status: todo

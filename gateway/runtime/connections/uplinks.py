@@ -372,15 +372,20 @@ class Uplinks(FlowService[CompiledSite]):
             delivered = min(delivered, (oldest[0], oldest[1] - 1))
         if self._site.pair is not None:
             delivered = (0, 0)  # receivers would apply it to the partner's lower epochs too
-        if delivered[1] >= UNSTORED_SEQ_MIN and self._committed() == (0, 0):
+        committed = self._committed()
+        if delivered[1] >= UNSTORED_SEQ_MIN and committed == (0, 0):
             delivered = (0, 0)  # a journal that cannot be read may have a backlog
+        if committed[1] >= UNSTORED_SEQ_MIN:
+            # The journal is in memory. Receivers would take all numbers below this run's first as missing.
+            delivered = delivered if delivered >= committed else (0, 0)
+            committed = (committed[0], 0)
         return {
             **({"reason": reason} if (reason := self._stop_reason()) else {}),
             "gateway": self._site.public_name,
             "site": self._site.site,
             "config": self._site.version,
             "epoch": self._hub.position[0],
-            "committed": list(self._committed()),
+            "committed": list(committed),
             "delivered": list(delivered),
         }
 

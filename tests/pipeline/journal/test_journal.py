@@ -105,10 +105,12 @@ def test_epoch_file_alone_prevents_epoch_reuse_when_the_log_is_lost() -> None:
     assert reopen(bench).journal.epoch == 4
 
 
-def test_a_first_epoch_can_be_given_for_a_new_disk_only() -> None:
+@pytest.mark.parametrize(("clock_s", "epoch"), [(5000, 5000), (1000, 1001), (1, 1001), (1 << 32, 1001)])
+def test_epoch_catches_up_with_a_plausible_clock_and_never_goes_back(clock_s: int, epoch: int) -> None:
     first_run = Bench(FaultyFileSystem(), first_epoch=1000)
     assert first_run.journal.epoch == 1000
-    assert reopen(first_run, first_epoch=5000).journal.epoch == 1001
+    journal = reopen(first_run, first_epoch=clock_s).journal
+    assert (journal.epoch, journal.counted_epoch) == (epoch, 1001)
 
 
 def test_start_on_a_full_disk_gets_an_epoch_and_writes_once_space_is_free() -> None:

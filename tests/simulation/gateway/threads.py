@@ -10,6 +10,7 @@ import random
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
+from pathlib import Path
 from typing import Final
 
 from gateway.aio.environment import Environment, RunningThread
@@ -43,6 +44,9 @@ class LoopEnvironment(Environment):
 
     def random_bytes(self, size: int) -> bytes:
         return self.chance.randbytes(size)
+
+    def is_in_memory(self, directory: Path) -> bool:
+        return False  # wherever the files of the test are
 
     def trim_heap(self) -> None:
         """Do nothing: the heap is that of the test."""

@@ -61,7 +61,10 @@ class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def informed_receivers(saved: SavedAlarms, epoch: int) -> tuple[str, ...]:
-    """Return the receivers whose alarms match a saved list: none if it comes from a backup."""
+    """Return the receivers whose alarms match a saved list: none if it comes from a backup.
+
+    `epoch` is the journal's `counted_epoch`.
+    """
     return saved.receivers if 0 <= epoch - saved.epoch < EPOCHS_SPARE else ()
 
 

@@ -127,7 +127,7 @@ class Progress:
         # It may have published without a majority after that report.
         unreported = self.marks[-1].before if self.marks else (0, 0)
         self._duties[:0] = [*previous.duties, (unreported, (journal.epoch - 1, OPEN_END))]
-        if journal.missing_records or journal.epoch != previous.epoch + 2:
+        if journal.missing_records or journal.counted_epoch != previous.epoch + 2:
             return  # the journal may lack records of those readings
         self._durable = previous.durable
         for key in previous.durable.keys() & self.readings.keys():
