@@ -207,7 +207,7 @@ class Versions(Appliance):
         self.machine.apt("install", "--allow-downgrades", package)
         after = until(self.status, "the gateway responds", within_s=WAIT_S)
         assert after["version"] != before["version"], f"version {before['version']} still runs"
-        assert after["epoch"] == before["epoch"] + 1, f"epoch {before['epoch']}, then {after['epoch']}"
+        assert after["epoch"] > before["epoch"], f"epoch {before['epoch']}, then {after['epoch']}"
         assert (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text() == OLD_CONFIG
         assert len(history) >= BACKLOG
         assert self.history("pump/count")[: len(history)] == history, "the history has changed"

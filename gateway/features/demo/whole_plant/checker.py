@@ -18,6 +18,7 @@ from gateway.config.document_models import DocumentsSpec
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.point import Value
+from gateway.core.samples import UNSTORED_SEQ_MIN
 from gateway.features.demo.whole_plant.calculations import Calculations
 from gateway.features.demo.whole_plant.readings import Readings
 
@@ -77,6 +78,7 @@ class Checker:
         self._parts: Final[set[tuple[str, int]]] = set()  # messages received for the newest record
         self._records = 0
         self._highest: Final[dict[int, int]] = {}  # highest sequence number by epoch
+        self._skipped: Final[dict[int, int]] = {}  # by epoch: the unused numbers before a random start
         self._last_numbers: Mapping[int, int] = {}
         self._due_items: set[tuple[str, str]] = set()
         self._alarm_sequence = 0
@@ -148,6 +150,8 @@ class Checker:
                     readings.interrupt()
             self._record, self._records = record, self._records + 1
             self._highest[fields["e"]] = fields["n"]
+            if fields["n"] >= UNSTORED_SEQ_MIN:  # the state is in memory
+                self._skipped.setdefault(fields["e"], fields["n"] - 1)
             self._parts.clear()
         if record < self._record or part in self._parts:
             return False
@@ -243,7 +247,7 @@ class Checker:
         """The count of sequence numbers, up to the highest known one, for which no value was received."""
         epochs = self._last_numbers.keys() | self._highest.keys()
         numbers = sum(max(self._last_numbers.get(epoch, 0), self._highest.get(epoch, 0)) for epoch in epochs)
-        return numbers - self._records
+        return numbers - sum(self._skipped.values()) - self._records
 
     def outstanding(self) -> Counter[str]:
         """Count, by description, the items that are due since `close_at` and have not arrived."""

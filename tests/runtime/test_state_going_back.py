@@ -1,0 +1,76 @@
+"""A receiver that drops duplicates keeps every new value after the gateway's state has gone back in time."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from pathlib import Path
+
+from gateway.core.samples import EPOCHS_SPARE, GapReason
+from gateway.pipeline.journal.parts import downtime_gaps
+from gateway.pipeline.journal.segment_index import Run
+from tests.runtime.failing_site import FailingDiskSite
+from tests.runtime.virtual_site import BROKER_PORT, GATEWAY, SiteEnvironment
+from tests.support.virtual_time import run
+
+
+class OverlayEnvironment(SiteEnvironment):
+    def is_in_memory(self, directory: Path) -> bool:
+        return True
+
+
+async def site_with_image(folder: Path) -> FailingDiskSite:
+    site = FailingDiskSite(folder)
+    async with site.after_start():
+        pass
+    shutil.copytree(site.state, folder / "image")
+    return site
+
+
+def restore_image(site: FailingDiskSite) -> None:
+    shutil.rmtree(site.state)
+    shutil.copytree(site.state.with_name("image"), site.state)
+
+
+def test_boots_with_an_overlay_and_the_same_time_repeat_no_number(tmp_path: Path) -> None:
+    async def main() -> None:
+        site = await site_with_image(tmp_path)
+        site.environment_class = OverlayEnvironment
+        for _ in range(3):
+            broker = site.networks.pop(BROKER_PORT)
+            async with site.after_start():  # leaves a backlog for a restart within the same boot
+                pass
+            site.networks[BROKER_PORT] = broker
+            async with site.after_start():
+                pass
+            status = site.subscriber.statuses[-1]
+            assert status["delivered"] > status["committed"] == [status["epoch"], 0]
+            restore_image(site)
+        site.environment_class = SiteEnvironment
+        async with site.after_start():
+            pass
+        assert not site.missing_counts()
+        assert not site.subscriber.deduplicator.gaps(GATEWAY)
+
+    run(main())
+
+
+def test_restored_image_repeats_no_epoch_if_the_clock_is_right(tmp_path: Path) -> None:
+    async def main() -> None:
+        site = await site_with_image(tmp_path)
+        for _ in range(2):
+            async with site.running():
+                await asyncio.sleep(5.5)
+            restore_image(site)
+        assert not site.missing_counts()
+
+    run(main())
+
+
+def test_restart_after_a_month_is_not_taken_for_a_restore() -> None:
+    first_s, month_s = 1_800_000_000, 30 * 86_400
+    starts = {first_s: 0, first_s + month_s: month_s, first_s + 2 * month_s + EPOCHS_SPARE: 2 * month_s}
+    runs = {
+        epoch: Run(epoch, (first_s + s) * 10**9, (first_s + s + 9) * 10**9) for epoch, s in starts.items()
+    }
+    assert [gap.why for gap in downtime_gaps(runs)] == [GapReason.OFF, GapReason.RESTORED]
