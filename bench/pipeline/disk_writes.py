@@ -23,12 +23,16 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+import yaml
 
 from bench.harness.rig import ROOT, Proc, RigError, broker, running, wait_for
 from bench.operation.released import gateway_command
+from gateway.config.starter import starter
 
 FLASH_COMMIT: Final = "1s"  # the manual's setting for flash cards
 FLASH_BYTES_MAX: Final = 1e9  # per day, for the slow line
+CARD_ROW: Final = "meters-on-a-card"  # the starter configurations, with ten meters from the catalogue
+CARD_BYTES_MAX: Final = 0.4e9  # per day
 PLAN_FACTOR_MAX: Final = 1.5
 SETTLE_S: Final = 10
 SECTOR_BYTES: Final = 512  # the unit of /sys/block/*/stat, whatever the device
@@ -47,6 +51,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
 SITES: Final = {
     "slow-line": Site(devices=10, links=1, response_ms=80),  # 60 registers at 19,200 baud
+    CARD_ROW: Site(devices=10, links=1, share=0.65, response_ms=80),
     "10-devices": Site(devices=10, links=10),
     "100-devices": Site(devices=100, links=100),
     "10000-values": Site(devices=200, links=10, tags=50, share=1.0, topic="{device}"),
@@ -60,17 +65,24 @@ def _output(*command: str | Path) -> str:
     return result.stdout
 
 
+def _registers(site: Site, request: bytes, chance: random.Random) -> bytes:
+    """Return the requested registers, as floats of which the first `site.share` change."""
+    count = int.from_bytes(request[10:12])
+    changing = round(count // 2 * site.share)
+    values = [230 + chance.randrange(700) / 100 for _ in range(changing)]
+    return struct.pack(f">{changing}f", *values).ljust(2 * count, b"\0")
+
+
 @contextmanager
 def _meters(site: Site) -> Iterator[int]:
     """Serve the meters of one link, and yield their port."""
 
     class Handler(socketserver.StreamRequestHandler):
         def handle(self) -> None:
-            chance, changing = random.Random(), round(site.tags * site.share)
+            chance = random.Random()
             while len(request := self.rfile.read(12)) == 12:
                 time.sleep(site.response_ms / 1000)
-                values = [230 + chance.randrange(700) / 100 for _ in range(changing)]
-                data = struct.pack(f">{changing}f", *values).ljust(4 * site.tags, b"\0")
+                data = _registers(site, request, chance)
                 body = request[6:8] + bytes([len(data)]) + data
                 self.wfile.write(request[:4] + struct.pack(">H", len(body)) + body)
 
@@ -114,6 +126,23 @@ def _configuration(site: Site, name: str, *, modbus_ports: list[int], mqtt_port:
     }
 
 
+def _starter(site: Site, name: str, *, modbus_ports: list[int], mqtt_port: int) -> dict[str, object]:
+    """Return what `gateway init` writes on a card or another disk, with the site's meters and a broker."""
+    config = _configuration(site, name, modbus_ports=modbus_ports, mqtt_port=mqtt_port)
+    del config["templates"]
+    link = f"port{modbus_ports[0]}"
+    devices = {
+        f"m{unit}": {"link": link, "unit": unit, "use": "eastron-sdm630"}
+        for unit in range(1, site.devices + 1)
+    }
+    return {
+        **config,
+        **yaml.safe_load(starter(is_on_card=name == "flash")),
+        "gateway": {"name": name},
+        "devices": devices,
+    }
+
+
 def _start(stack: ExitStack, folder: Path, config: dict[str, object]) -> tuple[Proc, Path]:
     """Start a gateway on its own device. Return the process and the device's counters."""
     (folder / "site").mkdir(parents=True)
@@ -144,7 +173,8 @@ def measure(site: Site, folder: Path, seconds: float) -> dict[str, tuple[float, 
         mqtt_port = stack.enter_context(broker(folder)).port
         gateways = {}
         for name in ("default", "flash"):
-            config = _configuration(site, name, modbus_ports=modbus_ports, mqtt_port=mqtt_port)
+            configure = _starter if folder.name == CARD_ROW else _configuration
+            config = configure(site, name, modbus_ports=modbus_ports, mqtt_port=mqtt_port)
             gateways[name] = _start(stack, folder / name, config)
         time.sleep(SETTLE_S)
         _output("sync", "-f", *(folder / name / "card" for name in gateways))
@@ -162,7 +192,13 @@ def report(site: Site, folder: Path, results: dict[str, tuple[float, float]]) ->
     """Print each figure with its target, and return whether all are met."""
     are_met = []
     for name, (per_day, cpu) in results.items():
-        line = f"{folder.name:13} {name:8} {per_day / 1e9:5.2f} GB a day, {cpu:5.1%} of a core"
+        line = f"{folder.name:16} {name:8} {per_day / 1e9:5.2f} GB a day, {cpu:5.1%} of a core"
+        if folder.name == CARD_ROW:
+            is_met = name != "flash" or per_day <= CARD_BYTES_MAX
+            target = f"; at most {CARD_BYTES_MAX / 1e9:g} GB" if name == "flash" else ""
+            are_met.append(is_met)
+            print(line + target + ("" if is_met else ": MISSED"), flush=True)
+            continue
         planned = _planned_bytes(site, folder / name / "site")
         line += f"; plan {planned / 1e9:.2f} GB (within {PLAN_FACTOR_MAX:g} x)"
         is_met = 1 / PLAN_FACTOR_MAX <= planned / per_day <= PLAN_FACTOR_MAX

@@ -10,7 +10,7 @@ import click
 
 from gateway.cli.installation import program_words
 from gateway.config.permissions import describe_os_error
-from gateway.config.starter import MAIN_FILE, starter
+from gateway.config.starter import CARD_COST, MAIN_FILE, starter
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import default_state_dir, is_installed
 from gateway.terminal.control_options import state_option
@@ -24,24 +24,32 @@ from gateway.terminal.text import echo
     metavar="ADDRESS:PORT",
     help="Address of the console in a new configuration. Default: 127.0.0.1:8081, for this machine only.",
 )
+@click.option("--write-only", is_flag=True, help="Only write the configuration, without a setup address.")
 @state_option(default="as for `gateway run`; for /etc/edge-gateway, the service's")
-def init(directory: Path, listen: str | None, state: Path | None) -> None:
+def init(directory: Path, listen: str | None, state: Path | None, *, write_only: bool) -> None:
     """Write a starter configuration to DIR, and print the address that creates the first administrator.
 
-    DIR defaults to the current directory. An existing configuration is never changed.
+    DIR defaults to the current directory. An existing configuration is never changed. If the state is on an
+    SD card, the new one has settings that reduce its wear.
     """
     from gateway.api.hosts import is_loopback
     from gateway.cli.consoles.console_address import configured_url, invitation, parse_listen
     from gateway.config.load import load
+    from gateway.disk.memory_card import is_on_memory_card
     from gateway.pipeline.plan.kinds import kinds
     from gateway.terminal.locate import connection_error
 
     state_dir = state or default_state_dir(directory)
     file = directory / MAIN_FILE
-    if _create(file, starter("" if listen is None else str(parse_listen(listen)))):
+    is_on_card = is_on_memory_card(state_dir)
+    if _create(file, starter("" if listen is None else str(parse_listen(listen)), is_on_card=is_on_card)):
         echo(f"Wrote {file}.")
+        if is_on_card:
+            echo(f"It has settings that reduce the wear of this SD card or eMMC. {CARD_COST}")
     else:
         echo(f"Kept the existing {file}{', so --listen has no effect' if listen else ''}.")
+    if write_only:
+        return
     console = load(directory, kinds(state=state_dir)).console
     try:
         state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)

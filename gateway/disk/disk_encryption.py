@@ -30,7 +30,7 @@ def unencrypted_device(directory: Path, *, root: Path = Path("/")) -> str:
     path = nearest_existing(directory)
     try:
         mount = mount_of(path, read_mounts(root))
-        device = None if mount is None else _device_of(mount, root)
+        device = None if mount is None else block_device(mount, root)
         if mount is None or device is None or _is_encrypted(device, DEPTH_MAX) or _has_encrypted_files(path):
             return ""
     except OSError:  # not Linux, or a sandbox that hides it
@@ -39,7 +39,7 @@ def unencrypted_device(directory: Path, *, root: Path = Path("/")) -> str:
     return mount.source if is_a_name else f"/dev/{device.name}"
 
 
-def _device_of(mount: Mount, root: Path) -> Path | None:
+def block_device(mount: Mount, root: Path) -> Path | None:
     """Return the /sys directory of a mount's block device, or None if it is not backed by a local disk."""
     major, _, _minor = mount.device.partition(":")
     if major == _LOOP:

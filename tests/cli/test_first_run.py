@@ -141,3 +141,20 @@ def test_expose_does_not_replace_a_symbolic_link(file, tmp_path):
         expose(f"127.0.0.1:{free_port()}")
     assert file.is_symlink()
     assert file.read_text() == BY_HAND
+
+
+def test_init_on_an_sd_card_reduces_writes_and_says_what_that_costs(tmp_path, monkeypatch):
+    monkeypatch.setattr("gateway.disk.memory_card.is_on_memory_card", lambda _state: True)
+    assert "a power cut loses the polled values of the last 5s" in gateway("init", "--listen", "0.0.0.0:8443")
+    site = load(tmp_path, kinds())
+    assert (site.journal.commit_ns, site.scans["normal"].every_ns) == (5 * 10**9, 10 * 10**9)
+    assert site.journal.history is not None
+    assert site.console.listen.port == 8443
+    (tmp_path / "gateway.yaml").write_text(BY_HAND)
+    assert "power cut" not in gateway("init")
+    assert (tmp_path / "gateway.yaml").read_text() == BY_HAND
+
+
+def test_init_can_write_only_the_configuration(tmp_path):
+    assert gateway("init", "--write-only", "--state", "state") == "Wrote gateway.yaml.\n"
+    assert [path.name for path in tmp_path.iterdir()] == ["gateway.yaml"]

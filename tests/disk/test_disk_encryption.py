@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from gateway.disk.disk_encryption import unencrypted_device
+from gateway.disk.memory_card import is_on_memory_card
 
 
 class Machine:
@@ -124,3 +125,16 @@ def test_directory_encrypted_by_file_system_is_not_reported(
 
     monkeypatch.setattr(fcntl, "ioctl", flags)
     assert machine.find_unencrypted() == ""
+
+
+@pytest.mark.parametrize(
+    ("number", "is_card"), [("8:2", False), ("254:0", False), ("179:2", True), ("254:7", True)]
+)
+def test_memory_card_is_detected_also_below_encryption(
+    machine: Machine, number: str, *, is_card: bool
+) -> None:
+    machine.disk("mmcblk0", "179:0")
+    machine.disk("mmcblk0p2", "179:2", of="mmcblk0")
+    machine.disk("dm-7", "254:7", uuid="CRYPT-LUKS2-card", on=("mmcblk0p2",))
+    machine.mount(number, machine.root / "data", "/dev/root")
+    assert is_on_memory_card(machine.root / "data/not/there/yet", root=machine.root) is is_card

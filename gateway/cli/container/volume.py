@@ -17,6 +17,7 @@ from gateway.core.errors import StorageError
 from gateway.disk.durable import replacing
 from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.memory_card import is_on_memory_card
 from gateway.disk.running_gateways import create_registry
 
 _log = logging.getLogger("gateway.container")
@@ -74,7 +75,7 @@ class Volume:
         Return whether the configuration has changed. Raises `OSError`.
         """
         file = self.config / MAIN_FILE
-        if not file.is_file() or file.is_symlink() or file.read_bytes() != starter():
+        if not file.is_file() or file.is_symlink() or file.read_bytes() != self._starter(""):
             return False
         self._write_starter(listen)
         return True
@@ -89,8 +90,11 @@ class Volume:
             else:
                 entry.unlink()
 
+    def _starter(self, listen: str) -> bytes:
+        return starter(listen, is_on_card=is_on_memory_card(self.state))
+
     def _write_starter(self, listen: str) -> None:
         file = self.config / MAIN_FILE
         with replacing(file, file.with_suffix(".new").open("wb")) as draft:
-            draft.write(starter(listen))
+            draft.write(self._starter(listen))
         _log.info("wrote a starter configuration", extra={"file": str(file)})

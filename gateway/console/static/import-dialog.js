@@ -128,7 +128,11 @@ class ImportDialog {
     if (!file) return;
     this.#step(`Reading ${file.name} …`, async () => {
       const body = new Blob([await file.arrayBuffer()]);
-      const facts = await api("POST", `config/tags/inspect?${new URLSearchParams({ device: this.device })}`, body);
+      const facts = await api("POST", `config/tags/inspect?${new URLSearchParams({ device: this.device })}`, body).catch((error) => {
+        if (error.status !== 413 || error.problem.expected === undefined) throw error; // a proxy has its own limit
+        const format = BY_SUFFIX[file.name.split(".").pop().toLowerCase()] ?? "FORMAT";
+        throw new Error(`${file.name} is larger than the console's limit of 16 MiB. Use the command: gateway import ${format} FILE`);
+      });
       await this.#listFormats(facts.formats);
       if (file !== this.#file.files[0]) return;
       this.#upload = { name: file.name, body, encodings: facts.encodings };

@@ -16,15 +16,17 @@ from typing import Final
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.editing.yaml_files import yaml_files
-from gateway.config.files import MAIN_FILE, STARTER
+from gateway.config.files import MAIN_FILE
 from gateway.config.imports.record import RECORDS_DIRECTORY
 from gateway.config.mapfiles.maps import FLEET_DIRECTORY
 from gateway.config.plugins.features import features
 from gateway.config.secrets.inventory import read_inventory
+from gateway.config.starter import starter
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.atomic_file import UNFINISHED
 from gateway.disk.file_set import MANUAL_EDIT_SUFFIX
 from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.memory_card import is_on_memory_card
 from gateway.disk.state_directory import (
     CONSOLE,
     CONSOLE_FILES,
@@ -49,7 +51,6 @@ from gateway.features.backup.swap import locked, remove_tree
 from gateway.features.backup.without_secrets import copies_of
 from gateway.pipeline.plan.kinds import kinds
 
-FACTORY_CONFIG: Final = STARTER
 # suffix for files that the gateway's user could rename but not delete
 FOR_ROOT: Final = f"{REPLACED_SUFFIX}reset"
 _PRESERVED: Final = frozenset({LOCK, CONTROL, CONSOLE, CONSOLE_FILES, STORE, RESTORE_REQUEST})
@@ -79,7 +80,7 @@ def factory_reset(config: Path, state: Path) -> list[str]:
                 errors += _remove([folder])
         if not is_installed(state):
             errors += _remove([*_entries(state / CONSOLE_FILES), *_copies_of(config_dir)])
-        _replace(config_dir / MAIN_FILE, FACTORY_CONFIG.read_bytes(), 0o644)
+        _replace(config_dir / MAIN_FILE, starter(is_on_card=is_on_memory_card(state)), 0o644)
         if is_installed(state) or errors:
             _replace(state / RESET_REQUEST, b"", 0o640)
     return errors

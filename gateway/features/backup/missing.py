@@ -6,8 +6,10 @@ import os
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from gateway.api.certificates import AUTHORITY
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.credentials import credential_path
+from gateway.disk.state_directory import storage_dir
 from gateway.features.backup.archive import BackupMetadata
 from gateway.features.backup.layout import CONFIG, CONSOLE, STATE, Layout, is_within
 from gateway.features.backup.machine import FLEET_MEMBER, FLEET_RECORDS, fleet_key, origin
@@ -43,6 +45,12 @@ def still_missing(
             + ("" if head.origin else ", if this is another machine")
             + ": browsers and programs must trust new ones, unless root makes and restores a backup with "
             "--with-secrets"
+        )
+    authority = storage_dir(layout.state) / AUTHORITY
+    if checked.has_storage and not is_same_machine(layout.state, head) and not os.path.lexists(authority):
+        yield (
+            "the storage platform's CA, unless another member of the cluster has it: after the start, give "
+            f"the new {authority} to every program that connects with TLS"
         )
     key = fleet_key(layout.state)
     if head.fleet_key is None:  # an earlier release did not record it

@@ -43,7 +43,14 @@ def caller_warnings(layout: Layout, staging: Staging, manifest: Manifest, user: 
             newer = CallerSettings(main, current, site_kinds, older=older)
         except ConfigError:
             newer = None
-    if names := ", ".join(map(".".join, older.regained_since(newer))):
+    keys = older.regained_since(newer)
+    # A CA that is not set admits more callers only if it replaces one that is.
+    keys = [
+        key
+        for key in keys
+        if key[1:] != ("ca",) or older.settings[key].value or (newer and key in newer.settings)
+    ]
+    if names := ", ".join(map(".".join, keys)):
         advice = "If any lost access after the backup was made, withdraw it again"
         return [f"the callers in these settings get access from the backup: {names}. {advice}"]
     return []

@@ -77,10 +77,13 @@ def save(
     `BackupMetadata.personal`. `with_objects` includes the object chunks that the storage platform keeps on
     this machine. `without_history` omits old journal segments that have been delivered.
     """
-    if file.exists() and not (file.is_file() and (not file.stat().st_size or is_backup(file))):
-        raise BackupError(f"{file} exists and is not a backup: choose another name")
-    if (state / RESTORE_INTENT).exists():
-        raise BackupError(f"a restore into {state} is not finished: run `gateway restore --finish` first")
+    try:
+        if file.exists() and not (file.is_file() and (not file.stat().st_size or is_backup(file))):
+            raise BackupError(f"{file} exists and is not a backup: choose another name")
+        if (state / RESTORE_INTENT).exists():
+            raise BackupError(f"a restore into {state} is not finished: run `gateway restore --finish` first")
+    except OSError as error:
+        raise _failure(error, file) from error
     plugin_kinds = kinds()
     reads = RootReads(state, config)
     try:
@@ -142,11 +145,15 @@ def save(
         objects = storage_dir(state) if with_objects else None
         return _write(file, partial, head, collected, passphrase, objects, owners=_owners(collected, config))
     except OSError as error:
-        failed_path = error.filename or file
-        raise BackupError(f"{failed_path}: {error.strerror or error}: no backup was made") from error
+        raise _failure(error, file) from error
     finally:
         locks.close()
         collected.close()
+
+
+def _failure(error: OSError, file: Path) -> BackupError:
+    advice = "; try sudo" if isinstance(error, PermissionError) and os.geteuid() else ""
+    return BackupError(f"{error.filename or file}: {error.strerror or error}: no backup was made{advice}")
 
 
 def _journal(state: Path, inventory: Inventory) -> Path:

@@ -51,6 +51,7 @@ class StartCheck(msgspec.Struct, frozen=True, kw_only=True):
     errors: tuple[str, ...] = ()  # as `gateway check` prints them
     has_console: bool | None = None  # whether the console is served with TLS on a non-loopback address
     has_fleet: bool | None = None  # whether the gateway is a member of a fleet
+    has_storage: bool = False
     lacking: tuple[str, ...] = ()  # missing files, see `Files.lacking`
 
     @property
@@ -198,6 +199,7 @@ def _run_check(request: _CheckRequest, root: Path) -> StartCheck:
         errors=(listen_error,) if listen_error else (),
         has_console=site.console.tls == "auto" and site.console.listen.host not in _LOOPBACK,
         has_fleet=_is_fleet_member(view.map_path(Path(request.config))),
+        has_storage="storage" in site.sections,
         lacking=tuple(line.replace(str(root), "") for line in _missing_files(site)),
     )
 

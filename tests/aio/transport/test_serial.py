@@ -246,6 +246,10 @@ def test_new_link_waits_until_the_previous_one_has_closed_the_port(
 
 
 def test_non_standard_baud_rate_is_set(port: Port) -> None:
+    try:
+        fcntl.ioctl(port.far, port_module._TCGETS2, bytes(44))
+    except OSError:
+        pytest.skip("this emulator lacks TCGETS2")
     link = endpoint(port.path, SerialLine(250_000))
 
     async def script() -> None:

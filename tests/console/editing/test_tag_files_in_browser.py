@@ -42,3 +42,12 @@ def test_export_edit_and_import(open_page, tmp_path):
         static = page.evaluate("new URL('.', document.querySelector('link[rel=stylesheet]').href).href")
         discard = "async (url) => (await import(url)).api('DELETE', 'config/draft')"
         page.evaluate(discard, f"{static}console.js")
+
+
+def test_file_above_the_limit_names_the_command(open_page, tmp_path):
+    (file := tmp_path / "station.scd").write_text(f"<SCL>{' ' * (17 << 20)}</SCL>")
+    page = open_page("erik", "devices")
+    page.click("[data-action=import]")
+    page.set_input_files("#tag-import [name=file]", file)
+    text = page.inner_text("#tag-import .bad")
+    assert "limit of 16 MiB. Use the command: gateway import scl FILE" in text

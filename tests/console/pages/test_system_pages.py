@@ -143,3 +143,12 @@ def test_factory_reset_needs_gateway_name_and_shows_next_steps(
     page.click("#reset button")
     page.locator("#reset-done", has_text="sudo gateway console code").wait_for()
     page.wait_for_url("**/login")
+
+
+def test_one_button_drafts_the_settings_for_an_sd_card(open_page: Callable[..., Any]) -> None:
+    page = open_page("erik", "system")
+    page.click("#card-settings")
+    page.wait_for_selector("dialog[open]:has-text('10s'):has-text('5s')")
+    page.reload()
+    page.click("#card-settings")
+    page.wait_for_selector("#result:has-text('has these settings already')")

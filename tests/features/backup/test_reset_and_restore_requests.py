@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from gateway.api.management.job import EndedJob
+from gateway.config.starter import STARTER
 from gateway.disk.state_directory import RESTORE_REQUEST, RESTORE_RESULT
 from gateway.features.backup.api import RestoreRequest, write_request
-from gateway.features.backup.as_delivered import FACTORY_CONFIG
 from gateway.features.backup.restore_at_start import restore_at_start
 
 SITE = """\
@@ -51,7 +51,7 @@ def test_factory_reset_removes_all_site_data(tmp_path: Path) -> None:
     restore_at_start(config_dir, state)
 
     assert files_below(config_dir) == {"gateway.yaml", "notes.txt", "credentials/broker"}
-    assert (config_dir / "gateway.yaml").read_bytes() == FACTORY_CONFIG.read_bytes()
+    assert (config_dir / "gateway.yaml").read_bytes() == STARTER.read_bytes()
     assert not (config_dir / "devices").exists()
     assert files_below(tmp_path / "elsewhere") == {"other"}
     left = files_below(state) - {"lock"}

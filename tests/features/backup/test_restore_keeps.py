@@ -20,6 +20,7 @@ from click.testing import CliRunner
 from gateway.api import certificates
 from gateway.api.management.job import EndedJob
 from gateway.cli.main import cli
+from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import RESTORE_RESULT
 from gateway.features.backup import swap
@@ -373,3 +374,27 @@ def test_service_user_cannot_make_the_check_run_as_root(
     monkeypatch.setattr("gateway.features.backup.machine.INSTALLED_STATE", state)
     state.chmod(0)
     assert service_user(state).needs_switch
+
+
+@pytest.mark.integration
+def test_a_new_machine_is_told_of_the_storage_ca_and_not_of_an_unset_cluster_ca(
+    old: Machine, spare: Machine
+) -> None:
+    storage = 'cluster: {name: a, member: 1, members: {1: "127.0.0.1:7400"}}\nstorage: {}\n'
+    old.write({"config/gateway.yaml": MINIMAL_CONFIG + storage})
+    done = spare.restore(old.save(), check=Check.STARTS)
+    assert [line for line in done.missing if "storage-files/authority.pem" in line]
+    assert "cluster.ca" not in str(done.warnings)
+    assert old.restore(old.save(), check=Check.STARTS).missing == ()
+
+
+@pytest.mark.integration
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+def test_backup_of_the_state_of_another_user_advises_sudo(old: Machine) -> None:
+    old.state.chmod(0o700)
+    os.seteuid(65534)
+    try:
+        with pytest.raises(GatewayError, match="Permission denied: no backup was made; try sudo"):
+            old.save()
+    finally:
+        os.seteuid(0)
