@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from drivers.kinds import SHIPPED_DRIVERS
-from gateway.cli.main import cli
 from gateway.config.load import check
 from gateway.core.batch import Batch
 from gateway.pipeline.plan.compiled import compile_site
@@ -54,17 +53,8 @@ def test_example_payload_matches_the_example_configuration(name: str, tmp_path: 
     assert json.loads(sent[b"plant/north/pump-07/speed"]) == json.loads(documented)
 
 
-def test_referenced_commands_exist() -> None:
-    texts = [
-        README,
-        (ROOT / "docs/operate/operation.md").read_text(),
-        (ROOT / "docs/reference/configuration.md").read_text(),
-    ]
-    named = {
-        word for text in texts for word in re.findall(r"\bgateway (check|plan|run|watch|demo|schema)\b", text)
-    }
-    assert named
-    assert named <= set(cli.commands)
+def test_referenced_scripts_exist() -> None:
+    """test_manual_commands.py checks the commands, in the README too."""
     for script in re.findall(r"\bscript/\w+", README):
         assert (ROOT / script).exists(), script
 
