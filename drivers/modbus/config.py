@@ -139,6 +139,13 @@ class ModbusDevice(Device):
         description="Offset added to the address of every tag, for devices whose registers start at a "
         "different address than in the template.",
     )
+    ct_ratio: float = Field(
+        1,
+        gt=0,
+        le=100_000,
+        description="Ratio of the current transformers, if the meter does not apply it: 40 for 200 A to 5 A. "
+        "It multiplies the read-only tags in units of current, power and energy, unless they have `primary`.",
+    )
     max_registers: int | None = Field(
         None, ge=1, le=125, description="Maximum registers per read. Default: the link's setting."
     )
@@ -190,6 +197,15 @@ class ModbusDevice(Device):
         description="How a bit of a register is written: refuse (not allowed), mask (FC 22), or rmw "
         "(read-modify-write; concurrent changes by other clients are lost).",
     )
+
+    def transformer_ratio(self) -> float:
+        return self.ct_ratio
+
+    def expected_words(self, name: str, entry: Expect) -> tuple[tuple[int, ...], ...]:
+        """Return what an entry of `expect` allows. A meter may store a ratio that it does not apply."""
+        first, *others = entry.allowed
+        is_ratio = name == "transformer-ratios" and self.ct_ratio % 1 == 0 and self.ct_ratio not in first
+        return ((*first, int(self.ct_ratio)) if is_ratio else first, *others)
 
     def heartbeat_output(self) -> str:
         return "" if self.heartbeat is None else str(self.heartbeat.at)

@@ -100,13 +100,15 @@ def server_hints(keys: Mapping[str, Collection[str]]) -> FormHints:
 DEVICE: Final = FormHints(
     initial={"unit": 1},
     groups={
+        "Current transformers": ("ct_ratio",),
         "Addressing and writing": ("shift", "forbid", "write_function", "bit_write", "scratch"),
-        MONITORING: ("enabled", "identify", "watch", "heartbeat", "expect"),
+        MONITORING: ("enabled", "sleeps", "identify", "watch", "heartbeat", "expect"),
         LINK_OVERRIDES: tuple(_REQUEST_SIZES),
     },
     labels={
         **_REQUEST_SIZES,
         "unit": "Unit ID",
+        "ct_ratio": "CT ratio",
         "expect": "Expected register values",
         "shift": "Address offset",
         "forbid": "Never read",
@@ -121,6 +123,8 @@ DEVICE: Final = FormHints(
     },
     help={
         "unit": "Also called slave address. Many TCP devices expect 1 or 255.",
+        "ct_ratio": "40 for 200 A to 5 A. It multiplies currents, powers and energies. Leave it at 1 if the "
+        "gateway's values are right already, because the meter applies the ratio itself.",
         "bit_write": "Read-modify-write loses a change that another client makes at the same time.",
     },
 )
@@ -167,9 +171,9 @@ CODING: Final = FormHints(
 TAG: Final = FormHints(
     common=("at", "type", "bit", "byte", "length", "order"),
     device_defaults=("order",),
-    groups={DATA_FORMAT: ("atomic",)},
+    groups={DATA_FORMAT: ("atomic", "primary")},
     hidden=("write_defaults",),
-    labels={"atomic": "Atomic group"},
+    labels={"atomic": "Atomic group", "primary": "Includes the CT ratio"},
 )
 
 WRITE: Final = FormHints(

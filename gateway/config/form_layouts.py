@@ -69,12 +69,18 @@ DEVICE: Final = FormHints(
     common=("link", "description"),
     refers={"link": ("link",)},
     hidden=("host",),
-    groups={MONITORING: ("enabled", "demote", "alarm"), LINK_OVERRIDES: ("timestamps",)},
-    labels={"demote": "Offline detection", "alarm": "Alarm when silent", "attributes": "Device attributes"},
+    groups={MONITORING: ("enabled", "sleeps", "demote", "alarm"), LINK_OVERRIDES: ("timestamps",)},
+    labels={
+        "demote": "Offline detection",
+        "alarm": "Alarm when silent",
+        "attributes": "Device attributes",
+        "sleeps": "Switches off at night",
+    },
     help={
         "attributes": _ATTRIBUTES_HELP,
         "description": "Shown in the list of devices.",
         "enabled": "A disabled device gets no traffic, rejects commands and raises no connection alarm.",
+        "sleeps": "It raises a connection alarm only after a day without any response.",
     },
 )
 

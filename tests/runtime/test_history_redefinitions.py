@@ -42,6 +42,8 @@ def test_a_redefinition_is_not_a_rise(tmp_path, change, restarts):
         assert {row["more"]["delta"] for row in rows} == {0}
         names = set(plant.gateway._ports.host(HistoryService)._names._lineage.redefinitions)
         assert names == redefined
+        moved = set(plant.gateway._ports.host(HistoryService)._names._lineage.link_moves)
+        assert moved == (redefined if change == "host" else set())
         if restarts:  # a reload records only changes
             assert redefined <= {row["name"] for row in rows if row["quality"] == "uncertain/partial"}
         assert {(row["more"]["delta"], row["quality"]) for row in rows[-5:]} == {(0, "good")}

@@ -68,6 +68,34 @@ def test_a_key_under_tags_corrects_a_value_of_a_map(make_gateway):
         await_value(gateway, "meter/reactive-power", -120)
 
 
+def test_a_ct_ratio_makes_a_dtsu666_usable_and_its_change_counts_nothing(make_gateway):
+    def meter(ratio):
+        journal = {"commit": "20ms", "history": {"keep": "1d", "max": "100MB"}}
+        return modbus_site(port, use="chint-dtsu666-full", **ratio) | {"journal": journal}
+
+    def await_energy(value):
+        tag = "meter/energy-import"
+        until(lambda: value in [row.get("value") for row in query_history(gateway, tag=tag)], str(value))
+
+    require("pymodbus")
+    registers = [0] * 0x2100
+    registers[6:8] = 40, 10
+    for address, value in ((0x101E, 100), (0x2006, 2300), (0x2012, 500)):
+        registers[address : address + 2] = struct.unpack(">2H", struct.pack(">f", value))
+    with pymodbus_server(unit=1, bits=[[False] * 16] * 2, words=[registers, [0] * 16]) as port:
+        gateway = make_gateway(meter({"expect": {"transformer-ratios": None}}))
+        gateway.start()
+        await_energy(100)
+        apply(gateway, meter({"ct_ratio": 40}))
+        await_energy(4000)
+        await_value(gateway, "meter/power", 2000)
+        await_value(gateway, "meter/voltage-l1", 230)
+        (row,) = gateway.get("/v1/consumption?period=year&tag=meter/energy-import").json["meters"]
+        assert row["current"]["consumption"] == 0
+        apply(gateway, meter({"ct_ratio": 30}))
+        until(lambda: gateway.points()["meter/power"]["quality"] == "bad/config-fault", "another ratio")
+
+
 @pytest.mark.parametrize(("offset", "consumption"), [(0, 38_012), (-37_000, 12)])
 def test_an_offset_keeps_the_reading_of_a_used_meter_out_of_the_consumption(
     device, make_gateway, offset, consumption

@@ -86,7 +86,10 @@ def expectations(device: ModbusDevice, tags: Sequence[ModbusTag], options: Optio
         if columns := frozenset(column for column, tag in enumerate(tags) if entry.applies_to(tag)):
             span = Span(entry.at.table, entry.at.offset + device.shift, len(entry.values))
             yield Expectation(
-                span, columns, ExpectedWords(name, str(span), entry.allowed), _obstacle(span, options)
+                span,
+                columns,
+                ExpectedWords(name, str(span), device.expected_words(name, entry)),
+                _obstacle(span, options),
             )
 
 

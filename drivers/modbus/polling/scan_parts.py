@@ -81,7 +81,9 @@ class ScanCompiler:
         """Yield the scans of a device, and add a problem for each one that cannot be planned."""
         model = device_model(device)
         options = self._options(model)
-        planned = per_template(device.tags, _plans, options, model.shift, repr(model.expect))
+        planned = per_template(
+            device.tags, _plans, options, model.shift, repr((model.expect, model.ct_ratio))
+        )
         for layout in scan_layouts(device, key=_sort_key):
             if layout.scan not in planned:
                 try:

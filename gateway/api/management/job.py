@@ -29,6 +29,7 @@ class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()  # about access that a restore would re-enable, and missing fleet data
     kept: tuple[str, ...] = ()  # this gateway's operating data that a full restore leaves as it is
     set_aside: tuple[str, ...] = ()  # what a full restore replaces
+    is_from_another_machine: bool = False  # or from this one before a factory reset
 
 
 class JobView(msgspec.Struct, frozen=True, kw_only=True):

@@ -24,6 +24,7 @@ from gateway.config.parsing.tree import (
     to_python,
     without,
 )
+from gateway.config.resolve import ct_ratio
 from gateway.config.resolve.device_cache import DeviceCache
 from gateway.config.resolve.device_patterns import DevicePatterns
 from gateway.config.resolve.discovered_tags import DiscoveredTags
@@ -225,6 +226,10 @@ class Devices:
             intervals = tuple(scan for scan in previous.intervals if scan.name not in self._scans)
             self._tags.intervals.update((scan.name, scan) for scan in intervals)
         else:
+            if model is not None and model.transformer_ratio() != 1:
+                ratio, table = settings.items[ct_ratio.KEY], None
+                report = partial(self._errors.add, device=name)
+                tags = ct_ratio.with_ct_ratio(tags, ratio, {position.file, ratio.place.file}, report)
             specs = self._tags.specs_of_table(name, link.driver, node, table)
             if not specs:
                 specs = self._tags.specs_of_tags(name, link.driver, tags, template)

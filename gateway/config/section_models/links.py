@@ -16,6 +16,10 @@ from gateway.config.values import Duration, HostPort, Text
 from gateway.core.errors import Problem
 from gateway.core.pair.duty import Output
 
+_SLEEPS_DESCRIPTION: Final = (
+    "true: the device switches off at night. Its tags are then bad, but it raises an alarm only after a day "
+    "without any response."
+)
 _ENABLED_DESCRIPTION: Final = (
     "Whether the gateway communicates with the device. A disabled device keeps its tags, served addresses "
     "and state. Its tags are bad, and commands are rejected."
@@ -182,6 +186,7 @@ class Device(Model):
         None, description="Raises an alarm if the device sends no data: `{silent: 1m}`. See alarms.md."
     )
     enabled: bool = Field(True, description=_ENABLED_DESCRIPTION)
+    sleeps: bool = Field(False, description=_SLEEPS_DESCRIPTION)
     uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
     def problems(self) -> Iterable[Problem]:
@@ -194,6 +199,14 @@ class Device(Model):
     def is_disabled(self) -> bool:
         """Return whether the device has `enabled: false`. A plug-in may use that key otherwise."""
         return not self.enabled and type(self).model_fields["enabled"].description == _ENABLED_DESCRIPTION
+
+    def may_sleep(self) -> bool:
+        """Return whether the device has `sleeps: true`. A plug-in may use that key otherwise."""
+        return self.sleeps is True and type(self).model_fields["sleeps"].description == _SLEEPS_DESCRIPTION
+
+    def transformer_ratio(self) -> float:
+        """Return the key `ct_ratio`, if the driver's devices have it."""
+        return 1
 
     def heartbeat_output(self) -> str:
         """Return the address to which the driver writes a heartbeat, or an empty string."""

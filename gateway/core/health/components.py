@@ -106,6 +106,7 @@ class Component(msgspec.Struct, frozen=True, kw_only=True):
     listener: ListenerLoad | None = None
     # a link's devices that are not known to respond, by name; None while the first response is awaited
     outages: Mapping[str, DeviceOutage | None] = {}
+    sleeping: frozenset[str] = frozenset()  # those of them that may be switched off now, without a fault
     only_device: str = ""  # the device of a link that connects to no other; their failures are the same
     overdue_tags: tuple[str, ...] = ()  # see `LinkReport`
     halted: Mapping[str, str] = {}  # as in `LinkReport`, without the devices that do not respond

@@ -56,6 +56,7 @@ def read_contents(
         lacks_documents=bool(head.personal),
         kept=plan.kept,
         set_aside=plan.set_aside,
+        is_from_another_machine=not plan.is_continued,
     )
 
 

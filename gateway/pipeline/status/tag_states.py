@@ -105,16 +105,18 @@ class TagAssessor:
         device = self._site.devices.get(layout.device)
         is_derived = layout in self.inputs.layouts
         link = None if device is None or is_derived else links.get(device.link)
+        is_disabled = device is not None and not device.is_enabled
         by_quality = {}
         for quality in set(qualities):
             if _is_usable(quality) or (is_derived and _is_usable_result(quality, layout)):
                 state = TagState.GOOD
-            elif device is not None and not device.is_enabled:
+            elif is_disabled:
                 state = TagState.DISABLED
             elif self._is_awaited(layout, quality, link, every_ns, now_ns):
                 state = TagState.NOT_READ_YET
             else:
-                state = TagState.FAULT
+                is_asleep = link is not None and layout.device in link.facts.sleeping
+                state = TagState.NOT_MEASURED_NOW if is_asleep and quality & _NOT_CURRENT else TagState.FAULT
             by_quality[quality] = state
         row = [by_quality[quality] for quality in qualities]
         if by_quality.get(_INVALID) is TagState.FAULT:

@@ -38,6 +38,7 @@ from gateway.pipeline.status.reports import Reports
 from gateway.pipeline.views.source import DeviceStatus, LinkStatus, UnresponsiveLinkStatus
 from gateway.runtime.connections.failed_driver import ClosedDriver
 from gateway.runtime.connections.link_components import link_component
+from gateway.runtime.connections.sleeping_devices import SleepingDevices, without_failures
 from gateway.runtime.pulse_store import StoredPulses
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ class LinkMonitor(MonitoredPart):
         self._seconds = 0
         self._are_all_up = False  # at the last call of `components`
         self._times: Final = StateTimes()
+        self._sleepers: Final = SleepingDevices()
 
     def find_image_with(self, image: Callable[[], Image]) -> None:
         """Set the source of the current values. Called before `start`."""
@@ -151,17 +153,20 @@ class LinkMonitor(MonitoredPart):
         report = self._effective(link, report)
         self._are_all_up &= report.is_up
         lost = lost_devices(report, link.parts.layouts, self._image())
+        devices = self._compiled.site.devices
+        sleeping = self._sleepers.find(report, devices, lost, self._clock.monotonic_ns())
         component = link_component(
             link.spec.name,
-            report,
+            without_failures(report, sleeping) if sleeping else report,
             task=link.task,
             clock_warning=clock_warning,
             lost=lost,
             bad_tags=_bad_tags(report, link.parts.layouts, self._image()),
         )
         if isinstance(link.driver, ClosedDriver):
+            self._sleepers.forget(report, devices)
             return msgspec.structs.replace(component, state=ComponentState.STANDBY, warnings=())
-        return component
+        return msgspec.structs.replace(component, sleeping=sleeping) if sleeping else component
 
     def _clock_warning_texts(self) -> dict[str, str]:
         return {name: first_few(texts, CLOCKS_SHOWN_MAX) for name, texts in self._clock_warnings().items()}

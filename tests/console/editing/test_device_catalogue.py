@@ -111,6 +111,16 @@ def test_the_form_fills_in_the_habits_of_a_map_and_shows_its_notes(open_page, co
     assert drafted(console.client("erik"), "devices", "barn").get("unit") != 3
 
 
+def test_the_form_has_the_ct_ratio_and_marks_a_new_inverter_as_sleeping(open_page, console, host):
+    page = open_page("erik", "devices?add=device")
+    choose_device(page, "use:solax-x3-mic")
+    assert control(page, "sleeps").input_value() == "true"
+    fill(page, {"name": "roof", "link.host": host, "ct_ratio": "40"})
+    save(page)
+    device = drafted(console.client("erik"), "devices", "roof")
+    assert (device["ct_ratio"], device["sleeps"]) == (40, True)
+
+
 @pytest.mark.parametrize(
     ("query", "found"),
     [

@@ -117,7 +117,7 @@ HEAT_PUMP = Vocabulary(
         "(outdoor|flow|return|buffer|hot-water)-temperature": "°C",
         "power": "W",
         "heat-power": "kW",
-        "(heating|hot-water)-(heat-energy|energy-import)": "kWh",
+        "(heating-|hot-water-)?(heat-energy|energy-import)": "kWh",
         "error-code": None,
     },
     signs={"heating": {"(heat-)?power": 1}, "frost": {"outdoor-temperature": -1}},

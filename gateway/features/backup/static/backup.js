@@ -74,6 +74,8 @@ restoreForm?.addEventListener("submit", (event) => {
       showList("set-aside", backup.set_aside);
       document.getElementById("kept").textContent = backup.kept.length ? `It keeps what is newer than the backup: ${backup.kept.join("; ")}.` : "";
       showList("notes", []);
+      confirmForm.elements.scope.value = backup.is_from_another_machine ? "full" : "configuration";
+      confirmForm.dispatchEvent(new Event("change"));
       confirmForm.hidden = false;
       showResult("");
     } finally {

@@ -9,6 +9,7 @@ import pytest
 from driver_conformance import LAWS
 from driver_conformance import site as conformance_site
 from driver_conformance.site import running_site
+from gateway.runtime.connections import sleeping_devices
 from tests.conformance.modbus_device import ModbusDevice
 from tests.conformance.virtual import check_in_virtual_time
 
@@ -136,5 +137,55 @@ def test_on_an_idle_link_only_a_device_that_fails_alone_is_blamed(play, configur
             await asyncio.sleep(10)
             bus.dead = dead
             assert await active(site, 100) - {"link bus:down"} == alarms
+
+    play(scenario)
+
+
+@pytest.mark.parametrize(
+    ("units", "is_cut", "alarm"),
+    [((1, 2), False, "u1:connection lost"), ((1,), False, "link bus:down"), ((1,), True, "link bus:down")],
+)
+def test_a_device_that_sleeps_has_its_alarm_after_a_day(
+    play, configuration, monkeypatch, units, is_cut, alarm
+):
+    monkeypatch.setattr(sleeping_devices, "SLEEP_MAX_NS", 600 * 10**9)
+    devices = configuration["devices"] = {f"u{unit}": configuration["devices"][f"u{unit}"] for unit in units}
+    devices["u1"]["sleeps"] = True
+
+    async def sleep_for(bus, site, seconds):
+        bus.dead = {1}
+        if is_cut:
+            bus.cable.cut()
+        for _ in range(seconds // 20):
+            assert await active(site, 20) == set()
+        status = await site.get("/v1/status")
+        assert (status["attention"]["verdict"], status["attention"]["neutral_tags"]) == (
+            "ok",
+            {"not_measured_now": 1},
+        )
+        assert not [item for item in (await site.get("/v1/alarms"))["alarms"] if item["active"]]
+        assert '"bad/comm-lost"' in json.dumps(await site.get("/v1/points"))
+
+    async def scenario(bus):
+        async with running_site(bus) as site:
+            await asyncio.sleep(10)
+            await sleep_for(bus, site, 400)
+            bus.dead = ()
+            bus.resume()
+            await asyncio.sleep(200)
+            await sleep_for(bus, site, 500)
+            assert await active(site, 240) == {alarm}
+            assert (await site.get("/v1/status"))["attention"]["verdict"] == "fault"
+
+    play(scenario)
+
+
+def test_a_dead_link_has_its_alarm_if_only_some_of_its_devices_sleep(play, configuration):
+    async def scenario(bus):
+        configuration["devices"]["u1"]["sleeps"] = True
+        async with running_site(bus) as site:
+            await asyncio.sleep(10)
+            bus.cable.cut()
+            assert await active(site, 200) == {"link bus:down"}
 
     play(scenario)

@@ -1,0 +1,66 @@
+"""A device's `ct_ratio` multiplies what the meter measures behind its transformers, and nothing else."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from gateway.config.load import load
+from gateway.core.errors import ConfigError
+from gateway.pipeline.plan.kinds import kinds
+
+
+def tags_of(folder, **keys):
+    device = {"host": "127.0.0.1", "unit": 1, "ct_ratio": 40} | keys
+    site = {"version": 1, "gateway": {"name": "gw"}, "devices": {"feed": device}}
+    (folder / "gateway.yaml").write_text(json.dumps(site))
+    return {name: tag.model for name, tag in load(folder, kinds()).devices["feed"].tags.items()}
+
+
+@pytest.mark.parametrize(
+    ("keys", "scale", "expr"),
+    [
+        ({"unit": "A"}, "raw * 40", None),
+        ({"unit": "kvarh", "scale": 0.01}, "raw * 0.4", None),
+        ({"unit": "kW", "scale": -1}, "raw * -40", None),
+        ({"convert": {"from": "W", "to": "kW"}}, "raw * 40", None),
+        ({"unit": "W", "expr": "abs(value & 0xFF) / 1e3"}, "None", "(abs(value & 0xFF) / 1e3) * 40"),
+        ({"unit": "A", "scale": {"factor": 2, "offset": 1}}, "raw * 2 + 1", "(value) * 40"),
+        ({"unit": "V"}, "None", None),
+        ({"unit": "Ah"}, "None", None),
+        ({"unit": "A", "write": {}}, "None", None),
+        ({"unit": "A", "write_defaults": {}}, "None", None),
+        ({"unit": "kWh", "primary": True}, "None", None),
+        ({"unit": "kWh", "meter": {"medium": "heat"}}, "None", None),
+    ],
+)
+def test_only_measured_currents_powers_and_energies_are_multiplied(tmp_path, keys, scale, expr):
+    written = {
+        "it": {"at": "hr:0", "type": "uint16", **keys},
+        "power": {"at": "hr:1", "type": "uint16", "unit": "W", "range": [0, 5]},
+        "twice": {"expr": "2 * power", "unit": "W"},
+    }
+    tags = tags_of(tmp_path, tags=written)
+    assert (str(tags["it"].scale), tags["it"].expr) == (scale, expr)
+    assert (tags["twice"].expr, tags["twice"].scale, tags["power"].range) == ("2 * power", None, (0, 5))
+
+
+def test_the_range_of_a_map_is_multiplied(tmp_path):
+    plain, multiplied = (tags_of(tmp_path, use="nibe-s-series", ct_ratio=ratio)["power"] for ratio in (1, 40))
+    assert (plain.range, multiplied.range) == ((0, 100_000), (0, 4_000_000))
+
+
+@pytest.mark.parametrize(
+    ("keys", "message"),
+    [
+        ({"use": "acrel-adl400"}, "set the ratio in the meter"),
+        ({"use": "eastron-sdm120", "tags": {"power": {"scale": 40}}}, "`scale: 40` in tag power"),
+        ({"use": "eastron-sdm120", "tags": {"power": {"expr": "value + prev"}}}, "uses other values"),
+        ({"use": "eastron-sdm120", "ct_ratio": 0}, "than 0|above 0"),
+        ({"use": "eastron-sdm120", "ct_ratio": "200/5"}, "200/5"),
+    ],
+)
+def test_a_ratio_that_would_apply_twice_or_is_no_number_is_rejected(tmp_path, keys, message):
+    with pytest.raises(ConfigError, match=message):
+        tags_of(tmp_path, **keys)
