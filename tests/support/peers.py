@@ -198,6 +198,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "rusty-bacnet": Peer(".venv-peers", Source.OWN, "rusty-bacnet"),
         "libiec61850": Peer(".venv-peers", Source.OWN, "pyiec61850-ng", x86_only=True),
         "open61850": Peer(".venv-peers", Source.OWN, "open61850"),
+        "openiec61850": Peer(".built/openiec61850", Source.LIBRARY, "OpenIEC61850, with Maven"),
         "pylogix": Peer(".venv-peers", Source.OWN, "pylogix"),
         "cpppo": Peer(".venv-peers", Source.OWN, "cpppo"),
         "cm-ethernetip": Peer(".venv-peers", Source.OWN, "cm-ethernetip"),

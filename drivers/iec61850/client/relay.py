@@ -72,6 +72,8 @@ class Relay:
         self._polled: set[Channel] = set()  # the channels whose value or `q` is polled
         self._replayed_later: set[Channel] = set()
         self._settling: dict[Subscription, tuple[int, int]] = {}  # its report count, and the checks so far
+        self._interrogated_at: dict[Subscription, int] = {}  # its report count before the last interrogation
+        self._silent: set[Subscription] = set()  # as last planned
 
     async def start(self) -> None:
         """Read the types, enable the blocks, and read the other tags, on a new connection."""
@@ -99,6 +101,8 @@ class Relay:
 
     async def work(self) -> None:
         """Send the requests that are due."""
+        if any(not subscription.is_silent for subscription in self._silent):
+            self._plan()
         for subscription in self.subscriptions:
             if subscription.is_active and subscription.needs_interrogation:
                 await self._interrogate(subscription)
@@ -153,6 +157,7 @@ class Relay:
     def _plan(self) -> None:
         """Take each tag from the first active block that reports it, and poll the others."""
         self.reported, self._replayed_later = set(), set()
+        self._silent = {s for s in self.subscriptions if s.is_silent}
         resolved = [channel for channel in self.channels.values() if channel.root is not None]
         without_quality: set[Channel] = set()
         also_polled: set[Channel] = set()
@@ -240,7 +245,9 @@ class Relay:
         assert subscription.block is not None
         subscription.needs_interrogation, subscription.is_interrogated = False, True
         subscription.is_settling = True
+        received = subscription.received  # the report may precede the response
         subscription.is_interrogated = await subscription.block.interrogate()
+        self._interrogated_at[subscription] = received
         if subscription.is_interrogated or subscription.is_replaying:
             self._settling[subscription] = subscription.received, 0
             self._schedule_settling(subscription)
@@ -265,6 +272,9 @@ class Relay:
             except RestartError as error:
                 self._client.drop(str(error))
                 return
+            if subscription.is_interrogated and subscription.received == self._interrogated_at[subscription]:
+                subscription.is_silent = True
+                self._plan()
             is_doubtful = subscription.is_replaying or subscription.is_doubtful
             subscription.is_replaying = subscription.is_settling = subscription.is_doubtful = False
             is_known = self.intake.batcher.is_known

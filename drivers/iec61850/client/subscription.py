@@ -72,6 +72,7 @@ class Subscription:
         self.needs_interrogation = False
         self.is_settling = False  # an interrogation was requested a moment ago
         self.is_doubtful = False  # a report was unusable since then
+        self.is_silent = False  # it has accepted an interrogation, and sent no report since
         self.received = 0
         self._intake: Final = intake
         self._on_loss: Final = on_loss
@@ -121,7 +122,9 @@ class Subscription:
         self.channels = {channel for channel in contained if _is_reported(channel, triggers)}
         self.untriggered = contained - self.channels
         self.also_polled = {
-            c for c in self.channels if not (triggers & DATA_CHANGE or _is_periodic(c, triggers))
+            c
+            for c in self.channels
+            if self.is_silent or not (triggers & DATA_CHANGE or _is_periodic(c, triggers))
         }
         self._members = members(self.channels)
         if self.is_active:
@@ -134,6 +137,10 @@ class Subscription:
     def gaps(self, names: Callable[[set[Channel]], str]) -> list[str]:
         """Return what the active block cannot report. `names` lists the tags of channels, or is empty."""
         assert self.block is not None
+        if self.is_silent and (tags := names(self.channels)):
+            return [
+                f"{self.label} is enabled but has not answered an interrogation, so the gateway polls {tags}"
+            ]
         has_trigger = self.block.triggers & QUALITY_CHANGE
         about_tags = {
             "has no trigger data-change, so the gateway polls": self.untriggered | self.also_polled,
@@ -163,7 +170,7 @@ class Subscription:
         is_revised = previous not in {None, self._revision}
         if is_revised:
             self.removed = (self.removed | self._followed) - self.channels - self.untriggered
-        self._rewind = None
+        self._rewind, self.is_silent = None, False
         self._sequence, self._segment, self._touched = None, 0, {}
         self.is_replaying, self.is_interrogated, self.needs_interrogation = block.is_buffered, False, True
         if not block.is_buffered:
@@ -245,6 +252,7 @@ class Subscription:
     def on_report(self, report: Report) -> None:
         """Pass on a report once its last segment has arrived. Raises `RestartError`."""
         self.received += 1
+        self.is_silent = False
         if report.segment != self._segment:
             self.lose("a segment of a report is missing")
         if not report.segment:

@@ -140,3 +140,24 @@ async def test_polling_the_quality_repeats_no_event(tmp_path):
         polls = relay.reads.count("CSWI1$ST$Pos$q")
         await until(lambda: relay.reads.count("CSWI1$ST$Pos$q") > polls + 2)
         assert site.store.events("breaker") == [2]
+
+
+@pytest.mark.parametrize("is_buffered", [True, False])
+@in_loop
+async def test_enabled_block_that_sends_nothing_is_polled_until_it_reports(is_buffered, tmp_path):
+    relay = feeder(is_buffered=is_buffered)
+    relay.block.add = lambda *_: None
+    async with running(tmp_path, relay, link={"timeout": "1s"}, **REPORTS) as site:
+        await site.shows("breaker", 1)
+        relay.set(BREAKER, 2)
+        await site.shows("breaker", 2)
+        assert "has not answered an interrogation, so the gateway polls breaker" in site.report().warning
+        del relay.block.add
+        relay.set(BREAKER, 1)
+        await until(lambda: not site.report().warning)
+        await site.shows("breaker", 1)
+        checks = sum(name.endswith("RptEna") for name in relay.reads)
+        await until(lambda: sum(name.endswith("RptEna") for name in relay.reads) > checks)
+        relay.reads.clear()
+        await until(lambda: relay.reads)
+        assert relay.reads[0].endswith("RptEna"), "only the block is checked"
