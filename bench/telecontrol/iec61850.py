@@ -2,11 +2,15 @@
 
 Both receive the same buffered reports from libiec61850's server, about a thousand a second, in alternating
 samples. The driver is measured from its socket to a sink that adds the values up.
+
+With `--baseline COMMIT`, the driver is compared with its own version in that commit instead.
 """
 
 from __future__ import annotations
 
+import argparse
 import asyncio
+import os
 import statistics
 import subprocess
 import sys
@@ -28,6 +32,7 @@ from gateway.pipeline.plan.kinds import kinds
 PEERS = ROOT / ".venv-peers"
 REPORTS = 2000
 GOALS = {1: 4, 50: 7}  # the highest ratio, by the number of values in a report
+SLOWDOWN_MAX = 1.05  # compared with a baseline
 SETTLE_S = 0.2  # for the last report
 SITE = """version: 1
 gateway: {name: bench}
@@ -111,7 +116,45 @@ def _sample(folder: Path, width: int, *, is_ours: bool) -> float:
     return cpu_s * 1e6 / (width * REPORTS)
 
 
-def main(samples: int = 5) -> int:
+def _sample_code(code: Path, width: int) -> float:
+    """Take a sample of the driver in the folder `code`, in a new process."""
+    command = [sys.executable, "-P", __file__, "--sample", str(width)]
+    variables = {"PYTHONPATH": f"{code}:{ROOT}", "PYTHONHASHSEED": "0"}
+    done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise RigError(f"a sample of {code} has failed: {done.stderr}")
+    microseconds, _, module = done.stdout.strip().partition(" ")
+    if not Path(module).is_relative_to(code):
+        raise RigError(f"found the driver in {module}, expected it in {code}")
+    return float(microseconds)
+
+
+def _print_sample(width: int) -> int:
+    with tempfile.TemporaryDirectory() as name:
+        print(_sample(Path(name), width, is_ours=True), sys.modules[CompiledRelays.__module__].__file__)
+    return 0
+
+
+def _compare_with_commit(commit: str, samples: int) -> int:
+    """Print the table, and return 1 if the driver has become slower than `SLOWDOWN_MAX`."""
+    from bench.operation.released import unpack_release  # noqa: PLC0415 - a baseline may lack its imports
+
+    is_missed = False
+    with tempfile.TemporaryDirectory() as name:
+        baseline = unpack_release(Path(name) / "baseline", commit)
+        print(f"| values per report | now, µs/value | {commit} | ratio | its range | goal |")
+        print("|---|---|---|---|---|---|")
+        for width in GOALS:
+            pairs = [[_sample_code(code, width) for code in (ROOT, baseline)] for _ in range(samples)]
+            now, before = map(statistics.median, zip(*pairs, strict=True))
+            ratios = [first / second for first, second in pairs]
+            ratio, spread = statistics.median(ratios), f"{min(ratios):.2f} to {max(ratios):.2f}"
+            print(f"| {width} | {now:.2f} | {before:.2f} | {ratio:.2f} | {spread} | {SLOWDOWN_MAX} |", flush=True)
+            is_missed |= ratio > SLOWDOWN_MAX
+    return int(is_missed)
+
+
+def _compare_with_libiec61850(samples: int) -> int:
     """Print the table, and return 1 if a goal is missed."""
     library = next(PEERS.glob("lib/*/site-packages/pyiec61850_ng.libs/libiec61850*"))
     is_missed = False
@@ -128,5 +171,19 @@ def main(samples: int = 5) -> int:
     return int(is_missed)
 
 
+def main() -> int:
+    """Run the benchmark, and return the exit code."""
+    parser = argparse.ArgumentParser(prog="script/bench iec61850", description=__doc__)
+    parser.add_argument("samples", nargs="?", type=int, default=5, help="for each side and row: %(default)s")
+    parser.add_argument("--baseline", metavar="COMMIT", help="compare with this commit, such as a release")
+    parser.add_argument("--sample", type=int, help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    if options.sample:
+        return _print_sample(options.sample)
+    if options.baseline:
+        return _compare_with_commit(options.baseline, options.samples)
+    return _compare_with_libiec61850(options.samples)
+
+
 if __name__ == "__main__":
-    sys.exit(main(*map(int, sys.argv[1:])))
+    sys.exit(main())

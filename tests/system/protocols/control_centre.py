@@ -19,10 +19,12 @@ PEER: Final = Path(__file__).parents[2] / "drivers" / "iec104" / "c104_peer.py"
 class Peer104:
     """Runs `c104_peer.py ROLE PORT` or another `program`, which reads commands and prints JSON lines."""
 
-    def __init__(self, role: str, port: int, *more: str, program: Path = PEER) -> None:
+    def __init__(
+        self, role: str, port: int | str, *more: str, program: Path = PEER, python: str = sys.executable
+    ) -> None:
         self.reports: Final[list[dict[str, Any]]] = []
         self._process: Final = subprocess.Popen(
-            [sys.executable, str(program), role, str(port), *more],
+            [python, str(program), role, str(port), *more],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env={**os.environ, "TZ": "UTC"},
