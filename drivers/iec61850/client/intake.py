@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection, Mapping
 from itertools import compress
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final
 
 from drivers.iec61850.client.baseline import Baseline
@@ -22,7 +22,9 @@ _BAD: Final = q.BAD
 _UNSYNCHRONISED: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
 # 2000-01-01. A relay whose clock was never set starts in 1970 or 1984, and may not say so.
 _CLOCK_SET_NS: Final = 946_684_800 * 10**9
+_WITHOUT_QUALITY: Final = convert_quality(None)
 _TIME: Final = itemgetter(4)
+_COLUMN: Final = attrgetter("column")
 _Row = tuple[Channel, Any, Quality, int, bytes]
 
 
@@ -67,9 +69,13 @@ class Intake:
         states: list[_Row] = []
         is_replay, has_changed = source is Source.REPLAY, self.batcher.has_changed
         previous, was_stored, polled = baseline.values, baseline.was_stored, self._polled
+        bits: bytes | None = None  # most channels of a report have the same `q`
+        converted = _WITHOUT_QUALITY
         for channel, reason in touched.items():
             value, time, last = channel.value, channel.t, previous.get(channel)
-            quality, native = convert_quality(channel.q)
+            if channel.q != bits:
+                converted = convert_quality(bits := channel.q)
+            quality, native = converted
             channel.t = b""
             if quality & _BAD:
                 value = None
@@ -151,19 +157,24 @@ class Intake:
         if self.in_test or any(natives):
             self.in_test.difference_update(channels)
             self.in_test.update([row[0] for row in rows if row[3] & TEST])
-        times = {stamp: data.time_ns(stamp) or None for stamp in set(stamps)}
-        doubts = {
-            stamp: _UNSYNCHRONISED if time_ns and (stamp[7] & CLOCK_FLAGS or time_ns < _CLOCK_SET_NS) else 0
-            for stamp, time_ns in times.items()
-        }
+        times: dict[bytes, int | None] = {}
+        doubtful = []
+        for stamp in set(stamps):
+            time_ns = times[stamp] = data.time_ns(stamp) or None
+            if time_ns and (stamp[7] & CLOCK_FLAGS or time_ns < _CLOCK_SET_NS):
+                doubtful.append(stamp)
+        doubts = [0] * len(stamps)
+        if doubtful:
+            by_stamp = dict.fromkeys(doubtful, _UNSYNCHRONISED)
+            doubts = [by_stamp.get(stamp, 0) for stamp in stamps]
         self.batcher.begin(cause, received_ns=self._clock.wall_ns(), monotonic_ns=self._clock.monotonic_ns())
         self.batcher.add(
-            [channel.column for channel in channels],
+            list(map(_COLUMN, channels)),
             values=values,
             quality=qualities,
             native=natives,
             times=list(map(times.__getitem__, stamps)),
-            doubts=list(map(doubts.__getitem__, stamps)) if any(doubts.values()) else [0] * len(stamps),
+            doubts=doubts,
         )
 
 
@@ -178,9 +189,11 @@ def _by_time(rows: list[_Row]) -> list[_Row]:
 
 def _shorten(rows: list[_Row]) -> list[_Row]:
     """Give 32-bit floats their shortest decimal form."""
-    singles = [index for index, row in enumerate(rows) if row[0].is_single and row[1] is not None]
-    if singles:
-        for index, value in zip(singles, kit.shortest_singles([rows[i][1] for i in singles]), strict=True):
-            channel, _, quality, native, time = rows[index]
-            rows[index] = channel, value, quality, native, time
-    return rows
+    singles = [row[1] for row in rows if row[0].is_single and row[1] is not None]
+    if not singles:
+        return rows
+    take = iter(kit.shortest_singles(singles)).__next__
+    return [
+        (channel, take() if channel.is_single and value is not None else value, quality, native, time)
+        for channel, value, quality, native, time in rows
+    ]
