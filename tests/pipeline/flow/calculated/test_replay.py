@@ -116,6 +116,42 @@ def test_a_live_result_has_the_time_of_its_event(tag):
     assert rig.records(tag)[-1] == (at, 1, 0, BatchCause.EVENT, True)
 
 
+def test_a_response_by_an_unsynchronised_gateway_takes_the_time_from_no_later_result():
+    rig = started()
+    rig.put([("x/u", 2.0, rig.now)])
+    rig.lose(Y)
+    unsynchronised = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
+    rig.put([(name, False, None) for name in Y], BatchCause.INTERROGATION, time_quality=unsynchronised)
+    rig.wait(5000)
+    rig.put([("x/a", True, at := rig.now - 40 * MS)])
+    assert rig.records("group")[-1] == (at, 1, 0, BatchCause.EVENT, True)
+
+
+def test_trips_just_before_the_end_of_an_outage_are_not_taken_for_the_live_result():
+    rig = started()
+    rig.lose(X)
+    times = [rig.now + S, rig.now + 2 * S]
+    rig.wait(8000)
+    for value in PULSES:
+        times.append(rig.now)
+        rig.put([("y/a", value, rig.now)])
+        rig.wait(50)
+    rig.put([("x/a", True, times[0]), ("x/a", False, times[1])], BatchCause.HISTORY)
+    rig.respond(X)
+    rig.wait(4000)
+    assert rig.late("group") == [(at, number % 2 == 0, 0) for number, at in enumerate(times)]
+
+
+def test_the_first_state_after_a_start_does_not_replace_the_last_late_result():
+    """A control centre gets that state with the gateway's time, so the trip would have no end."""
+    rig = ReplayRig()
+    on, off = rig.now - 20 * S, rig.now - 10 * S
+    rig.put([("x/a", True, on), ("x/a", False, off)], BatchCause.HISTORY)
+    rig.put([("x/a", False, off), ("x/b", False, on - S)], BatchCause.INTEGRITY)
+    rig.wait(4000)
+    assert rig.late("own") == [(on, True, 0), (off, False, 0)]
+
+
 def test_a_fast_clock_dates_no_result_that_the_next_scan_may_change():
     rig = started()
     rig.put([("x/a", True, rig.now + 30 * S)])

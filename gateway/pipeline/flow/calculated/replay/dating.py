@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from gateway.core.batch import Batch, BatchKind, columns_of
+from gateway.core.quality import GOOD
 from gateway.pipeline.flow.calculated.replay.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result
 from gateway.pipeline.flow.calculated.replay.tracks import Change
@@ -21,8 +22,9 @@ def date_results(
         return
     times = list(expand_column(batch.source_time_ns, len(batch.values)))
     for row, column in enumerate(columns_of(batch)):
-        result = results.get(column)
-        if result is None or item_at(batch.time_quality, row):
+        result, doubt = results.get(column), item_at(batch.time_quality, row)
+        # A doubt about the gateway's own clock does not apply to the time of an event.
+        if result is None or (doubt and (times[row] is not None or any(map(_has_doubt, result.leaves)))):
             continue
         own = {leaf: events[leaf] for leaf in _common(result.leaves, events)}
         time_ns = max([event.time_ns for event in own.values()], default=times[row])
@@ -40,6 +42,9 @@ def date_results(
         )
         if not (is_early or is_ahead):
             times[row] = time_ns
+            if doubt:
+                doubts = expand_column(batch.time_quality, len(times))
+                batch.time_quality = (*doubts[:row], GOOD, *doubts[row + 1 :])
     if any(times):
         batch.source_time_ns = tuple(times)
 
@@ -47,6 +52,10 @@ def date_results(
 def _common(first: Collection[Leaf], second: Collection[Leaf]) -> list[Leaf]:
     smaller, larger = (first, second) if len(first) < len(second) else (second, first)
     return [leaf for leaf in smaller if leaf in larger]
+
+
+def _has_doubt(leaf: Leaf) -> bool:
+    return any(change.time_quality for change in leaf.track.changes[-1:])
 
 
 def _is_good(leaf: Leaf) -> bool:

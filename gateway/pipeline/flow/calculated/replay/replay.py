@@ -155,7 +155,9 @@ class Replay:
         if (results := self.graph.results.get(batch.layout)) is not None:
             for row, column in enumerate(columns_of(batch)):
                 if (result := results.get(column)) is not None:
-                    result.track.add(change_at(batch, row, column))
+                    result.track.add(change := change_at(batch, row, column))
+                    if batch.cause is BatchCause.INTEGRITY and result.track.changes == [change]:
+                        result.track.first_state = result.track.changes[0]
                     if len(result.track.changes) > 2 * _CHANGES_KEPT_ALONE:
                         self._trim(result)
 

@@ -94,10 +94,11 @@ class Review:
     def _is_missing(self, result: Result, time_ns: int, old: Known, new: ValueAndQuality) -> bool:
         track, shown = result.track, result.track.at(time_ns)
         if shown is not None and shown.state == new:
-            return False
+            return shown is track.first_state and shown.time_ns == time_ns and new != old
         if time_ns not in self._replayed:
             soon = track.at(time_ns + IN_TRANSIT_NS)  # a live result may have the time of its arrival
-            if time_ns < track.complete_ns or (soon is not None and not soon.is_event and soon.state == new):
+            is_live = soon is not None and not soon.is_event and soon.state == new
+            if time_ns < track.complete_ns or (is_live and not track.was_out_at(time_ns)):
                 return False
         if new != old:
             return True

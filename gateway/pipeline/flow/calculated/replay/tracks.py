@@ -89,6 +89,13 @@ class ResultTrack(Track):
         super().__init__()
         self.live: Change | None = None  # the last live change
         self.sent: ValueAndQuality | None = None  # the last result, live or late
+        self.first_state: Change | None = None  # after a start; servers send it with the gateway's time
+
+    def was_out_at(self, time_ns: int) -> bool:
+        """Return whether the live result was that of an outage at a time."""
+        earlier = (self.changes[index] for index in range(self.index_at(time_ns), -1, -1))
+        live = next((change for change in earlier if not change.is_late), None)
+        return live is None or bool(live.state[1] & _OUTAGE)
 
     def add(self, change: Change) -> None:
         """Record a result."""
