@@ -137,7 +137,7 @@ def _print_sample(width: int) -> int:
 
 def _compare_with_commit(commit: str, samples: int) -> int:
     """Print the table, and return 1 if the driver has become slower than `SLOWDOWN_MAX`."""
-    from bench.operation.released import unpack_release  # noqa: PLC0415 - a baseline may lack its imports
+    from bench.operation.released import unpack_release  # not at the top: a baseline may lack its imports
 
     is_missed = False
     with tempfile.TemporaryDirectory() as name:
@@ -149,7 +149,10 @@ def _compare_with_commit(commit: str, samples: int) -> int:
             now, before = map(statistics.median, zip(*pairs, strict=True))
             ratios = [first / second for first, second in pairs]
             ratio, spread = statistics.median(ratios), f"{min(ratios):.2f} to {max(ratios):.2f}"
-            print(f"| {width} | {now:.2f} | {before:.2f} | {ratio:.2f} | {spread} | {SLOWDOWN_MAX} |", flush=True)
+            print(
+                f"| {width} | {now:.2f} | {before:.2f} | {ratio:.2f} | {spread} | {SLOWDOWN_MAX} |",
+                flush=True,
+            )
             is_missed |= ratio > SLOWDOWN_MAX
     return int(is_missed)
 

@@ -1,7 +1,7 @@
 # Features of the IEC 61850 driver and the tests that verify them.
 # docs/development/quality-sheets.md describes the fields.
 #
-# The standards are not freely available and were not read. Sources: Wireshark's dissectors, the behaviour of the two
+# The standards are not freely available and were not read. Sources: Wireshark's dissectors, the behaviour of the three
 # peers, and public reports about real relays.
 protocol: IEC 61850-8-1 (MMS), as a client
 stack: {status: done, how: "in-house sans-IO stack in wire/"}
@@ -9,6 +9,7 @@ stack: {status: done, how: "in-house sans-IO stack in wire/"}
 peers:
   libiec61850: {status: done, proof: &peers [tests/drivers/iec61850/test_iec61850_peers.py]}
   open61850: {status: done, proof: *peers}
+  OpenIEC61850: {status: done, proof: [tests/drivers/iec61850/test_iec61850_openiec61850.py]}
   Wireshark: {status: done, proof: *peers}
   real relays: {status: exempt, why: "none was available"}
 
@@ -56,6 +57,7 @@ reports:
     when: "If the gateway is killed or loses power within about 2 s after a device has replayed events, calculated tags with several inputs lack their late results. This applies to every driver. The events themselves are stored."
     remedy: "Give the inputs of a group signal their own alarms."
   another client's block is never taken: {status: done, proof: *reports}
+  a block that stays enabled after a disconnect: {status: todo, kind: not-planned, why: "OpenIEC61850's server leaves `RptEna` set, so the block looks like another client's; its tags are polled until that server restarts"}
   values in order while the relay holds the block:
     status: todo
     kind: defect
@@ -80,6 +82,7 @@ SCL import:
 behind the IEC 104 and DNP3 servers:
   a response at the acceptance, and a termination or an alarm at the end: {status: done, proof: [tests/system/test_slow_switches.py]}
   an alarm for a switch that was moving when the gateway stopped: {status: todo, kind: not-planned, why: "the command's end is unknown; the control centre sees the position after the start"}
+  a substation of real processes, judged by the devices' logs: {status: done, proof: [tests/system/substation/test_commissioning.py]}
   events and commands across a cut line, a kill and a takeover: {status: done, proof: [tests/features/redundancy/test_pair_substation.py]}
   unsent events in order after a takeover:
     status: todo
