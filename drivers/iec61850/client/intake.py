@@ -67,7 +67,7 @@ class Intake:
         """Add the channels of a report, each with its reason. `entry_time` stands in for a missing `t`."""
         events: list[_Row] = []
         states: list[_Row] = []
-        is_replay, has_changed = source is Source.REPLAY, self.batcher.has_changed
+        is_replay = source is Source.REPLAY
         previous, was_stored, polled = baseline.values, baseline.was_stored, self._polled
         bits: bytes | None = None  # most channels of a report have the same `q`
         converted = _WITHOUT_QUALITY
@@ -103,9 +103,14 @@ class Intake:
                 events.append(row)
         if polled and not is_replay:
             polled.difference_update(touched)
+        self._add_reported(BatchCause.HISTORY if is_replay else BatchCause.EVENT, events, states)
+
+    def _add_reported(self, cause: BatchCause, events: list[_Row], states: list[_Row]) -> None:
+        """Add the events of a report in the order of their times, and those of its states that are news."""
         if events:
-            self._add(BatchCause.HISTORY if is_replay else BatchCause.EVENT, _shorten(_by_time(events)))
+            self._add(cause, _shorten(_by_time(events)))
         if states:
+            has_changed = self.batcher.has_changed
             changed = [row for row in _shorten(states) if has_changed(row[0].column, row[1], row[2])]
             self._add(BatchCause.INTERROGATION, changed)
 
