@@ -110,8 +110,11 @@ class StorageProcess:
                     except StoreRefusedError as error:
                         await self._refuse(str(error))
                         continue
-                    with self._crashes.collecting():
-                        await self._serve(settings, engine)
+                    if self._changed.is_set():
+                        await engine.close()
+                        continue
+                    with self._crashes.collecting():  # a probation may have begun meanwhile
+                        await self._serve(self._settings or settings, engine)
         finally:
             linking.cancel()
         return 0
