@@ -11,6 +11,7 @@ from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.strategy import NOBODY
 from gateway.cluster.keyvalue.queries import history_marks, look_up
 from gateway.cluster.keyvalue.reserved_keys import is_authority_update, is_move_update
+from gateway.cluster.keyvalue.shadow_keys import past_move_guard
 from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.remote.vouching import authenticate_reply
 from gateway.cluster.server.member import Member
@@ -97,6 +98,7 @@ def submit_write(
     now_ns: int,
 ) -> None:
     """Apply the rules to a write, store its origin, and pass it to `propose`. Errors go to `on_result`."""
+    operation = past_move_guard(operation, member.store)
     if not rules:
         propose(operation, on_result)
         return

@@ -136,6 +136,11 @@ class Store:
         return list(islice(self._items.range(first, end), limit))
 
     @property
+    def is_guarded(self) -> bool:
+        """Whether any key has a guard."""
+        return bool(self._guards)
+
+    @property
     def files(self) -> Mapping[bytes, FileReference]:
         """The references of all stored files, by key."""
         return self._files

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
+from gateway.cluster.keyvalue.shadow_keys import is_shadow_state
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import (
@@ -64,6 +65,7 @@ class Content:
         self.leased: Final[dict[int, list[Entry]]] = {}  # by lease; they are in no page
         self.keys = 0  # including objects
         self.objects = 0
+        self.shadows = 0  # keys that stay in the embedded store
         self._chunks: Final[set[bytes]] = set()
         self._add_keys()
         self._add_internal_keys()
@@ -95,8 +97,11 @@ class Content:
                     entry += (Put(DETAILS + key, details.value),)
                     if item.value.startswith(b"object of "):
                         self._add_object(details.value)
+                elif is_shadow_state(item.value):
+                    self.shadows += 1
+                    continue
+                self.keys += 1
                 (self.leased.setdefault(item.lease, []) if item.lease else entries).append(entry)
-            self.keys += len(items)
             self.pages.append(Page(ranges, entries))
             first = end
 

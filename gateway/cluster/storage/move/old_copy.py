@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import groupby
 from typing import Final
 
 import msgspec
 
 from gateway.cluster.keyvalue.reserved_keys import MOVE_GUARD, STORAGE_MOVE
+from gateway.cluster.keyvalue.shadow_keys import is_shadow_state
 from gateway.cluster.storage.engine import Engine, WriteIdentity
 from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, LEASES
 from gateway.cluster.storage.move.content import FIRST_KEY, LAST_KEY, MOVED_PREFIXES, read_range
@@ -52,7 +54,7 @@ class OldCopy:
         return {key: item.value for key, item in stored.items()} != applications
 
     async def delete(self) -> None:
-        """Delete the programs' data, in steps that are too small to block a gateway."""
+        """Delete the programs' data but no shadows, in steps that are too small to block a gateway."""
         guard = (await self.engine.look(MOVE_GUARD)).held
         checks = (
             Check(STORAGE_MOVE, revision=self.revision),
@@ -61,7 +63,14 @@ class OldCopy:
         ranges = [(prefix, end_of(prefix)) for prefix in (*MOVED_PREFIXES, DETAILS, LEASES)]
         ranges += (SITES, MOVE_GUARD), (MOVE_GUARD + b"\0", end_of(SITES))  # left from a time with `sites`
         for first, end in (*ranges, (FIRST_KEY, LAST_KEY)):
-            while held := (await self.engine.look(first, end)).held:
-                step = Delete(held[0].key, held[-1].key + b"\0")
-                if not (await self.engine.change(Transaction(checks, (step,)), _NO_SESSION)).is_done:
-                    raise GatewayError("the record of the move has changed during the deletion")
+            await self._delete_range(first, end, checks)
+
+    async def _delete_range(self, first: bytes, end: bytes, checks: tuple[Check, ...]) -> None:
+        while held := (await self.engine.look(first, end)).held:
+            for is_shadow, run in groupby(held, lambda item: is_shadow_state(item.value)):
+                if not is_shadow:
+                    keys = [item.key for item in run]
+                    deletion = Transaction(checks, (Delete(keys[0], keys[-1] + b"\0"),))
+                    if not (await self.engine.change(deletion, _NO_SESSION)).is_done:
+                        raise GatewayError("the record of the move has changed during the deletion")
+            first = held[-1].key + b"\0"

@@ -117,6 +117,8 @@ class Move:
             format_count(len(content.applications), "application"),
         )
         self._report("copying {}, {} and {}".format(*counts))
+        if content.shadows:
+            self._report(f"left in the embedded store: {format_count(content.shadows, 'key')} of shadows")
         await self._target.copy(content, self._progress("copied", content))
         await self._target.verify(content, self._progress("verified", content))
         await self._target.copy_leases(content)

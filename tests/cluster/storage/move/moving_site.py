@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import subprocess
@@ -13,10 +14,17 @@ import edge_gateway as eg
 
 from gateway.api.management.wire import EtcdSettings, NatsSettings
 from gateway.features.demo.ports import free_port
+from tests.cluster.member_rig import cache_gateway
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
 from tests.support.timeouts import scaled_timeout
+from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, ROOT, until
+
+SYNC: Final = {
+    "journal": {"unsynchronised": "trust"},
+    "sync": [{"documents": "plans", "uplink": "cluster", "topic": "plans"}],
+}
 
 
 def engine_section(servers: EtcdSettings | NatsSettings) -> dict[str, Any]:
@@ -30,7 +38,8 @@ def engine_section(servers: EtcdSettings | NatsSettings) -> dict[str, Any]:
 class MovingSite:
     """A context manager for a cluster whose platforms keep their ports, as a real site's do."""
 
-    def __init__(self, folder: Path, count: int = 1, *, tls: str = "auto") -> None:
+    def __init__(self, folder: Path, count: int = 1, *, tls: str = "auto", has_shadows: bool = False) -> None:
+        self._sync: Final = SYNC if has_shadows else {}
         self._ports: Final = {number: free_port() for number in range(1, count + 1)}
         self._tls: Final = tls
         self._keys: dict[str, Any] = {}
@@ -39,7 +48,16 @@ class MovingSite:
         self.draft: Final = folder / "draft"
 
     def _sections(self, number: int) -> dict[str, Any]:
-        return {"storage": {"listen": f"{LOOPBACK}:{self._ports[number]}", "tls": self._tls, **self._keys}}
+        storage = {"listen": f"{LOOPBACK}:{self._ports[number]}", "tls": self._tls, **self._keys}
+        return {"storage": storage, **self._sync}
+
+    def new_cache(self) -> Gateway:
+        """Return a gateway outside the cluster, which caches its keys and shares the same shadows."""
+        addresses: Any = self.members.addresses
+        cache = cache_gateway(self.members, self.members.folder / "cache", addresses)
+        file = cache.config_dir / "gateway.yaml"
+        file.write_text(file.read_text().replace("{", json.dumps(SYNC)[:-1] + ",", 1))
+        return cache
 
     def __enter__(self) -> Self:
         try:

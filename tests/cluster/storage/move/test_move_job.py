@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 import threading
 from collections.abc import Iterator
@@ -19,7 +20,7 @@ from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.engines.s3_store import seaweedfs, storage_section
 from tests.cluster.storage.move.moving_site import MovingSite, engine_section
 from tests.support.timeouts import scaled_timeout
-from tests.system.process import no_tracebacks
+from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(400)]
@@ -81,6 +82,14 @@ def content(client: eg.Client, key: str, folder: Path, revision: int | None = No
     return (folder / "download").read_bytes()
 
 
+def share_plan(sender: Gateway, receiver: Gateway, number: int) -> None:
+    """Check that a document is shared through the embedded store."""
+    sent, received = (gateway.state / "shared" / "plans" / f"{number}.json" for gateway in (sender, receiver))
+    until(sent.parent.exists, "the shared folder")
+    sent.write_text(json.dumps({"number": number}))
+    until(received.exists, f"plan {number} on the other gateway")
+
+
 @pytest.mark.parametrize(
     ("new_servers", "has_s3"),
     [
@@ -93,7 +102,11 @@ def content(client: eg.Client, key: str, folder: Path, revision: int | None = No
 def test_a_program_continues_after_the_move(
     new_servers: Any, has_s3: bool, stack: ExitStack, tmp_path: Path
 ) -> None:
-    site = stack.enter_context(MovingSite(tmp_path / "site", 3, tls="always"))
+    site = stack.enter_context(MovingSite(tmp_path / "site", 3, tls="always", has_shadows=True))
+    cache = site.new_cache()
+    stack.callback(cache.kill)
+    cache.start()
+    share_plan(cache, site.members.gateways[2], 1)
     secret, revoked = site.add_application("mes"), site.add_application("retired")
     site.storages[1].app("revoke", "retired")
     client = stack.enter_context(site.program("mes", secret))
@@ -119,6 +132,7 @@ def test_a_program_continues_after_the_move(
         assert any("copied" in line for line in killed.stdout)
         killed.kill()
     assert "the store has moved to" in site.move()
+    share_plan(cache, site.members.gateways[2], 2)
 
     if has_s3:
         (tmp_path / "s3").mkdir()
@@ -165,6 +179,9 @@ def test_a_program_continues_after_the_move(
         assert "are not deleted" not in str(gateway.get("/healthz").json)
     assert "has moved to" in site.members.cluster(1, "put", "recipe", "3")
     assert "new CA" in site.members.cluster(1, "replace-authority")  # one of the gateways' own keys
+    assert "the old copy is deleted" in site.move("--delete-old")
+    share_plan(site.members.gateways[2], cache, 3)
+    assert content(client, "drawing", tmp_path) == picture(2)
     no_tracebacks(site.members.gateways.values())
     assert not any("Traceback" in storage.log for storage in site.storages.values())
 

@@ -14,6 +14,7 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.api.management.wire import StorageSettings
 from gateway.cluster.keyvalue.reserved_keys import MOVE_GUARD, RESERVED
+from gateway.cluster.keyvalue.shadow_keys import past_move_guard
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.engines.choice import open_engine
 from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, IDENTITY, LEASES, MOVE_MARK
@@ -24,7 +25,9 @@ from gateway.cluster.storage.move.record import Stage, current_move
 from gateway.cluster.storage.move.target import Target
 from gateway.cluster.wire.commands import Delete, Grant, Put, Transaction
 from gateway.cluster.wire.files import FileReference
+from gateway.core.crdt.replica import ReplicaUpdate
 from gateway.core.errors import GatewayError
+from gateway.features.shadows.messages import encode_update
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.etcd_rig import add_users
 from tests.cluster.storage.engines.nats_servers import NatsServers
@@ -32,7 +35,11 @@ from tests.cluster.storage.store_engine import StoreEngine
 
 pytestmark = pytest.mark.interop
 _names = (f"plant-{number}" for number in itertools.count())
-OWN_KEYS = {RESERVED + b"overrides/pump": b"inhibited", b"\x00fleet/records/1": b"gateway"}
+OWN_KEYS = {
+    RESERVED + b"overrides/pump": b"inhibited",
+    b"\x00fleet/records/1": b"gateway",
+    b"k3/gw1": encode_update(ReplicaUpdate(sender="gw1/a", seen={"gw1/a": 1}, paths={}, is_everything=True)),
+}
 
 
 class KilledError(Exception):
@@ -143,10 +150,11 @@ def test_the_old_copy_is_locked_and_deleted_without_the_gateways_own_keys(etcd: 
     async def run() -> None:
         async with Site(etcd=etcd.settings()) as site:
             await site.command().run()
+            store = site.embedded.store
             with pytest.raises(GatewayError, match="k1 is locked: the store has moved to etcd"):
-                await site.embedded.change(Put(b"k1", b"lost"))
+                await site.embedded.change(past_move_guard(Put(b"k1", b'{"everything": true}'), store))
             for key, value in OWN_KEYS.items():
-                assert (await site.embedded.change(Put(key, value))).is_done
+                assert (await site.embedded.change(past_move_guard(Put(key, value), store))).is_done
             site.kill_after(2)
             with pytest.raises(KilledError):
                 await site.command().delete_old_copy()
