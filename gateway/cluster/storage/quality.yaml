@@ -108,7 +108,7 @@ moving the store:
   old revisions, sessions and leases match nothing; the old copy keeps its chunks: {status: done, proof: [tests/cluster/storage/move/test_moved_store.py]}
   no move during a probation; the procedure for a site with `sites`: {status: done, proof: [tests/cluster/storage/move/test_refused_moves.py]}
   files of `gateway cluster put --file` are moved: {status: todo, kind: not-planned, why: "etcd and NATS hold no files; the command names them and moves nothing"}
-  shadows with `uplink: cluster` stay in the embedded store, and stay writable: {status: done, proof: *move}
+  shadows that are shared in the cluster stay in the embedded store, and stay writable: {status: done, proof: *move}
   such a shadow above 1 MiB: {status: todo, kind: defect, why: "it is stored as a file, so it prevents a move; if it grows that large afterwards, its writes are rejected and the status of `sync` says so"}
   a gateway with 0.5.0 or earlier refuses the old copy:
     status: exempt
