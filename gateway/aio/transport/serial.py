@@ -252,7 +252,9 @@ def explain(error: Exception, path: str, line: SerialLine) -> str:
     """Return a one-line description of a port error and how to fix it."""
     number = _errno_of(error)
     if number in {errno.ENOENT, errno.ENODEV, errno.ENXIO}:
-        return f"no such port: {path} ({_describe_ports(path)})"
+        if _BUILT_IN.fullmatch(path) and not is_container():
+            return f"no such port: {path} (enable the UART and reboot: {_RASPI_CONFIG})"
+        return f"no such port: {path} ({_describe_ports()})"
     if number in {errno.EACCES, errno.EPERM}:
         return _explain_permission_error(path)
     if number in _IN_USE:
@@ -278,9 +280,7 @@ def _errno_of(error: BaseException | None) -> int | None:
     return first if isinstance(first, int) else _errno_of(error.__context__)
 
 
-def _describe_ports(missing: str) -> str:
-    if _BUILT_IN.fullmatch(missing) and not is_container():
-        return f"enable the UART and reboot: {_RASPI_CONFIG}"
+def _describe_ports() -> str:
     try:
         ports = sorted(str(path) for path in BY_ID.iterdir())
     except PermissionError:
