@@ -8,7 +8,7 @@ from gateway.aio.transport.pump import Pump
 from gateway.pipeline.views.source import ClusterView
 
 if TYPE_CHECKING:
-    from gateway.api.management.wire import ObjectState
+    from gateway.api.management.wire import ExternalStore, ObjectState
     from gateway.cluster.storage.api.removal import MoveProgress
 
 
@@ -31,12 +31,12 @@ class StoreMember(Protocol):
 class ObjectKeeper(Protocol):
     """The storage platform in this gateway."""
 
-    def object_state(self) -> ObjectState | None:
-        """Return the last report on the objects, or None if an S3 store has their content."""
+    def object_state(self) -> ObjectState:
+        """Return the last report on the objects."""
         ...
 
-    def has_external_engine(self) -> bool:
-        """Return whether the platform's keys are in etcd or NATS instead of the cluster's store."""
+    def external_stores(self) -> tuple[ExternalStore, ...]:
+        """Return the state of the configured etcd or NATS, and then of S3."""
         ...
 
     async def move_chunks(self, member: int) -> MoveProgress:

@@ -264,6 +264,27 @@ class StorageSettings(msgspec.Struct, frozen=True, array_like=True, tag=10):
         """The name of the external key-value engine, or an empty string for the built-in cluster."""
         return "etcd" if self.etcd is not None else "nats" if self.nats is not None else ""
 
+    @property
+    def engine_title(self) -> str:
+        """The name of that engine in messages."""
+        return self.engine.replace("nats", "NATS")
+
+
+class Redundancy(msgspec.Struct, frozen=True, array_like=True):
+    """The state of an external store's servers."""
+
+    survives: int | None = None  # servers that may fail now; None if the store does not report it
+    absent: tuple[str, ...] = ()  # the names or addresses of those that do not serve
+    missing_replicas: int = 0  # listed servers that are not set up to hold the keys
+
+
+class ExternalStore(msgspec.Struct, frozen=True, array_like=True):
+    """The result of the last probe of an external store."""
+
+    name: str  # etcd, NATS or S3
+    error: str = ""  # why it does not accept writes
+    redundancy: Redundancy = Redundancy()
+
 
 class CopyCount(msgspec.Struct, frozen=True, array_like=True):
     """The copies of object chunks on the members that respond."""
@@ -309,6 +330,10 @@ class ObjectState(msgspec.Struct, frozen=True, array_like=True):
     owner_warning: str = ""  # why unused chunks are not deleted
     space: ObjectSpace | None = None  # None with an S3 store, and until it is measured
     freeing_obstacle: str = ""  # why deleted objects are not freed although space is short
+    # With an S3 store: the members that still have chunks on their disks, and how many. None until counted.
+    unmoved: tuple[tuple[str, int], ...] | None = None
+    move_obstacle: str = ""  # why this member's chunks stay on its disk, apart from a probation
+    is_move_paused: bool = False  # a probation keeps them there
 
 
 LATENCY_BOUNDS_S: Final[tuple[float, ...]] = (0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30)
@@ -384,6 +409,7 @@ class StorageState(msgspec.Struct, frozen=True, array_like=True, tag=11):
     listeners: dict[str, ListenerLoad] = {}  # by protocol
     crashes: tuple[str, ...] = ()  # a description of each task that crashes repeatedly
     tables: tuple[TableLoad, ...] = ()  # usage of the tables that clients of any protocol can fill
+    stores: tuple[ExternalStore, ...] = ()  # those that have been probed
 
 
 class AccessEvent(msgspec.Struct, frozen=True, array_like=True, tag=12):

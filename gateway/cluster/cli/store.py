@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NoReturn
 from urllib.parse import quote
@@ -42,8 +43,11 @@ def _status_lines(view: ClusterView) -> list[str]:
     if view.state == "stopped":
         return [f"{view.name}: member {view.member} is not participating: {view.reason}"]
     leader_text = "no leader" if view.leader is None else f"the leader is member {view.leader}"
+    is_own = any(store.holds == "keys" for store in view.external)
     lines = [
-        f"{view.name}: {leader_text} (term {view.term}), failures tolerated: {view.survives}",
+        *_external_lines(view),
+        (f"{view.name}{', only the store of the gateways themselves' if is_own else ''}: "
+        f"{leader_text} (term {view.term}), failures tolerated: {view.survives}"),
         (
             f"{format_count(view.keys, 'key')} at revision {view.revision}; "
             f"{view.applied} of {view.committed} entries applied here; size: {view.size_bytes / 1e6:.1f} MB"
@@ -66,6 +70,13 @@ def _status_lines(view: ClusterView) -> list[str]:
         marks += _release_marks(member)
         lines.append(f"  {member.number:>3}  {member.address:<24} {', '.join(marks)}")
     return lines
+
+
+def _external_lines(view: ClusterView) -> Iterator[str]:
+    for store in view.external:
+        tolerated = "" if store.survives is None else f", failures tolerated: {store.survives}"
+        yield f"programs keep their {store.holds} in {store.name}{tolerated}"
+        yield from (f"  {text}" for text in (store.trouble, store.move) if text)
 
 
 def _release_marks(member: MemberView) -> list[str]:

@@ -101,6 +101,9 @@ async def removal_obstacle(number: int, keeper: ObjectKeeper | None, holders: Se
         )
     if progress.error:
         return f"member {number} cannot be removed yet: {progress.error}. {give_up}"
+    if progress.left:
+        await asyncio.sleep(FILE_WAIT_S)
+        raise StillMovingError(number, f"{format_count(progress.left, 'chunk')} not yet moved to S3")
     if not progress.is_done:
         raise StillMovingError(number, f"{format_count(progress.moved, 'chunk')} so far")
     return ""

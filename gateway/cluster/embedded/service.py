@@ -297,8 +297,12 @@ class EmbeddedMember(Service[ClusterSection]):
         if keeper is None:
             holders = [number for number in self._object_holders() if number != view.member]
             return without_object_copies(view, holders) if holders else view
-        state = keeper.object_state()
-        return view if state is None else with_object_copies(view, state)
+        state, stores = keeper.object_state(), keeper.external_stores()
+        if stores:
+            from gateway.cluster.embedded.external_stores import with_external_stores  # few sites have one
+
+            return with_external_stores(view, stores, state)
+        return with_object_copies(view, state)
 
     def components(self) -> tuple[Component, ...]:
         """Return this member and the others, as this one sees them."""
@@ -365,7 +369,7 @@ class EmbeddedMember(Service[ClusterSection]):
 
     def _stores_objects(self, number: int) -> bool:
         keeper = self._keeper()
-        return number in self._object_holders() or (keeper is not None and keeper.has_external_engine())
+        return number in self._object_holders() or (keeper is not None and bool(keeper.external_stores()))
 
     async def _move_content(self, number: int) -> str:
         """Move what only this member has, and return why it cannot be removed yet, or an empty string."""

@@ -6,7 +6,14 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.api.management.wire import SPACE_SHORT_PERCENT, ObjectState, SitesState, SiteState, StorageState
+from gateway.api.management.wire import (
+    SPACE_SHORT_PERCENT,
+    ExternalStore,
+    ObjectState,
+    SitesState,
+    SiteState,
+    StorageState,
+)
 from gateway.core.clock import NS_PER_S
 from gateway.core.formatting import first_few
 from gateway.core.health.components import Component, ComponentKind, ComponentState, component_id
@@ -48,6 +55,23 @@ def object_warnings(objects: ObjectState) -> Iterator[str]:
         yield f"the disk space of deleted objects is not freed yet: {objects.freeing_obstacle}"
     if objects.owner_warning:
         yield objects.owner_warning
+    if objects.move_obstacle:
+        yield f"object chunks are not moved to S3: {objects.move_obstacle}"
+
+
+def store_warning(store: ExternalStore) -> str:
+    """Return the warning about an external store's failure or lost redundancy, or an empty string."""
+    redundancy = store.redundancy
+    causes = [store.error] if store.error else []
+    if redundancy.absent:
+        causes.append(f"not serving: {', '.join(redundancy.absent)}")
+    if redundancy.missing_replicas:
+        causes.append("its stream has fewer replicas than `addresses`: restart `gateway storage` to add them")
+    if store.error:
+        return f"{store.name} does not accept writes: {'; '.join(causes)}"
+    if causes and redundancy.survives is not None:
+        causes.append(f"failures tolerated: {redundancy.survives}")
+    return f"{store.name} has lost redundancy: {'; '.join(causes)}" if causes else ""
 
 
 def site_unreachable_warning(site: SiteState) -> str:
@@ -87,8 +111,20 @@ def storage_components(
         yield Component(kind=ComponentKind.SERVER, name=f"storage {name}", listener=with_tables(load, tables))
     if state.address:
         yield _index(state)
+    yield from map(_external_store, state.stores)
     yield from _replicas(state.objects, cluster)
     yield from _sites(state.sites, progress)
+
+
+def _external_store(store: ExternalStore) -> Component:
+    reason = store_warning(store)
+    return Component(
+        kind=ComponentKind.REPLICA,
+        name=store.name,
+        state=ComponentState.DEGRADED if reason else ComponentState.OK,
+        reason=reason,
+        findings=(reason,) if reason else (),
+    )
 
 
 def _index(storage: StorageState) -> Component:

@@ -8,6 +8,7 @@ from typing import Protocol, runtime_checkable
 
 import msgspec
 
+from gateway.api.management.wire import Redundancy
 from gateway.cluster.client import Compacted, Gather, NoAnswer, RangeResult
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.commands import Operation, Outcome
@@ -101,6 +102,15 @@ class ReconnectingEngine(Protocol):
 
     def is_reconnecting(self) -> bool:
         """Return whether the watch has lost its connection and has not verified the server's history yet."""
+        ...
+
+
+@runtime_checkable
+class RedundantEngine(Protocol):
+    """An external engine that reports on its servers."""
+
+    async def redundancy(self) -> Redundancy:
+        """Return the state of the servers within a few seconds. Failures are part of the result."""
         ...
 
 

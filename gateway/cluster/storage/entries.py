@@ -20,6 +20,7 @@ KEYS: Final = INTERNAL_PREFIX + b"keys/"  # signing keys for tokens and receipts
 LEASES: Final = INTERNAL_PREFIX + b"leases/"  # the owner of each lease
 MEMBERS: Final = INTERNAL_PREFIX + b"members/"  # the address of each member's storage process
 LEAVING: Final = INTERNAL_PREFIX + b"leaving/"  # followed by a member that is about to be removed
+UNMOVED: Final = INTERNAL_PREFIX + b"objects/unmoved/"  # followed by a member; see `objects.s3_move`
 IDENTITY: Final = INTERNAL_PREFIX + b"objects/identity"  # the random name of the store that owns the chunks
 STAMPS: Final = INTERNAL_PREFIX + b"objects/stamps/"  # followed by a member; see `objects.ownership`
 MOVE_MARK: Final = INTERNAL_PREFIX + b"move/mark"  # in the target of a move: a copy of its record

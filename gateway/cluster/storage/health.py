@@ -45,6 +45,7 @@ class HealthService:
         self._probing: Final = asyncio.Lock()
         self._probed_s = -PROBE_S
         self.write_error = ""  # error of the last write probe, or empty
+        self.content_error = ""  # error of the last probe of the S3 store, or empty
 
     async def Check(self, request: messages.HealthCheckRequest, _call: Call) -> messages.HealthCheckResponse:  # noqa: N802
         """Return the serving status, as specified by grpc.health.v1."""
@@ -74,7 +75,7 @@ class HealthService:
     async def _status(self, name: str) -> messages.HealthCheckResponse.ServingStatus:
         is_healthy = (name == WRITING or self._copy.is_loaded) and not self._drain.is_draining
         if is_healthy and name != READING:
-            is_healthy = await self.can_write()
+            is_healthy = not self.content_error and await self.can_write()
         return (
             messages.HealthCheckResponse.SERVING if is_healthy else messages.HealthCheckResponse.NOT_SERVING
         )

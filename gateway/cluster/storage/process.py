@@ -25,7 +25,7 @@ from gateway.cluster.storage.api.agreement import DrainChange, DrainView
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.drain import CALLS_TIMEOUT_S, REDIRECT_S, Drain, DrainingAuthoriser
 from gateway.cluster.storage.engines.choice import OpenEngine, open_engine
-from gateway.cluster.storage.engines.monitor import monitor_writes
+from gateway.cluster.storage.engines.monitor import StoreMonitor, create_monitors
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.http.server import HttpServer
 from gateway.cluster.storage.move.gate import StoreGate, StoreRefusedError
@@ -81,6 +81,7 @@ class StorageProcess:
         self._drain_timer: asyncio.TimerHandle | None = None  # ends the redirection period of a drain
         self._is_stopping = False
         self._objects: ObjectStorage | None = None  # while serving
+        self._monitors: tuple[StoreMonitor, ...] = ()
         self._state = StorageState()
         self._tags: Final = TagFeed(gateway)
         self._gateway: Final = self._tags.link
@@ -180,8 +181,9 @@ class StorageProcess:
                     {service.descriptor.full_name: None for service in (*offer.judged, *offer.open)}
                 )
                 health = HealthService(engine, copy, names, self._drain)
-                if settings.etcd is not None or settings.nats is not None:
-                    supervisor.spawn("probe of the store", partial(monitor_writes, health))
+                self._monitors = tuple(create_monitors(settings, engine, health, self._clock))
+                for monitor in self._monitors:
+                    supervisor.spawn(f"probe of {monitor.name}", monitor.run)
                 server = RpcServer(
                     offer.judged,
                     judge=DrainingAuthoriser(offer.judge, self._drain),
@@ -382,6 +384,7 @@ class StorageProcess:
                 sites=SitesState() if offer.sites is None else offer.sites.status(),
                 listeners={name: load for name, load in loads.items() if load is not None},
                 crashes=tuple([problem.reason for problem in self._crashes.problems()]),
+                stores=tuple([monitor.result for monitor in self._monitors if monitor.result is not None]),
             )
             self._gateway.report_state(self._state)
             await wait_at_most(REPORT_INTERVAL_S, self._changed)

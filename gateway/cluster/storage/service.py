@@ -22,6 +22,7 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.management.service import STORAGE_USER, WARN_BEFORE_MS, describe_expiry
 from gateway.api.management.wire import (
     AccessEvent,
+    ExternalStore,
     ObjectSpace,
     ObjectState,
     Reply,
@@ -44,6 +45,7 @@ from gateway.cluster.storage.components import (
     object_warnings,
     site_unreachable_warning,
     storage_components,
+    store_warning,
 )
 from gateway.cluster.storage.process_settings import copy_counts, load_settings
 from gateway.cluster.store_member import StoreMember
@@ -76,6 +78,7 @@ RECONNECT_WAIT_S: Final = 3.0  # a running process tries to reconnect once per s
 NOT_RUNNING: Final = (
     "its process is not running: check `systemctl status edge-gateway-storage`, or run `gateway storage`"
 )
+NOT_PROBED: Final = "not probed yet, or the storage platform is not serving"
 HUNG: Final = "its process has stopped responding: `systemctl restart edge-gateway-storage`"
 
 
@@ -302,26 +305,31 @@ class StorageAccess(Service[StorageSetup]):
 
     # ObjectKeeper
 
-    def object_state(self) -> ObjectState | None:
+    def object_state(self) -> ObjectState:
         """As `ObjectKeeper.object_state`."""
-        if self._settings.s3 is not None:
-            return None
         reports = () if self._is_hung() else self._processes.values()
         return next((state.objects for state in reports), ObjectState())
-
-    def has_external_engine(self) -> bool:
-        """As `ObjectKeeper.has_external_engine`."""
-        return bool(self._settings.engine)
 
     async def move_chunks(self, member: int) -> MoveProgress:
         """As `ObjectKeeper.move_chunks`."""
         if self._settings.s3 is not None:
-            return MoveProgress(is_done=True)
+            return self._progress_to_s3(member)
         self._send(self._settings)  # the members may have changed within the last second
         response = await self.forward_request("POST", MOVE_PATH, b"%d" % member, "cluster")
         if response.code >= 300:
             raise GatewayError(msgspec.json.decode(response.body, type=ProblemDetails).detail)
         return msgspec.json.decode(response.body, type=MoveProgress)
+
+    def _progress_to_s3(self, member: int) -> MoveProgress:
+        left = dict(self.object_state().unmoved or ()).get(str(member), 0)
+        return MoveProgress(is_done=not left, left=left)
+
+    def external_stores(self) -> tuple[ExternalStore, ...]:
+        """As `ObjectKeeper.external_stores`."""
+        reports = () if self._is_hung() else self._processes.values()
+        probed = {store.name: store for state in reports for store in state.stores}
+        names = filter(None, (self._settings.engine_title, self._settings.s3 and "S3"))
+        return tuple([probed.get(name) or ExternalStore(name, NOT_PROBED) for name in names])
 
     # Status
 
@@ -412,7 +420,8 @@ class StorageAccess(Service[StorageSetup]):
             yield HUNG
             return
         for state in self._processes.values():
-            if state.trouble:
+            yield from filter(None, map(store_warning, state.stores))
+            if state.trouble and all(state.trouble != store.error for store in state.stores):
                 yield state.trouble
             yield from state.crashes
             yield from map(member_unreachable_warning, state.objects.members_away)

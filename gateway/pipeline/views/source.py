@@ -299,6 +299,16 @@ class ObjectCopiesView(msgspec.Struct, frozen=True, kw_only=True):
     free_bytes: int | None = None  # for more chunks on this gateway's disk
 
 
+class ExternalStoreView(msgspec.Struct, frozen=True, kw_only=True):
+    """A server that holds the data of programs instead of the cluster's members."""
+
+    name: str  # etcd, NATS or S3
+    holds: Literal["keys", "objects"]
+    survives: int | None = None  # failures of its servers that it tolerates now; null if unknown
+    trouble: str = ""  # why it does not accept writes, or which redundancy it has lost
+    move: str = ""  # with S3: the progress or end of the move from the members' disks
+
+
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     """The cluster as seen by this gateway; also the response to `GET /v1/cluster`."""
 
@@ -318,6 +328,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     objects: ObjectCopiesView | None = None  # null if the members store no objects
     quorum_survives: int | None = None  # `survives` regardless of objects; null if they do not affect it
     unlisted: tuple[int, ...] = ()  # members of the cluster that this gateway's `members` omits
+    # If one of these holds the keys, the fields above describe only the gateways' own store.
+    external: tuple[ExternalStoreView, ...] = ()
 
     @property
     def spare_voters(self) -> int:

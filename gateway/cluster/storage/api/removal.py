@@ -28,3 +28,4 @@ class MoveProgress(msgspec.Struct, frozen=True, kw_only=True):
     moved: int = 0  # chunks that existed nowhere else
     is_done: bool = False
     error: str = ""
+    left: int = 0  # with an S3 store: chunks that are still on the member's disk

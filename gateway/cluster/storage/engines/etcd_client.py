@@ -51,6 +51,7 @@ _RETRYABLE_CODES: Final = frozenset(
 _FULL: Final = "database space exceeded"  # this and the following constants match etcd's error messages
 _BUSY: Final = "too many requests"
 _TOO_MANY_OPERATIONS: Final = "too many operations"
+_TOO_LARGE: Final = ("request is too large", "grpc: received message larger than max")
 _STALE_TOKEN_ERRORS: Final = (
     "invalid auth token",
     "user name is empty",
@@ -62,6 +63,17 @@ _NOT_SENT: Final = "failed to connect"  # matches gRPC's error message
 
 class EtcdResponseTooLargeError(GatewayError):
     """A response from etcd would exceed `MESSAGE_BYTES_MAX`."""
+
+
+class EtcdFullError(Failure):
+    """etcd has reached its quota, and rejects every request that contains a put."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(
+            REASON_FULL,
+            f"etcd is full ({reason}): delete keys or raise --quota-backend-bytes, then run "
+            "`etcdctl compact`, `defrag` and `alarm disarm`",
+        )
 
 
 class EtcdError(GatewayError):
@@ -90,6 +102,9 @@ KEEP_ALIVE: Final = Method[m.LeaseRequest, m.LeaseResponse](
     "/etcdserverpb.Lease/LeaseKeepAlive", m.LeaseResponse
 )
 WATCH: Final = Method[m.WatchRequest, m.WatchResponse]("/etcdserverpb.Watch/Watch", m.WatchResponse)
+MEMBERS: Final = Method[m.MembersRequest, m.MembersResponse](
+    "/etcdserverpb.Cluster/MemberList", m.MembersResponse
+)
 LOG_IN: Final = Method[m.LogInRequest, m.LogInResponse]("/etcdserverpb.Auth/Authenticate", m.LogInResponse)
 
 
@@ -207,7 +222,14 @@ class EtcdClient:
 def _raise_if_permanent(code: grpc.StatusCode, reason: str) -> None:
     """Raise an exception if the error is permanent, so that retrying on another address would not help."""
     if _FULL in reason:
-        raise Failure(REASON_FULL, f"etcd is full: {reason}")
+        raise EtcdFullError(reason)
+    if any(text in reason for text in _TOO_LARGE):
+        raise Failure(
+            REASON_INVALID,
+            "found a call that is larger than this etcd allows, expected fewer values and conditions, or an "
+            "etcd started with --max-request-bytes=8388608",
+            field="request",
+        )
     if _TOO_MANY_OPERATIONS in reason:
         raise Failure(
             REASON_INVALID,

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
+import secrets
 from collections.abc import AsyncGenerator
 from typing import Final
 
 import grpc
+import msgspec
 
-from gateway.api.management.wire import EtcdSettings
+from gateway.api.management.wire import EtcdSettings, Redundancy
 from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.storage.engine import (
@@ -30,9 +32,11 @@ from gateway.cluster.storage.engines.etcd_client import (
     TRANSACTION,
     EtcdClient,
     EtcdError,
+    EtcdFullError,
     EtcdResponseTooLargeError,
 )
 from gateway.cluster.storage.engines.etcd_history import History, marker_of
+from gateway.cluster.storage.engines.etcd_members import MemberCheck
 from gateway.cluster.storage.engines.etcd_watch import watch_etcd
 from gateway.cluster.storage.engines.etcd_writes import (
     CachedGuards,
@@ -43,6 +47,7 @@ from gateway.cluster.storage.engines.etcd_writes import (
     Repeated,
     delete_request,
     encode_serial,
+    only_deletes,
 )
 from gateway.cluster.storage.generated import etcd_pb2 as m
 from gateway.cluster.storage.internal_session import InternalSession
@@ -80,13 +85,18 @@ class EtcdEngine:
         self._renewed_s: Final[dict[int, float]] = {}  # time of the last renewal, by session
         self._guards: CachedGuards | None = None
         self._history: Final = History(self._client, self._layout, on_restore=self._invalidate_guards)
+        self._members: Final = MemberCheck(settings, self._layout.changed)
 
     def _invalidate_guards(self) -> None:
         self._guards = None
 
     async def close(self) -> None:
         """Close the connections to etcd."""
-        await self._client.close()
+        await asyncio.gather(self._client.close(), self._members.close())
+
+    async def redundancy(self) -> Redundancy:
+        """Return which members do not serve. See `RedundantEngine`."""
+        return await self._members.check()
 
     # Reading
 
@@ -94,9 +104,17 @@ class EtcdEngine:
         """Read a key or a range of keys. See `Engine.look`."""
         result = await self._read_range(first, end, limit)
         if end and result.changed < result.revision:  # etcd may soon compact the history after `changed`
-            await self._write_marker()
+            try:
+                await self._write_marker()
+            except EtcdFullError:
+                return msgspec.structs.replace(result, changed=self._leave_unmarked(result.revision))
             result = await self._read_range(first, end, limit)
         return result
+
+    def _leave_unmarked(self, revision: int) -> int:
+        """Make the watch report a revision that has no marker, and return that revision."""
+        self._history.unmarked = max(self._history.unmarked, revision)
+        return revision
 
     async def _read_range(self, first: bytes, end: bytes, limit: int) -> RangeResult:
         layout, limit = self._layout, max(1, min(limit, RESULT_KEYS_MAX))
@@ -106,15 +124,13 @@ class EtcdEngine:
                 end=layout.etcd_key(end) if end else b"",
                 limit=limit if end else 0,
             )
-            steps = [m.Step(range=m.RangeRequest(first=layout.changed)), m.Step(range=request)]
             try:
-                response = await self._client.request(TRANSACTION, m.TransactionRequest(then=steps))
+                revision, changed, page = await self._read_with_marker(request)
             except EtcdResponseTooLargeError:
                 if limit == 1:
                     raise
                 limit = max(1, limit // 4)
                 continue
-            changed, page = (step.range for step in response.steps)
             items = [
                 KeyValue(
                     item.key[len(layout.etcd_key(b"")) :], item.value, item.changed, item.created, item.lease
@@ -122,11 +138,25 @@ class EtcdEngine:
                 for item in page.found
             ]
             return RangeResult(
-                response.header.revision,
+                revision,
                 tuple(items),
                 is_all=not page.has_more,
                 changed=changed.found[0].changed if changed.found else 0,
             )
+
+    async def _read_with_marker(
+        self, request: m.RangeRequest
+    ) -> tuple[int, m.RangeResponse, m.RangeResponse]:
+        """Return the current revision, and the marker and a range at that revision."""
+        marker = m.RangeRequest(first=self._layout.changed)
+        steps = [m.Step(range=marker), m.Step(range=request)]
+        try:
+            response = await self._client.request(TRANSACTION, m.TransactionRequest(then=steps))
+        except EtcdFullError:  # etcd 3.4 then rejects even a transaction that only reads
+            page = await self._client.request(RANGE, request)
+            marker.revision = page.header.revision
+            return marker.revision, await self._client.request(RANGE, marker), page
+        return response.header.revision, response.steps[0].range, response.steps[1].range
 
     async def confirm(self) -> int:
         """Return the current revision. See `Engine.confirm`.
@@ -141,11 +171,12 @@ class EtcdEngine:
             raise NoAnswer(
                 "etcd was restored and its keys have not been reloaded yet", may_have_happened=False
             )
-        return (
-            revision
-            if response.found and response.found[0].changed == revision
-            else await self._write_marker()
-        )
+        if response.found and response.found[0].changed == revision:
+            return revision
+        try:
+            return await self._write_marker()
+        except EtcdFullError:
+            return self._leave_unmarked(revision)
 
     async def _write_marker(self) -> int:
         steps = [m.Step(put=m.PutRequest(key=self._layout.changed, value=os.urandom(8)))]
@@ -187,10 +218,16 @@ class EtcdEngine:
         await self._client.request(TRANSACTION, m.TransactionRequest(compares=[never], then=[step]))
 
     async def open_session(self) -> int:
-        """Open a write session and return its ID. See `Engine.open_session`."""
-        session = (await self._client.request(GRANT, m.GrantRequest(ttl_s=SESSION_S))).lease
-        put = m.PutRequest(key=self._layout.session(session), value=encode_serial(0), lease=session)
-        await self._client.request(TRANSACTION, m.TransactionRequest(then=[m.Step(put=put)]))
+        """Open a write session and return its ID. See `Engine.open_session`.
+
+        A full etcd cannot store a session. The ID then serves for deletions, and ends once etcd has space.
+        """
+        try:
+            session = (await self._client.request(GRANT, m.GrantRequest(ttl_s=SESSION_S))).lease
+            put = m.PutRequest(key=self._layout.session(session), value=encode_serial(0), lease=session)
+            await self._client.request(TRANSACTION, m.TransactionRequest(then=[m.Step(put=put)]))
+        except EtcdFullError:
+            session = 1 + secrets.randbits(_LEASE_BITS)
         self._renewed_s[session] = asyncio.get_running_loop().time()
         return session
 
@@ -217,10 +254,11 @@ class EtcdEngine:
 
     async def _write(self, operation: Put | Delete | Transaction, identity: WriteIdentity) -> Outcome:
         await self._keep_session_alive(identity.session)
+        is_recorded = True
         while True:
             cached_guards = self._guards
             guards = cached_guards or await self._load_guards()
-            change = IdempotentChange(self._layout, operation, identity, guards)
+            change = IdempotentChange(self._layout, operation, identity, guards, is_recorded=is_recorded)
             checkpoint = self._history.checkpoint()
             try:
                 response = await self._client.request(TRANSACTION, change.request)
@@ -232,11 +270,18 @@ class EtcdEngine:
                     raise
                 self._guards = None  # keys may have been locked or unlocked in the meantime
                 continue
+            except EtcdFullError:
+                if not is_recorded or not only_deletes(operation):
+                    raise
+                is_recorded = False
+                continue
             except EtcdError as error:
                 # a lease is the only thing that a write can fail to find
                 if error.code is grpc.StatusCode.NOT_FOUND:
                     raise LeaseNotFoundError(f"lease not found: {error.reason}") from None
                 raise
+            if not is_recorded:
+                self._leave_unmarked(outcome.revision)
             return await self._count(change, outcome) if isinstance(outcome, Repeated) else outcome
 
     async def _load_guards(self) -> CachedGuards:

@@ -45,6 +45,7 @@ class History:
         self._revision = 0  # 0 while no position is known
         self._marker = NO_MARKER  # the marker at `_revision`
         self.is_interrupted = False  # from the loss of a connection until the watch has resumed
+        self.unmarked = 0  # the newest revision that a reader needs, but that a full etcd could not mark
 
     def advance(self, revision: int, marker: Marker | None) -> None:
         """Record a revision that the watch has reported. `marker` is None if it did not write one."""
@@ -78,6 +79,7 @@ class History:
     def _handle_restore(self, after: int) -> Compacted:
         _log.warning("etcd was restored or replaced: reloading all keys", extra={"revision": after})
         self._revision, self._marker = 0, NO_MARKER
+        self.unmarked = 0
         self._on_restore()
         self._restored.set()
         self._restored = asyncio.Event()

@@ -81,6 +81,7 @@ async def _receive_updates(
     await stream.write(m.WatchRequest(create=create))
     await history.resume(after)  # after connecting: a later restore breaks this stream
     events: list[m.Event] = []
+    progress = 0  # the revision of the previous response, if that was a progress notification
     while True:
         response = await _read(stream)
         if response.oldest_revision:
@@ -96,6 +97,13 @@ async def _receive_updates(
             after = update.revision
             history.advance(after, marker)
             yield update
+        # A full etcd cannot write the marker. A progress notification may overtake events, so it replaces the
+        # marker only once a second one has followed after `PROGRESS_INTERVAL_S` without an event.
+        is_progress = not (events or response.events or response.is_created)
+        if is_progress and after < min(progress, history.unmarked):
+            after = min(progress, history.unmarked)
+            history.advance(after, None)
+        progress = response.header.revision if is_progress else 0
         if not updates:
             yield Update(after)
 

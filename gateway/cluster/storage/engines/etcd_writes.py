@@ -104,7 +104,15 @@ class IdempotentChange:
         operation: Put | Delete | Transaction,
         identity: WriteIdentity,
         guards: CachedGuards,
+        *,
+        is_recorded: bool = True,
     ) -> None:
+        """Build the request.
+
+        Unless `is_recorded`, it has no bookkeeping, so a retry is applied again. A full etcd accepts
+        deletions only in that form.
+        """
+        self._is_recorded: Final = is_recorded
         if not isinstance(operation, Transaction):
             operation = Transaction((), (operation,))
         self._rejections: Final = (
@@ -134,6 +142,8 @@ class IdempotentChange:
                 changed=guards.revision + 1,
             ),
         ]
+        if not is_recorded:  # the session may have been opened while etcd was full, and then has no key
+            del is_new[0]
         then_rejection, otherwise_rejection = self._rejections
         otherwise = m.TransactionRequest(
             compares=[*is_new, *self._compares(operation.otherwise_needs)],
@@ -160,6 +170,8 @@ class IdempotentChange:
 
     def _records(self, value: bytes) -> list[m.Step]:
         """Return the bookkeeping steps that accompany the write. Their number is always the same."""
+        if not self._is_recorded:
+            return []
         layout, identity = self._layout, self._identity
         session, acknowledged = identity.session, min(identity.settled, identity.serial - 1)
         marker = encode_serial(session) + encode_serial(identity.serial)  # unique, see `etcd_history`
@@ -231,13 +243,19 @@ class IdempotentChange:
         if record.range.found:
             stored = record.range.found[0]
             return Repeated(stored.changed, stored.value == _CONDITIONS_MET)
-        if session.range.found:
-            if session.range.found[0].value < encode_serial(self._identity.serial):
+        if session.range.found or not self._is_recorded:
+            if not self._is_recorded or session.range.found[0].value < encode_serial(self._identity.serial):
                 if self._operation.then_needs or self._operation.otherwise_needs:
                     raise PreconditionChangedError("a key that this write depends on has changed")
                 raise GuardsChangedError("a key was locked or unlocked in the meantime")
             raise GatewayError("duplicate request: its response was already acknowledged")
         raise SessionEndedError("unknown session: open a new one")
+
+
+def only_deletes(operation: Put | Delete | Transaction) -> bool:
+    """Return whether an operation sets no key in either branch."""
+    steps = (*operation.then, *operation.otherwise) if isinstance(operation, Transaction) else (operation,)
+    return all(isinstance(step, Delete) for step in steps)
 
 
 def delete_request(layout: Layout, delete: Delete) -> m.DeleteRequest:

@@ -1,32 +1,86 @@
-"""Probe an external store periodically, so that rejected writes show up even if no client requests the
-health.
-"""
+"""Probe every external store periodically, so that failures show up even if no client makes a request."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from typing import Final
 
+from gateway.api.management.wire import ExternalStore, Redundancy, StorageSettings
+from gateway.cluster.storage.engine import Engine, RedundantEngine
 from gateway.cluster.storage.health import HealthService
+from gateway.cluster.storage.objects.s3_bucket import S3Bucket
+from gateway.core.clock import Clock
+from gateway.core.contracts.abilities import implements
+from gateway.core.errors import StorageError
 
 _log = logging.getLogger("gateway.storage")
 
 MONITOR_S: Final = 5.0
+S3_MONITOR_S: Final = 15.0  # each probe leaves garbage that the S3 store has to collect
+S3_TIMEOUT_S: Final = 4.0
+S3_TRIES: Final = 2
 
 
-async def monitor_writes(health: HealthService) -> None:
-    """Keep `health.write_error` current and log its changes, until cancelled.
+class StoreMonitor:
+    """Keeps `result` current and logs its changes."""
 
-    An open watch proves nothing about other calls: etcd checks permissions only when a watch is created, and
-    a full store still reports changes.
+    def __init__(self, name: str, probe: Callable[[], Awaitable[ExternalStore]], interval_s: float) -> None:
+        self.name: Final = name
+        self._probe: Final = probe
+        self._interval_s: Final = interval_s
+        self.result: ExternalStore | None = None  # None until the first probe has ended
+
+    async def run(self) -> None:
+        """Probe the store until cancelled."""
+        while True:
+            had_error = self.result is not None and bool(self.result.error)
+            self.result = result = await self._probe()
+            if had_error and not result.error:
+                _log.info("the store accepts writes again", extra={"store": self.name})
+            elif result.error and not had_error:
+                _log.error(
+                    "the store does not accept writes", extra={"store": self.name, "reason": result.error}
+                )
+            await asyncio.sleep(min(MONITOR_S, self._interval_s) if result.error else self._interval_s)
+
+
+def create_monitors(
+    settings: StorageSettings, engine: Engine, health: HealthService, clock: Clock
+) -> Iterator[StoreMonitor]:
+    """Yield a monitor for each external store in the settings."""
+    if implements(engine, RedundantEngine):
+        name = settings.engine_title
+        yield StoreMonitor(name, partial(_probe_engine, name, engine, health), MONITOR_S)
+    if settings.s3 is not None:
+        bucket = S3Bucket(settings.s3, clock, timeout_s=S3_TIMEOUT_S, tries=S3_TRIES)
+        path = f"{settings.cluster}/probes/{settings.member}"
+        yield StoreMonitor("S3", partial(_probe_s3, bucket, path, health), S3_MONITOR_S)
+
+
+async def _probe_engine(name: str, engine: RedundantEngine, health: HealthService) -> ExternalStore:
+    """An open watch proves nothing about other calls: etcd checks permissions only when a watch is created,
+    and a full store still reports changes.
     """
-    could_write = True
-    while True:
-        await asyncio.sleep(MONITOR_S)
-        can_write = await health.can_write()
-        if can_write and not could_write:
-            _log.info("the store accepts writes again")
-        elif could_write and not can_write:
-            _log.error("the store does not accept writes", extra={"reason": health.write_error})
-        could_write = can_write
+    _, redundancy = await asyncio.gather(health.can_write(), engine.redundancy())
+    return ExternalStore(name, health.write_error, redundancy)
+
+
+async def _probe_s3(bucket: S3Bucket, path: str, health: HealthService) -> ExternalStore:
+    health.content_error = await asyncio.to_thread(_write_and_read, bucket, path)
+    return ExternalStore("S3", health.content_error, Redundancy())
+
+
+def _write_and_read(bucket: S3Bucket, path: str) -> str:
+    """Make the requests that an upload and a download need. Return the error, or an empty string."""
+    try:
+        bucket.put(path, b"probe")
+        if bucket.get(path) != b"probe" or path not in bucket.names(path):
+            return f"{path} was written, but cannot be read back"
+    except StorageError as error:
+        return str(error)
+    finally:
+        bucket.close()
+    return ""

@@ -12,12 +12,17 @@ from collections.abc import AsyncGenerator
 from typing import Final
 
 from gateway.aio.tasks.supervisor import Supervisor
-from gateway.api.management.wire import NatsSettings
+from gateway.api.management.wire import NatsSettings, Redundancy
 from gateway.cluster.keyvalue.leases import Leases
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up, read_changes
 from gateway.cluster.storage.embedded_engine import error_from_text
 from gateway.cluster.storage.engine import Compacted, Gather, NoAnswer, RangeResult, Update, WriteIdentity
-from gateway.cluster.storage.engines.nats_link import TIMEOUT_S, NatsLink
+from gateway.cluster.storage.engines.nats_link import (
+    ATTEMPT_TIMEOUT_S,
+    TIMEOUT_S,
+    NatsFullError,
+    NatsLink,
+)
 from gateway.cluster.storage.engines.nats_log import JetStream
 from gateway.cluster.storage.engines.nats_replica import LOG_BYTES, StoreReplica
 from gateway.cluster.storage.engines.nats_servers import ServerCheck
@@ -53,6 +58,8 @@ class NatsEngine:
         stream = JetStream(
             self._link, f"{name}-snapshots", Snapshots.subjects(snapshot_subject), replicas=replicas
         )
+        self._log: Final = log
+        self._addresses: Final = replicas
         self._writer: Final = LogWriter(self._link, log, changes)
         self._replica: Final = StoreReplica(
             log, Snapshots(stream, snapshot_subject), self._writer, log_bytes=log_bytes
@@ -80,25 +87,59 @@ class NatsEngine:
         await asyncio.wait([self._running])
         await self._link.close()
 
+    async def redundancy(self) -> Redundancy:
+        """Return which servers lack the log. See `RedundantEngine`."""
+        try:
+            async with asyncio.timeout(ATTEMPT_TIMEOUT_S):
+                state = await self._log.state()
+        except (TimeoutError, GatewayError):  # the probe's write reports that
+            return Redundancy(survives=0, absent=self._servers.unreachable)
+        replicas = max(1, len(state.servers))
+        return Redundancy(
+            survives=max(0, replicas - len(state.absent) - replicas // 2 - 1),
+            absent=state.absent,
+            missing_replicas=max(0, self._addresses - replicas),
+        )
+
     # Reading
+
+    async def _catch_up(self) -> None:
+        """Wait until the replica holds all previously acknowledged writes.
+
+        A full NATS cannot append the empty write, so the end of the log is then taken from its leader.
+        """
+        try:
+            await self.probe()
+        except NatsFullError:
+            replica, last = self._replica, (await self._log.state()).last
+            try:
+                async with asyncio.timeout(TIMEOUT_S):
+                    while replica.last_error or replica.store.applied_index < last:
+                        await replica.wait_for_change(HEARTBEAT_INTERVAL_S)
+            except TimeoutError:
+                raise NoAnswer(self._log_error(), may_have_happened=False) from None
+
+    def _log_error(self) -> str:
+        reason = self._replica.last_error or f"no response for {TIMEOUT_S:g} s, as when it has no majority"
+        return f"cannot read the log in NATS: {reason}"
 
     async def look(self, first: bytes, end: bytes = b"", *, limit: int = RESULT_KEYS_MAX) -> RangeResult:
         """Read a key or a range of keys. See `Engine.look`."""
-        await self.probe()
+        await self._catch_up()
         store = self._replica.store
         items, is_all = look_up(store, RangeRequest(first, end, limit))
         return RangeResult(store.revision, items, is_all, store.last_change_revision)
 
     async def confirm(self) -> int:
         """Return the current revision. See `Engine.confirm`."""
-        await self.probe()
+        await self._catch_up()
         return self._replica.store.last_change_revision
 
     async def watch(
         self, first: bytes, end: bytes, *, from_revision: int, gather: Gather | None = None
     ) -> AsyncGenerator[Update, None]:
         """Yield the changes to a range of keys. See `Engine.watch`."""
-        await self.probe()
+        await self._catch_up()
         course, now_s = WatchCursor(first, end, after=from_revision - 1), asyncio.get_running_loop().time
         while True:
             replica, request = self._replica, course.next_request()
@@ -118,7 +159,7 @@ class NatsEngine:
             await replica.wait_for_change(HEARTBEAT_INTERVAL_S)
             idle_s = now_s() - replica.last_received_s
             if idle_s > TIMEOUT_S:
-                raise NoAnswer(f"NATS watch failed: {replica.last_error}", may_have_happened=False)
+                raise NoAnswer(self._log_error(), may_have_happened=False)
             if idle_s < 2 * HEARTBEAT_INTERVAL_S and replica.store.revision == request.after:
                 yield Update(request.after)
 

@@ -38,6 +38,13 @@ class NatsError(GatewayError):
         self.number: Final = number
 
 
+class NatsFullError(Failure):
+    """A NATS server or account has reached its storage limit, so nothing can be appended to the log."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(REASON_FULL, f"NATS is full ({reason}): raise its `max_file_store` or `max_file`")
+
+
 class Connection:
     """A connection to one NATS server. The future `lost` completes when the connection closes."""
 
@@ -153,7 +160,7 @@ class NatsLink:
 
         `request` is sent as JSON.
 
-        Raises `NatsError` or `NoAnswer`. Raises `Failure` if NATS is full.
+        Raises `NatsError`, `NatsFullError` or `NoAnswer`.
         """
         payload = data if request is None else msgspec.json.encode(request)
         now_s = asyncio.get_running_loop().time
@@ -202,7 +209,7 @@ class NatsLink:
             return response
         number, reason = api_error.get("err_code", 0), api_error.get("description", "no reason given")
         if number in _FULL:
-            raise Failure(REASON_FULL, f"NATS is full: {reason}")
+            raise NatsFullError(reason)
         if api_error.get("code") == _UNAVAILABLE or number == _NO_PEERS:
             return str(reason)
         raise NatsError(number, reason)

@@ -23,6 +23,7 @@ POLL_INTERVAL_S: Final = 1.0  # idle time before the stream leader is polled for
 DELIVERY_TIMEOUT_S: Final = 4.0
 DELETED_AFTER_S: Final = 10.0  # a stream that no server knows for this long is considered deleted
 HEARTBEAT_S: Final = 30  # flow control requires a heartbeat
+REPLICA_TIMEOUT_NS: Final = 5 * NS_PER_S  # a replica that is silent for longer counts as absent
 _MISSING: Final = 10059  # error codes from the server's errors.json
 _NO_MESSAGE: Final = 10037
 
@@ -45,6 +46,7 @@ class StreamState(msgspec.Struct, frozen=True):
     first: int  # `last + 1` if the stream is empty
     last: int
     servers: frozenset[str]  # names of the servers that host the stream
+    absent: tuple[str, ...] = ()  # those of them that the leader does not reach
 
 
 class JetStream:
@@ -85,8 +87,10 @@ class JetStream:
             info = await self._check(info)
         self._created = self._created or info["created"]
         cluster, state = info.get("cluster") or {}, info["state"]
-        servers = [cluster.get("leader", ""), *(replica["name"] for replica in cluster.get("replicas") or ())]
-        return StreamState(info["created"], state["first_seq"], state["last_seq"], frozenset(servers) - {""})
+        replicas = cluster.get("replicas") or ()
+        servers = frozenset([cluster.get("leader", ""), *(replica["name"] for replica in replicas)]) - {""}
+        absent = tuple(sorted(replica["name"] for replica in replicas if _is_absent(replica)))
+        return StreamState(info["created"], state["first_seq"], state["last_seq"], servers, absent)
 
     async def _info(self) -> dict[str, Any] | None:
         try:
@@ -116,7 +120,8 @@ class JetStream:
                 )
         if config.get("persist_mode", "default") != "default":
             raise GatewayError(f"the stream {self._name} has persist_mode: async, expected default")
-        if config["num_replicas"] == self._config["num_replicas"]:
+        # Never fewer: this gateway may list only some of the servers.
+        if config["num_replicas"] >= self._config["num_replicas"]:
             return info
         changed = {**config, "num_replicas": self._config["num_replicas"]}
         return await self._link.request(f"$JS.API.STREAM.UPDATE.{self._name}", changed)
@@ -209,6 +214,12 @@ class JetStream:
                 f"stream {self._name} is missing the acknowledged messages {after + 1} to {received - 1}: "
                 "its disks are damaged"
             )
+
+
+def _is_absent(replica: Mapping[str, Any]) -> bool:
+    silent_ns = replica.get("active", 0)  # 0 if the leader has never had a message from it
+    is_silent = silent_ns > REPLICA_TIMEOUT_NS or not (silent_ns or replica.get("current"))
+    return bool(replica.get("offline") or is_silent)
 
 
 class Subscription:

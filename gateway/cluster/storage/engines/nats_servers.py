@@ -68,6 +68,7 @@ class ServerCheck:
         self._stream_hosts: Final = stream_hosts
         self._tls: Final = tls
         self._verified: Final[set[str]] = set()  # servers known to sync each write
+        self.unreachable: tuple[str, ...] = ()  # the URLs that did not respond to the last check
         self._is_decided: Final = asyncio.Event()
         self._error = "no response from the NATS monitoring endpoint yet"
 
@@ -102,6 +103,9 @@ class ServerCheck:
         """
         responses = await asyncio.gather(
             *(asyncio.to_thread(self._fetch_settings, url) for url in self._urls)
+        )
+        self.unreachable = tuple(
+            [url for url, response in zip(self._urls, responses, strict=True) if isinstance(response, str)]
         )
         for server in responses:
             if isinstance(server, _Server):

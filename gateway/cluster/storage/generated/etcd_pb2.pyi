@@ -8,10 +8,12 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Header(_message.Message):
-    __slots__ = ("revision",)
+    __slots__ = ("member", "revision")
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    member: int
     revision: int
-    def __init__(self, revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, member: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class KeyValue(_message.Message):
     __slots__ = ("key", "created", "changed", "value", "lease")
@@ -200,18 +202,22 @@ class Event(_message.Message):
     def __init__(self, kind: _Optional[_Union[Event.Kind, str]] = ..., item: _Optional[_Union[KeyValue, _Mapping]] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
-    __slots__ = ("is_over", "oldest_revision", "reason", "is_split", "events")
+    __slots__ = ("header", "is_created", "is_over", "oldest_revision", "reason", "is_split", "events")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    IS_CREATED_FIELD_NUMBER: _ClassVar[int]
     IS_OVER_FIELD_NUMBER: _ClassVar[int]
     OLDEST_REVISION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     IS_SPLIT_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
+    header: Header
+    is_created: bool
     is_over: bool
     oldest_revision: int
     reason: str
     is_split: bool
     events: _containers.RepeatedCompositeFieldContainer[Event]
-    def __init__(self, is_over: _Optional[bool] = ..., oldest_revision: _Optional[int] = ..., reason: _Optional[str] = ..., is_split: _Optional[bool] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping]]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[Header, _Mapping]] = ..., is_created: _Optional[bool] = ..., is_over: _Optional[bool] = ..., oldest_revision: _Optional[int] = ..., reason: _Optional[str] = ..., is_split: _Optional[bool] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping]]] = ...) -> None: ...
 
 class GrantRequest(_message.Message):
     __slots__ = ("ttl_s", "lease")
@@ -240,6 +246,23 @@ class LeaseResponse(_message.Message):
     header: Header
     ttl_s: int
     def __init__(self, header: _Optional[_Union[Header, _Mapping]] = ..., ttl_s: _Optional[int] = ...) -> None: ...
+
+class MembersRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class MembersResponse(_message.Message):
+    __slots__ = ("members",)
+    class Member(_message.Message):
+        __slots__ = ("id", "is_learner")
+        ID_FIELD_NUMBER: _ClassVar[int]
+        IS_LEARNER_FIELD_NUMBER: _ClassVar[int]
+        id: int
+        is_learner: bool
+        def __init__(self, id: _Optional[int] = ..., is_learner: _Optional[bool] = ...) -> None: ...
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    members: _containers.RepeatedCompositeFieldContainer[MembersResponse.Member]
+    def __init__(self, members: _Optional[_Iterable[_Union[MembersResponse.Member, _Mapping]]] = ...) -> None: ...
 
 class LogInRequest(_message.Message):
     __slots__ = ("name", "password")

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Iterable
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,7 +16,7 @@ from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import MEMBERS
 from gateway.cluster.storage.objects.census import Census
-from gateway.cluster.storage.objects.chunk_files import FOLDERS, ChunkFiles, DamagedChunkError
+from gateway.cluster.storage.objects.chunk_files import ChunkFiles
 from gateway.cluster.storage.objects.commits import Commits
 from gateway.cluster.storage.objects.disk import ChunkDisk
 from gateway.cluster.storage.objects.exchange import ChunkExchange
@@ -33,6 +31,7 @@ from gateway.cluster.storage.objects.retention import Retention
 from gateway.cluster.storage.objects.running_hashes import RunningHashes
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.cluster.storage.objects.s3_chunks import S3Chunks
+from gateway.cluster.storage.objects.s3_move import S3Move
 from gateway.cluster.storage.objects.space import Space
 from gateway.cluster.storage.objects.upkeep import Upkeep
 from gateway.cluster.storage.search.indexer import Indexer
@@ -45,9 +44,6 @@ from gateway.core.probation import Probation
 from gateway.disk.filesystem import FileSystem, RealFileSystem
 
 RETRY_DELAY_S: Final = 1.0  # delay before retrying the store
-MOVE_RETRY_DELAY_S: Final = 10.0  # delay before retrying the S3 store
-
-_log = logging.getLogger("gateway.storage")
 
 
 class ObjectSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,7 +94,11 @@ class ObjectStorage:
             None
             if settings.s3 is None
             else S3Chunks(
-                S3Bucket(settings.s3, clock), cluster=settings.cluster, local_files=files_here, clock=clock
+                S3Bucket(settings.s3, clock),
+                cluster=settings.cluster,
+                local_files=files_here,
+                clock=clock,
+                probation=probation,
             )
         )
         self.disk: Final = ChunkDisk(self._shared or files_here)
@@ -170,6 +170,14 @@ class ObjectStorage:
             retention=self.retention,
             clock=clock,
         )
+        self._move: Final = (
+            None
+            if self._shared is None
+            else S3Move(
+                engine, copy, self.disk, self._shared, member=member, register=self.ownership.register
+            )
+        )
+        self._numbers: frozenset[str] = frozenset()  # the cluster's members; empty while unknown
         self._joined: Final = asyncio.Event()
         self._has_started = False
         self._record: MemberRecord | None = None
@@ -181,7 +189,9 @@ class ObjectStorage:
 
     def follow(self, members: Iterable[int], *, copies: int, copies_min: int) -> None:
         """Apply the cluster's current members, and the numbers of copies, which depend on them."""
-        self.members.follow([str(number) for number in members])
+        names = [str(number) for number in members]
+        self._numbers = frozenset(names)
+        self.members.follow(names)
         if self._shared is None:
             self.replicas.copies, self.replicas.copies_min = copies, min(copies_min, copies)
 
@@ -204,12 +214,12 @@ class ObjectStorage:
             tasks.create_task(self.ownership.run())
             tasks.create_task(self._keep_registered())
             tasks.create_task(keep_scrubbing(self.replicas))
-            if self._shared is None:
+            if self._move is None:
                 tasks.create_task(self.census.run())
                 tasks.create_task(self.repair.run())
                 tasks.create_task(self.space.run())
             else:  # the sweep's count is enough: the S3 store keeps its own copies
-                tasks.create_task(self._move_to_s3(self._shared))
+                tasks.create_task(self._move.run())
 
     async def _register_on_join(self) -> None:
         """Wait for the next `join`, then publish this member's record in the store."""
@@ -227,24 +237,6 @@ class ObjectStorage:
     async def _keep_registered(self) -> None:
         while True:
             await self._register_on_join()
-
-    async def _move_to_s3(self, shared: S3Chunks) -> None:
-        """Move the chunks that this member stored locally before the site had an S3 store."""
-        is_done = False
-        while not is_done:
-            is_done = True
-            for folder in range(FOLDERS):
-                folders = range(folder, folder + 1)
-                for digest in await self.disk.reader.run(partial(shared.local_files.digests, folders)):
-                    try:
-                        await self.ownership.register(digest)
-                        await self.disk.writer.run(partial(shared.move, digest))
-                    except DamagedChunkError as error:  # another member may have moved an intact copy
-                        _log.warning("damaged chunk not moved to S3", extra={"reason": str(error)})
-                    except GatewayError as error:
-                        _log.warning("cannot move chunks to S3, will retry", extra={"reason": str(error)})
-                        is_done = False
-                        await asyncio.sleep(MOVE_RETRY_DELAY_S)
 
     async def _register(self) -> None:
         registered, record = self._copy.get(self._member), self._record
@@ -265,6 +257,7 @@ class ObjectStorage:
 
     def status(self) -> ObjectState:
         """Return the current status without any I/O."""
+        move = self._move
         return ObjectState(
             chunks=self.census.local_chunks,
             damaged=self.disk.damaged_count,
@@ -281,6 +274,9 @@ class ObjectStorage:
             owner_warning=self.ownership.warning,
             space=self.space.state,
             freeing_obstacle=self.space.obstacle,
+            unmoved=None if move is None else move.unmoved(self._numbers),
+            move_obstacle="" if move is None else move.obstacle,
+            is_move_paused=move is not None and move.is_paused,
         )
 
     async def close(self) -> None:

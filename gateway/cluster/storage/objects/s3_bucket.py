@@ -37,8 +37,12 @@ class S3Bucket:
     Object names are not URL-encoded, so they may contain only letters, digits, `-`, `.` and `/`.
     """
 
-    def __init__(self, settings: S3Settings, clock: Clock) -> None:
+    def __init__(
+        self, settings: S3Settings, clock: Clock, *, timeout_s: float | None = None, tries: int = TRIES
+    ) -> None:
         parts = urlsplit(settings.url)
+        self._timeout_s: Final = timeout_s or TIMEOUT_S
+        self._tries: Final = tries
         self._settings: Final = settings
         self._clock: Final = clock
         self._host: Final = parts.netloc
@@ -98,7 +102,7 @@ class S3Bucket:
         query_string = "&".join(
             f"{key}={quote(value, safe='-_.~')}" for key, value in sorted((query or {}).items())
         )
-        for retries_left in reversed(range(TRIES)):
+        for retries_left in reversed(range(self._tries)):
             signed = self._sign_headers(method, path, query_string, data, headers or {})
             try:
                 status, body = self._send(
@@ -117,7 +121,7 @@ class S3Bucket:
                     return None
                 if status < 500 or not retries_left or _FULL.search(body):
                     raise self._error_for(status, body)
-            time.sleep(0.1 * (TRIES - retries_left))
+            time.sleep(0.1 * (self._tries - retries_left))
         raise AssertionError
 
     def _send(self, method: str, target: str, data: bytes, headers: Mapping[str, str]) -> tuple[int, bytes]:
@@ -125,7 +129,7 @@ class S3Bucket:
         if connection is None:
             connection = BoundedHttp(
                 self._host,
-                timeout_s=TIMEOUT_S,
+                timeout_s=self._timeout_s,
                 bytes_max=RESPONSE_BYTES_MAX,
                 tls=self._tls,
                 bytes_per_s_min=_BYTES_PER_S_MIN,

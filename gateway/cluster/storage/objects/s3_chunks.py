@@ -6,12 +6,15 @@ names from long-past days are removed, so a gateway never removes a chunk that a
 
 from __future__ import annotations
 
+import contextlib
 import re
 from typing import Final
 
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError, digest_of
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.core.clock import Clock
+from gateway.core.errors import StorageFull
+from gateway.core.probation import Probation
 
 _NAME: Final = re.compile(r"([0-9a-f]{64})\.[0-9]+")
 DAY_S: Final = 86_400
@@ -24,7 +27,17 @@ class S3Chunks:
     Chunks in `local_files`, this gateway's local files, remain readable until they have been moved to S3.
     """
 
-    def __init__(self, bucket: S3Bucket, *, cluster: str, local_files: ChunkFiles, clock: Clock) -> None:
+    def __init__(
+        self,
+        bucket: S3Bucket,
+        *,
+        cluster: str,
+        local_files: ChunkFiles,
+        clock: Clock,
+        probation: Probation | None = None,
+    ) -> None:
+        self.probation: Final = probation or Probation()
+        self.local_writes = 0  # chunks that `keep` has also written to `local_files`
         self._bucket: Final = bucket
         self._root: Final = f"{cluster}/chunks"
         self._owners: Final = f"{cluster}/owners/"
@@ -40,7 +53,14 @@ class S3Chunks:
         self._bucket.close()
 
     def keep(self, digest: bytes, data: bytes) -> None:
-        """Store a chunk durably."""
+        """Store a chunk durably. On probation it is also stored locally, where a rollback finds it."""
+        self._upload(digest, data)
+        if self.probation.is_active:
+            with contextlib.suppress(StorageFull):  # a full disk may be the reason for using S3
+                self.local_files.keep(digest, data)
+                self.local_writes += 1
+
+    def _upload(self, digest: bytes, data: bytes) -> None:
         self._bucket.put(self._name_for_today(digest), data)
         self._remove_older(digest)
 
@@ -107,12 +127,21 @@ class S3Chunks:
                 self._bucket.remove(name)
         self.local_files.remove(digest)
 
-    def move(self, digest: bytes) -> None:
-        """Move a chunk from this gateway's local files to S3. Also raises `DamagedChunkError`."""
-        data = self.local_files.read(digest)
-        if data is not None:
-            self.keep(digest, data)
-            self.local_files.remove(digest)
+    def move(self, digest: bytes) -> bool:
+        """Copy a chunk from this gateway's local files to S3, and return whether the file is gone.
+
+        On probation, the file stays. Raises `DamagedChunkError` if neither copy is intact.
+        """
+        try:
+            if (data := self.local_files.read(digest)) is not None:
+                self._upload(digest, data)
+        except DamagedChunkError:  # another member may have moved an intact copy
+            if self.read(digest) is None:
+                raise
+        if self.probation.is_active:
+            return False
+        self.local_files.remove(digest)
+        return True
 
     def read_owners(self) -> dict[str, bytes]:
         """Return the records of the stores that use these chunks, by name."""

@@ -1,0 +1,58 @@
+"""Check each etcd member separately, to find out how many more may fail."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import msgspec
+
+from gateway.api.management.wire import EtcdSettings, Redundancy
+from gateway.cluster.storage.engines.etcd_client import MEMBERS, RANGE, EtcdClient
+from gateway.cluster.storage.generated import etcd_pb2 as m
+from gateway.core.errors import GatewayError
+
+TIMEOUT_S: Final = 2.0  # for retries; an attempt that has begun is completed
+
+
+class MemberCheck:
+    """Reads `key` through each address, which needs no further rights. The caller must `close` it."""
+
+    def __init__(self, settings: EtcdSettings, key: bytes) -> None:
+        self._settings: Final = settings
+        self._key: Final = key
+        self._clients: Final[dict[str, EtcdClient]] = {}
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await asyncio.gather(*[client.close() for client in self._clients.values()])
+
+    async def check(self) -> Redundancy:
+        """Return the members that do not serve, and the failures tolerated if all members are listed."""
+        addresses = self._settings.addresses
+        members = dict(zip(addresses, await asyncio.gather(*map(self._member_at, addresses)), strict=True))
+        absent = tuple([address for address, member in members.items() if member is None])
+        serving = [address for address in addresses if address not in absent]
+        if not serving:
+            return Redundancy(survives=0, absent=absent)
+        try:
+            listed = await self._clients[serving[0]].request(MEMBERS, m.MembersRequest())
+        except GatewayError:  # a proxy or the user's rights may not allow it; the number is then unknown
+            return Redundancy(absent=absent)
+        voters = {member.id for member in listed.members if not member.is_learner}
+        reached = voters.intersection(members.values())
+        if len(reached) + len(absent) < len(voters):
+            return Redundancy(absent=absent)
+        return Redundancy(survives=max(0, len(reached) - len(voters) // 2 - 1), absent=absent)
+
+    async def _member_at(self, address: str) -> int | None:
+        """Return the ID of the member at an address, or None unless it is part of a majority."""
+        if address not in self._clients:
+            settings = msgspec.structs.replace(self._settings, addresses=(address,))
+            self._clients[address] = EtcdClient(settings, timeout_s=TIMEOUT_S)
+        try:
+            return (
+                await self._clients[address].request(RANGE, m.RangeRequest(first=self._key))
+            ).header.member
+        except GatewayError:
+            return None
