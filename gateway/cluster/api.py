@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Final, Literal, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, Protocol, TypeAlias
 from urllib.parse import unquote
 
 import msgspec
@@ -36,12 +36,14 @@ from gateway.pipeline.views.source import ClusterView
 
 if TYPE_CHECKING:  # the command line imports this module
     from gateway.api.ports import Ports
+    from gateway.cluster.wire.caching import ProgramsStore
 
 PATH: Final = "/v1/cluster"
 KEYS: Final = f"{PATH}/keys/"
 CHANGES: Final = f"{PATH}/changes"
 FILES: Final = f"{PATH}/files/"  # see `gateway.cluster.file_api`
 STILL_MOVING: Final = 425  # Too Early: the status of a removal that only has to be repeated
+MOVED: Final = 421  # Misdirected Request: the status of a read of keys that have moved to etcd or NATS
 PAUSED_COPY: Final = "a policy has paused this site's copy, which may be out of date"
 ClusterAction: TypeAlias = Literal["get", "list", "put", "delete", "transfer", "remove", "snapshot"]
 
@@ -55,6 +57,7 @@ class KeyView(msgspec.Struct, frozen=True, kw_only=True):
     member: int = 0  # the member that responded
     age_s: float = 0.0  # time since the value was last confirmed to be current
     may_be_stale: bool | None = None  # a policy has paused this copy; null from a cache, which cannot tell
+    notice: str | msgspec.UnsetType = msgspec.UNSET  # set if programs use another store
 
 
 class KeysView(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,6 +67,7 @@ class KeysView(msgspec.Struct, frozen=True, kw_only=True):
     keys: tuple[KeyView, ...]
     is_all: bool  # false if there are more keys than fit in one response
     may_be_stale: bool | None = None  # as in `KeyView`; if true, keys may be missing
+    notice: str | msgspec.UnsetType = msgspec.UNSET  # set if programs use another store
 
 
 class Applied(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,6 +75,7 @@ class Applied(msgspec.Struct, frozen=True, kw_only=True):
 
     done: str
     revision: int = 0
+    notice: str | msgspec.UnsetType = msgspec.UNSET  # set if programs use another store
 
 
 class ChangeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,6 +92,7 @@ class ChangesView(msgspec.Struct, frozen=True, kw_only=True):
     revision: int
     changes: tuple[ChangeView, ...] = ()
     marks: tuple[HistoryMark, ...] = ()  # for the detection of a restore
+    notice: str | msgspec.UnsetType = msgspec.UNSET  # set if programs use another store
 
 
 class WatchRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -129,6 +135,10 @@ class ClusterSource(Protocol):
 
     def large_values(self) -> LargeValues | None:
         """Return the store for large values, or None if files are not supported."""
+        ...
+
+    def programs_store(self) -> ProgramsStore | None:
+        """Return the external engine that programs use, or None if they use this store."""
         ...
 
     def view(self) -> ClusterView:
@@ -209,16 +219,16 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     def execute(request: Request) -> asyncio.Future[Response]:
         source = server(request)
         with bad_request():
-            return future_from_callbacks(
-                partial(source.execute, parse_cluster_request(request.method, request.path, request.form()))
-            )
+            parsed = parse_cluster_request(request.method, request.path, request.form())
+        call = partial(source.execute, parsed)
+        is_for_keys = parsed.action in {"get", "list", "put", "delete"}
+        return future_from_callbacks(partial(without_old_copy, source, call) if is_for_keys else call)
 
     def follow(request: Request) -> asyncio.Future[Response]:
         source = server(request)
         with bad_request():
-            return future_from_callbacks(
-                partial(source.follow, parse_watch_request(request.method, request.query))
-            )
+            call = partial(source.follow, parse_watch_request(request.method, request.query))
+        return future_from_callbacks(partial(without_old_copy, source, call))
 
     store = partial(Route, role=Role.ENGINEER, served=Listener.SOCKET, allows_head=False)
     files = partial(
@@ -274,6 +284,31 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         *rejected_routes(ports),
         Fallback(PATH, lambda request: _unmatched_request_error(server(request), request)),
     )
+
+
+def without_old_copy(
+    source: ClusterSource,
+    call: Callable[..., None],
+    *,
+    done: Callable[[Any], None],
+    refused: Callable[[int, str], None],
+) -> None:
+    """Make a user's request for keys. If programs use another store, say so, and reject their old values."""
+
+    def check(result: KeyView | KeysView | Applied | ChangesView) -> None:
+        if (programs := source.programs_store()) is None:
+            done(result)
+        elif programs.has_moved and not isinstance(result, Applied):
+            refused(
+                MOVED,
+                f"the store has moved to {programs.engine}: read its keys with a storage client, or one at a "
+                "time with `gateway cluster get KEY` on a member that has `storage`",
+            )
+        else:
+            notice = f"programs use {programs.engine}, not this store: a storage client reaches their keys"
+            done(msgspec.structs.replace(result, notice=notice))
+
+    call(done=check, refused=refused)
 
 
 def _unmatched_request_error(server: ClusterServer, request: Request) -> ApiError:

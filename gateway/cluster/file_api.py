@@ -16,9 +16,18 @@ from typing import Final, Protocol, TypeVar
 from gateway.aio.tasks.threads import Worker
 from gateway.aio.tasks.waiting import set_result_unless_done
 from gateway.api.request import ApiError, FileBody, Request, Response, json_response
-from gateway.cluster.api import PAUSED_COPY, Applied, ClusterRequest, ClusterSource, KeysView, KeyView
+from gateway.cluster.api import (
+    PAUSED_COPY,
+    Applied,
+    ClusterRequest,
+    ClusterSource,
+    KeysView,
+    KeyView,
+    without_old_copy,
+)
 from gateway.cluster.files.contents import Contents, NewContent
 from gateway.cluster.remote.link import NoAnswer
+from gateway.cluster.storage.entries import is_object_line
 from gateway.cluster.wire.commands import KEY_BYTES_MAX
 from gateway.cluster.wire.files import ANY_TYPE, FILE_BYTES_MAX, FileReference, checked_size, checked_type
 from gateway.core.errors import GatewayError, StorageError
@@ -94,6 +103,12 @@ class ClusterFiles:
             remark = f" here: {PAUSED_COPY}" if result.may_be_stale else ""
             raise ApiError(404, f"key {key} does not exist{remark}")
         value = result.value.encode("latin-1")
+        if is_object_line(value):
+            raise ApiError(
+                409,
+                f"{key} is an object, not a file: fetch it with `gateway cluster get --output` on a gateway "
+                "with `storage`",
+            )
         reference = FileReference.of(value)
         headers: tuple[tuple[str, str], ...] = (("Age", str(int(result.age_s))),)
         if result.may_be_stale:
@@ -150,7 +165,7 @@ class ClusterFiles:
             if not future.done():
                 future.set_exception(ApiError(code, reason))
 
-        self._source.execute(request, done=done, refused=on_rejected)
+        without_old_copy(self._source, partial(self._source.execute, request), done=done, refused=on_rejected)
         return await future
 
 

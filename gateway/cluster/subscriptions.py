@@ -10,6 +10,7 @@ import os
 from typing import Final
 
 from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.programs_store import programs_store
 from gateway.cluster.wire.caching import (
     COMPARED_KEYS_MAX,
     PIECE_BYTES_MAX,
@@ -82,7 +83,16 @@ class Subscription:
             self._add(fingerprint, store, has_room=has_room)
         compared_to = self._find_missing(request, store)
         values, large = self._take_unsent(store, min(request.bytes_max, PIECE_BYTES_MAX))
-        return Synced(self._position, store.revision, values, large, compared_to, not self._unsent, waited_ns)
+        return Synced(
+            self._position,
+            store.revision,
+            values,
+            large,
+            compared_to,
+            not self._unsent,
+            waited_ns,
+            programs_store(store),
+        )
 
     def _add(self, cached: Fingerprint, store: Store, *, has_room: bool) -> None:
         if self._keys is not None and not self.selects(cached.key):

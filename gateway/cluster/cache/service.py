@@ -38,6 +38,7 @@ from gateway.cluster.peers import MemberAddress
 from gateway.cluster.rejected_api import RejectedChange, RejectedChanges
 from gateway.cluster.remote.link import open_link
 from gateway.cluster.settings.cache import CacheSection, MemberCache
+from gateway.cluster.wire.caching import ProgramsStore
 from gateway.cluster.wire.changes import prefix_start
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.clock import Clock
@@ -48,7 +49,7 @@ from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.probation import Probation
 from gateway.core.service import Service, ServiceHealth
 from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.views.source import ClusterView, MemberView
+from gateway.pipeline.views.source import ClusterView, ExternalStoreView, MemberView
 
 T = TypeVar("T")
 TASK: Final = "cache"
@@ -229,6 +230,12 @@ class CacheService(Service[CacheSection]):
                 f"the store of {view.cluster} rejected {format_count(view.rejected, 'queued change')}: "
                 f"{first.rejection}; see `gateway cluster rejected`"
             )
+        programs = self._store.programs
+        if programs is not None and (programs.has_old_copy or programs.has_moved):
+            warnings.append(
+                f"the programs of {view.cluster} use {programs.engine}, so this cache does not get what they "
+                "write: read their keys with a storage client"
+            )
         if view.is_reached:
             if view.waiting and (error := self._store.queue.last_error):
                 warnings.append(f"cannot send the queued changes to the store of {view.cluster}: {error}")
@@ -258,6 +265,10 @@ class CacheService(Service[CacheSection]):
         """Return whether the cache handles a path. On a member, it handles only keys and files."""
         return not isinstance(self._section, MemberCache) or path.startswith((FILES, f"{PATH}/keys"))
 
+    def programs_store(self) -> ProgramsStore | None:
+        """As `ClusterSource.programs_store`."""
+        return self._store.programs
+
     def file_requests(self) -> ClusterFiles:
         """Return the handlers for files."""
         return self.large_values()
@@ -273,9 +284,11 @@ class CacheService(Service[CacheSection]):
             MemberView(number=number, address=str(at), role="voter", is_connected=False)
             for number, at in sorted(self._section.members.items())
         )
+        programs = self._store.programs
+        external = () if programs is None else (ExternalStoreView(name=programs.engine, holds="keys"),)
         return ClusterView(
             name=view.cluster, member=0, state="outside", reason=view.reason, keys=view.keys,
-            revision=self._store.revision, members=members,
+            revision=self._store.revision, members=members, external=external,
         )  # fmt: skip
 
     def execute(

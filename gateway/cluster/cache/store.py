@@ -26,6 +26,7 @@ from gateway.cluster.cache.subscriber import Subscriber
 from gateway.cluster.cache.write_queue import WriteQueue, operation_for, size_of
 from gateway.cluster.client import NoAnswer, end_of
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
+from gateway.cluster.wire.caching import ProgramsStore
 from gateway.cluster.wire.changes import prefix_start
 from gateway.cluster.wire.commands import operation_error
 from gateway.cluster.wire.files import FileReference
@@ -121,6 +122,11 @@ class CachedStore:
     def revision(self) -> int:
         """The revision up to which the cache knows of all changes to its keys."""
         return self.copies.revision
+
+    @property
+    def programs(self) -> ProgramsStore | None:
+        """The external engine that programs use, if a member has reported one."""
+        return self._subscriber.programs
 
     @property
     def damaged_path(self) -> str:

@@ -10,7 +10,15 @@ from typing import Final
 from gateway.cluster.cache.copies import Copies
 from gateway.cluster.cache.file import CachedValue
 from gateway.cluster.cache.remote import RemoteStore
-from gateway.cluster.wire.caching import COMPARED_KEYS_MAX, KEYS_END, Fingerprint, Sync, Synced, digest_of
+from gateway.cluster.wire.caching import (
+    COMPARED_KEYS_MAX,
+    KEYS_END,
+    Fingerprint,
+    ProgramsStore,
+    Sync,
+    Synced,
+    digest_of,
+)
 
 _HASHED_BYTES_MAX: Final = 4 << 20  # per request, since the member hashes them on its event loop
 _FINGERPRINT_BYTES: Final = 22  # without the key
@@ -29,6 +37,7 @@ class Subscriber:
         self._has_backlog = False  # the member has more values to send
         self._reported: Final[set[bytes]] = set()  # keys that are current once the backlog has arrived
         self.has_compared = False  # the first comparison has ended, and its differences have arrived
+        self.programs: ProgramsStore | None = None  # as the member last reported it
 
     async def step(self) -> None:
         """Exchange one piece with a member, or wait up to 2 s for a change. Raises `NoAnswer`."""
@@ -48,6 +57,7 @@ class Subscriber:
         if not response.position:
             self.has_compared = False
             return
+        self.programs = response.programs
         if span is not None:
             self._compared_to = response.compared_to
             del self._uncompared[: bisect_left(self._uncompared, response.compared_to)]

@@ -5,8 +5,9 @@ from __future__ import annotations
 import hashlib
 import mimetypes
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from http import HTTPStatus
 from itertools import chain
 from pathlib import Path
@@ -19,8 +20,11 @@ from gateway.aio.control_socket import SOCKET
 from gateway.aio.http.blocking import HttpError, StreamedResponse
 from gateway.aio.transport.exchange import ResponseTooLargeError
 from gateway.api.request import ErrorBody
-from gateway.cluster.api import FILES, Applied
-from gateway.cluster.cli.store import format_result, put_key
+from gateway.cluster.api import FILES, Applied, decode_text
+from gateway.cluster.cli.objects import copy_content, read_piece
+from gateway.cluster.cli.store import ProgramsKeyError, format_result, get_key, put_key
+from gateway.cluster.storage.api.object_requests import ContentPiece, ContentRequest
+from gateway.cluster.storage.entries import Manifest, is_object_line, object_line
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.cluster.wire.files import ANY_TYPE, FILE_BYTES_MAX, FileReference
 from gateway.core.errors import GatewayError
@@ -83,14 +87,52 @@ def _check_size(size: int, name: str) -> None:
 
 
 def get_file(key: str, output: Path, state: Path | None) -> str:
-    """Write a key's content to a file, replacing it atomically. Raises `GatewayError`."""
+    """Write a key's value, file or object to a file, replacing it atomically. Raises `GatewayError`."""
+    copy = _source_of(key, state)
     new = output.with_name(output.name + UNFINISHED)
     try:
         with replacing(output, new.open("wb"), sync_directory=False) as file:
-            size = _copy(key, file, state)
+            size = copy(file, state)
     except OSError as error:
         raise GatewayError(f"cannot write {output}: {error.strerror or error}") from error
     return f"{output}: {size} bytes"
+
+
+def _source_of(key: str, state: Path | None) -> Callable[[BinaryIO, Path | None], int]:
+    """Return the function that writes a key's content. Only the storage platform can read objects."""
+    try:
+        value = get_key(key, state)  # fetches a missing key, and warns of an old copy
+    except ProgramsKeyError as error:
+        return partial(copy_content, key, _from_platform(key, str(error), state))
+    if is_object_line(value.encode()):
+        return partial(copy_content, key, _from_platform(key, f"{key} is an object", state))
+    return partial(_copy, key)
+
+
+def show_value(key: str, state: Path | None) -> None:
+    """Write a key's value or file to standard output. A key that has moved is read from its new store."""
+    try:
+        value = get_key(key, state)
+    except ProgramsKeyError as error:
+        if not error.has_moved:
+            raise
+        piece = _from_platform(key, str(error), state)
+        if piece.sha256:
+            write_out(object_line(Manifest(piece.size_bytes, piece.sha256, b""), piece.content_type).decode())
+        else:
+            write_out(decode_text(piece.data))
+        return
+    if is_file(value):
+        show_file(key, value, state)
+    else:
+        write_out(value)
+
+
+def _from_platform(key: str, reason: str, state: Path | None) -> ContentPiece:
+    try:
+        return read_piece(ContentRequest(key=key), state)
+    except GatewayError as error:
+        raise GatewayError(f"{reason}; the storage platform cannot provide it: {error}") from error
 
 
 def show_file(key: str, line: str, state: Path | None) -> None:

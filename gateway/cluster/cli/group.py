@@ -11,7 +11,7 @@ from gateway.cluster.cli import agreement, authority, chunks, conflicts, drain, 
 from gateway.terminal.control_options import state_option
 from gateway.terminal.json_output import emit, json_option
 from gateway.terminal.locate import machine_state_dir, state_dir_of
-from gateway.terminal.text import echo, write_lines, write_out
+from gateway.terminal.text import echo, write_lines
 
 _DIRECTORY: Final = click.argument("config", type=click.Path(path_type=Path, exists=True), metavar="DIR")
 _STATE: Final = state_option()
@@ -103,7 +103,9 @@ def status(state: Path | None) -> None:
 @click.argument("key")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per key.")
 @click.option(
-    "--output", type=click.Path(path_type=Path, dir_okay=False), help="Write the value to this file."
+    "--output",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="Write the value, file or object to this file.",
 )
 @_STATE
 def get(key: str, as_json: bool, output: Path | None, state: Path | None) -> None:  # noqa: FBT001 - by click
@@ -111,20 +113,32 @@ def get(key: str, as_json: bool, output: Path | None, state: Path | None) -> Non
 
     `PREFIX*` shows a line for each key that begins with PREFIX, with the revision of its last change.
     """
-    from gateway.cluster.cli.files import get_file, is_file, show_file
-    from gateway.cluster.cli.store import get_json, get_key, get_keys
+    from gateway.cluster.cli.files import get_file, show_value
+    from gateway.cluster.cli.store import get_json, get_keys
 
     if output is not None:
-        get_key(key, state)  # fetches a missing key, and warns of an old copy
         echo(get_file(key, output, state))
     elif as_json:
         write_lines(get_json(key, state))
     elif key.endswith("*"):
         write_lines(get_keys(key[:-1], state))
-    elif is_file(value := get_key(key, state)):
-        show_file(key, value, state)
     else:
-        write_out(value)
+        show_value(key, state)
+
+
+@cluster.command(short_help="List the objects that programs have stored.")
+@click.argument("keys", metavar="[KEY]", default="*")
+@_STATE
+@json_option
+def objects(keys: str, state: Path | None) -> None:
+    """List the objects that programs have stored, also in etcd, NATS or S3.
+
+    KEY is one key, or `PREFIX*` for all keys that begin with PREFIX. Default: all objects.
+    `gateway cluster get KEY --output FILE` saves one.
+    """
+    from gateway.cluster.cli.objects import show_objects
+
+    show_objects(keys, state)
 
 
 @cluster.command(short_help="Set a key.")

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from gateway.cluster.api import PATH, PAUSED_COPY, STILL_MOVING, Applied, ChangeView, KeysView, KeyView
+from gateway.cluster.api import MOVED, PATH, PAUSED_COPY, STILL_MOVING, Applied, ChangeView, KeysView, KeyView
 from gateway.cluster.cli.storage_requests import request_sites
 from gateway.cluster.cli.watch import format_change
 from gateway.cluster.embedded.member_record import DIRECTORY
@@ -29,6 +29,14 @@ from gateway.terminal.text import echo
 SNAPSHOT_TIMEOUT_S: Final = 120.0  # for a large store on a slow disk
 
 
+class ProgramsKeyError(GatewayError):
+    """A key is not in the embedded store, or only as an old copy, and programs use another store."""
+
+    def __init__(self, text: str, *, has_moved: bool) -> None:
+        super().__init__(text)
+        self.has_moved = has_moved
+
+
 def show_status(state: Path | None) -> None:
     """Print the cluster's status, with a line for each member."""
     view = msgspec.json.decode(call("GET", PATH, state, {}), type=ClusterView)
@@ -39,15 +47,20 @@ def _status_lines(view: ClusterView) -> list[str]:
     if view.state == "outside":
         reached = view.reason or "the store is reachable"
         keys = format_count(view.keys, "key")
-        return [f"{view.name}: this gateway is not a member, and caches {keys}: {reached}"]
+        return [
+            *_external_lines(view),
+            f"{view.name}: this gateway is not a member, and caches {keys}: {reached}",
+        ]
     if view.state == "stopped":
         return [f"{view.name}: member {view.member} is not participating: {view.reason}"]
     leader_text = "no leader" if view.leader is None else f"the leader is member {view.leader}"
     is_own = any(store.holds == "keys" for store in view.external)
     lines = [
         *_external_lines(view),
-        (f"{view.name}{', only the store of the gateways themselves' if is_own else ''}: "
-        f"{leader_text} (term {view.term}), failures tolerated: {view.survives}"),
+        (
+            f"{view.name}{', only the store of the gateways themselves' if is_own else ''}: "
+            f"{leader_text} (term {view.term}), failures tolerated: {view.survives}"
+        ),
         (
             f"{format_count(view.keys, 'key')} at revision {view.revision}; "
             f"{view.applied} of {view.committed} entries applied here; size: {view.size_bytes / 1e6:.1f} MB"
@@ -121,6 +134,7 @@ def remove_member(member: int, state: Path | None) -> str:
 def get_key(key: str, state: Path | None) -> str:
     """Return the value of a key. Raises `GatewayError` if it does not exist."""
     view = _get(key, state)
+    show_notice(view)
     _warn_of_age(view)
     if view.may_be_stale:
         echo(PAUSED_COPY, err=True)
@@ -128,7 +142,18 @@ def get_key(key: str, state: Path | None) -> str:
 
 
 def _read(key: str, state: Path | None) -> KeyView:
-    return msgspec.json.decode(call("GET", f"{PATH}/keys/{quote(key, safe='')}", state, {}), type=KeyView)
+    try:
+        return msgspec.json.decode(call("GET", f"{PATH}/keys/{quote(key, safe='')}", state, {}), type=KeyView)
+    except ControlRequestError as error:
+        if error.code == MOVED:
+            raise ProgramsKeyError(str(error), has_moved=True) from None
+        raise
+
+
+def show_notice(result: KeyView | KeysView | Applied) -> None:
+    """Print the note that programs use another store, if a result has it."""
+    if result.notice:
+        echo(f"note: {result.notice}", err=True)
 
 
 def _get(key: str, state: Path | None) -> KeyView:
@@ -141,6 +166,8 @@ def _get(key: str, state: Path | None) -> KeyView:
                 f"{key} is not in this site's paused copy, and cannot be fetched: {error}"
             ) from error
         view = _read(key, state)
+    if view.value is None and view.notice:
+        raise ProgramsKeyError(f"key {key} does not exist ({view.notice})", has_moved=False)
     if view.value is None:
         raise GatewayError(f"key {key} does not exist")
     return view
@@ -175,6 +202,7 @@ def _warn_of_age(view: KeyView) -> None:
 
 def _list(prefix: str, state: Path | None) -> KeysView:
     listing = msgspec.json.decode(call("GET", f"{PATH}/keys", state, {"prefix": prefix}), type=KeysView)
+    show_notice(listing)
     if listing.may_be_stale:
         echo(f"{PAUSED_COPY} or lack keys", err=True)
     if not listing.keys and not listing.is_all:
@@ -221,7 +249,8 @@ def change(method: str, below: str, state: Path | None, **fields: str) -> str:
 
 
 def format_result(done: Applied) -> str:
-    """Format the result of a change."""
+    """Format the result of a change, and print its notice."""
+    show_notice(done)
     return f"{done.done}, revision {done.revision}" if done.revision else done.done
 
 

@@ -45,7 +45,7 @@ def changes(pattern: str, state: Path | None, *, from_revision: int | None) -> I
     prefix = pattern.removesuffix("*")
     query = {"key" if prefix == pattern else "prefix": prefix}
     after = None if from_revision is None else from_revision - 1
-    has_responded = False
+    has_responded, notice = False, ""
     reported: set[int | None] = set()  # the HTTP statuses of this outage; None for no response
     seen = 0  # a revision that the store has reached
     marks: tuple[HistoryMark, ...] = ()
@@ -69,6 +69,9 @@ def changes(pattern: str, state: Path | None, *, from_revision: int | None) -> I
         if reported:
             echo("the gateway is responding again", err=True)
             reported.clear()
+        if response.notice and response.notice != notice:
+            echo(f"note: {response.notice}", err=True)
+        notice = response.notice or ""
         check_marks(marks, response.marks)
         marks = response.marks or marks
         seen = seen if response.revision == after else response.revision

@@ -8,6 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.aio.transport.pump import Pump
 from gateway.api.ports import Configuration, Ports
@@ -23,7 +25,7 @@ from gateway.cluster.api import (
 )
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.consensus import quorum
-from gateway.cluster.consensus.strategy import Members
+from gateway.cluster.consensus.strategy import NOBODY, Members
 from gateway.cluster.embedded.leadership import is_confirmed_leader, is_leading_site
 from gateway.cluster.embedded.member_record import DIRECTORY, read_member_record
 from gateway.cluster.embedded.object_copies import (
@@ -34,7 +36,7 @@ from gateway.cluster.embedded.object_copies import (
     without_object_copies,
 )
 from gateway.cluster.embedded.recovery import recovery_instructions
-from gateway.cluster.embedded.requests import ClusterRequests, EarlierWriter
+from gateway.cluster.embedded.requests import REQUEST_TIMEOUT_NS, ClusterRequests, EarlierWriter
 from gateway.cluster.embedded.settings import (
     GROUP,
     addresses_of,
@@ -50,6 +52,7 @@ from gateway.cluster.keyvalue.write_requests import COMMANDS
 from gateway.cluster.membership.absence import describe_absence
 from gateway.cluster.metrics import cluster_families
 from gateway.cluster.peers import MemberAddress
+from gateway.cluster.programs_store import EMBEDDED, engine_update, engine_warnings, programs_store
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.node import GroupSpec
 from gateway.cluster.service import ClusterMember
@@ -64,11 +67,13 @@ from gateway.core.health.metrics import MetricFamily
 from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.core.service import Service, ServiceHealth
 from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.views.source import ClusterView
+from gateway.pipeline.views.source import ClusterView, ExternalStoreView
 
 if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
+    from gateway.cluster.keyvalue.store import Store
     from gateway.cluster.rule_guards import RuleGuards
+    from gateway.cluster.wire.caching import ProgramsStore
     from gateway.cluster.write_rules import WriteRules
 
 _log = logging.getLogger("gateway.cluster")
@@ -94,12 +99,16 @@ class EmbeddedMember(Service[ClusterSection]):
         gate: OutputGate | None = None,
         removed_cache: Callable[[], EarlierWriter | None] = lambda: None,
         keeper: Callable[[], ObjectKeeper | None] = lambda: None,
+        engine: Callable[[], str | None] = lambda: None,
     ) -> None:
         """Initialise the service.
 
         `config_dir` is the configuration directory. `guards` returns the rule guards if other sites share
-        this store, and `keeper` the storage platform if it is configured.
+        this store, and `keeper` the storage platform if it is configured. `engine` returns
+        `storage.engine`, or None without that section.
         """
+        self._engine: Final = engine
+        self._is_stating_engine = False
         self._keeper: Final = keeper
         self._gate: Final = gate or OutputGate(clock)
         self._guards: Final = guards
@@ -210,6 +219,36 @@ class EmbeddedMember(Service[ClusterSection]):
         await self._service.set_addresses(addresses_of(section))
         return True
 
+    def each_second(self) -> None:
+        """Keep this member's engine stated in the store."""
+        members = self.membership()
+        if self._is_stating_engine or not members or self._service is None or self._service.health.is_removed:
+            return
+        member = self._member()
+        change = engine_update(member.store, member.node, self._engine(), members)
+        if change is None or member.leader == NOBODY or member.node not in members:
+            return
+
+        def on_result(_result: object) -> None:  # after a failure, the next call finds the same change
+            self._is_stating_engine = False
+
+        self._is_stating_engine, now_ns = True, self._clock.monotonic_ns()
+        member.submit(
+            change, on_result, now_ns, until_ns=now_ns + REQUEST_TIMEOUT_NS, may_change_reserved=True
+        )
+        self._service.wake()
+
+    def _store(self) -> Store | None:
+        try:
+            return self._member().store
+        except GatewayError:  # the status reports why
+            return None
+
+    def programs_store(self) -> ProgramsStore | None:
+        """As `ClusterSource.programs_store`."""
+        store = self._store()
+        return None if store is None else programs_store(store)
+
     def admit(self) -> Pump | None:
         """Open a connection for a local program whose user is authorised.
 
@@ -267,7 +306,16 @@ class EmbeddedMember(Service[ClusterSection]):
             reason = self._reason if service is None else service.absence or str(error)
             return ClusterView(name=section.name, member=section.member, state="stopped", reason=reason)
         assert service is not None
-        return self._with_objects(member_view(section, service, member, self._clock.monotonic_ns()))
+        view = self._with_objects(member_view(section, service, member, self._clock.monotonic_ns()))
+        programs = programs_store(member.store)
+        if programs is None or any(store.holds == "keys" for store in view.external):
+            return view
+        if not programs.has_moved and self._engine() == EMBEDDED:  # health reports the disagreement
+            return view
+        unprobed = ExternalStoreView(
+            name=programs.engine, holds="keys", trouble="this gateway does not probe it"
+        )
+        return replace(view, external=(unprobed, *view.external))
 
     def membership(self) -> tuple[int, ...]:
         """As `StoreMember.membership`."""
@@ -312,7 +360,11 @@ class EmbeddedMember(Service[ClusterSection]):
 
     def health(self) -> ServiceHealth:
         """Return the health, which is bad if this member is not working or the cluster has no leader."""
-        return member_health(self._section, self._service, self.view())
+        health, store = member_health(self._section, self._service, self.view()), self._store()
+        warnings = (
+            () if store is None else tuple(engine_warnings(store, self._section.member, self._engine()))
+        )
+        return replace(health, warnings=(*health.warnings, *warnings)) if warnings else health
 
     def execute(
         self,
@@ -424,6 +476,7 @@ def create(ports: Ports) -> EmbeddedMember:
         return cached[1]
 
     return EmbeddedMember(
+        engine=lambda: _engine_of(ports.site()),
         guards=guards,
         keeper=partial(ports.service, ObjectKeeper),
         gate=ports.host(OutputGate),
@@ -434,6 +487,15 @@ def create(ports: Ports) -> EmbeddedMember:
         clock=ports.clock,
         supervisor=ports.supervisor,
     )
+
+
+def _engine_of(site: Site) -> str | None:
+    if "storage" not in site.sections:
+        return None
+    from gateway.cluster.settings.storage import StorageSection  # already loaded if the section exists
+
+    storage = site.section(StorageSection)
+    return None if storage is None else storage.engine
 
 
 def _guards_of(site: Site) -> RuleGuards | None:

@@ -14,6 +14,7 @@ RESERVED_ERROR: Final = "the state that the gateways share is reserved: a client
 STORAGE_AUTHORITY: Final = RESERVED + b"storage-authority"  # the gateway's storage process may change it
 STORAGE_MOVE: Final = RESERVED + b"storage-move"  # `gateway cluster move` may change it
 MOVE_GUARD: Final = guard_of_prefix(b"")  # locks the programs' keys during and after a move
+STORAGE_ENGINES: Final = RESERVED + b"storage-engines/"  # followed by a member that uses etcd or NATS
 _END: Final = end_of(RESERVED)
 
 

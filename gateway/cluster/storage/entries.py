@@ -6,6 +6,7 @@ internal key in the same transaction, and is valid only while both keys have the
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
 
@@ -31,6 +32,7 @@ OLD_CHUNKS: Final = INTERNAL_PREFIX + b"move/chunks/"  # there too: the digests 
 VALUE_BYTES_MAX: Final = 256 << 10  # larger data must be stored as an object
 CHUNK_BYTES: Final = 1 << 20
 DIGEST_BYTES: Final = 32
+_OBJECT_LINE: Final = re.compile(rb"object of [0-9]+ bytes, sha256 [0-9a-f]{64}, [^\n]+")
 
 
 class Time(msgspec.Struct, frozen=True, array_like=True, tag="t"):
@@ -110,6 +112,11 @@ def object_line(manifest: Manifest, content_type: str) -> bytes:
     """
     kind = content_type or "application/octet-stream"
     return f"object of {manifest.size} bytes, sha256 {manifest.sha256.hex()}, {kind}".encode()
+
+
+def is_object_line(value: bytes) -> bool:
+    """Return whether a value has the form of `object_line`, and so is not the key's content."""
+    return _OBJECT_LINE.fullmatch(value) is not None
 
 
 def quota_bytes(key: bytes, size: int, labels: Mapping[str, object]) -> int:

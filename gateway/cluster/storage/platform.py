@@ -21,6 +21,7 @@ from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import Reply, SitesSettings, StorageSettings, WireRequest
 from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
 from gateway.cluster.keyvalue.write_requests import COMMANDS
+from gateway.cluster.storage.api.object_requests import LIST_PATH, READ_PATH
 from gateway.cluster.storage.api.removal import ADOPT_PATH, MOVE_PATH
 from gateway.cluster.storage.api.verification import PATH as VERIFY_PATH
 from gateway.cluster.storage.applications.access import ApplicationAccess
@@ -32,6 +33,7 @@ from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.http.token_endpoint import TokenEndpoint
 from gateway.cluster.storage.local_verification import LocalVerifier
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
+from gateway.cluster.storage.objects.operator_reads import handle_read
 from gateway.cluster.storage.rpc.calls import CallAuthoriser, RpcService
 from gateway.cluster.storage.rpc.error_replies import error_reply
 from gateway.cluster.storage.rpc.gateway_service import GatewayService
@@ -172,6 +174,8 @@ def create_services(platform: Platform) -> OfferedServices:
             except GatewayError as error:
                 return error_reply(request, 503, f"cannot adopt the chunks: {error}")
             return Reply(request.number, 200, b"{}")
+        if request.path in {LIST_PATH, READ_PATH}:
+            return await handle_read(request, copy, objects.service)
         if sites is not None and request.path.startswith("/sites"):
             return await sites.handle_request(request)
         if request.path == VERIFY_PATH:

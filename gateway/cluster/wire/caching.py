@@ -43,6 +43,14 @@ class CurrentValue(msgspec.Struct, frozen=True, array_like=True):
     revision: int
 
 
+class ProgramsStore(msgspec.Struct, frozen=True, array_like=True):
+    """An external engine that programs use instead of the embedded store."""
+
+    engine: str  # as it is written in messages
+    has_old_copy: bool = False  # the embedded store still has keys that programs wrote
+    has_moved: bool = False  # `gateway cluster move` has locked the embedded store's keys
+
+
 class Synced(msgspec.Struct, frozen=True, array_like=True):
     """The response to `Sync`. An empty `position` means that the request's is not on this store's history."""
 
@@ -53,6 +61,7 @@ class Synced(msgspec.Struct, frozen=True, array_like=True):
     compared_to: bytes = b""  # the request's `span` was compared up to this key (exclusive)
     is_complete: bool = False  # no other subscribed key differs
     waited_ns: int = 0  # the store was read at least this long after the request was sent
+    programs: ProgramsStore | None = None
 
 
 class ReadPiece(msgspec.Struct, frozen=True, array_like=True, tag=81):

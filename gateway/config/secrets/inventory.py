@@ -37,6 +37,7 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     named: tuple[NamedFile, ...]
     maps: tuple[Path, ...]  # the subset of `files` that are maps or lookup tables
     kinds: Kinds  # the drivers and uplinks used to read the configuration
+    root: Mapping | None = None  # the merged files, which need not be valid
 
 
 def read_inventory(path: Path, kinds: Kinds) -> Inventory:
@@ -61,6 +62,7 @@ def read_inventory(path: Path, kinds: Kinds) -> Inventory:
         named=tuple(_referenced_files(root, (), file_keys(kinds, [*kinds.drivers, *kinds.documents]))),
         maps=tuple(paths_read[config_file_count:]),
         kinds=kinds,
+        root=root,
     )
 
 

@@ -100,6 +100,7 @@ class BackupMetadata(msgspec.Struct, frozen=True, kw_only=True):
     service_user: str = ""  # user:group of the state directory
     has_console: bool | None = None  # whether the console had a certificate
     fleet_key: str | None = None  # the public key of the gateway's fleet identity; "" if it had none
+    elsewhere: tuple[str, ...] = ()  # descriptions of programs' data on other machines, which is NOT included
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):

@@ -201,6 +201,8 @@ def back_up(
         echo(f"warning: {saved.objects.damaged} damaged object chunks are not in {file}", err=True)
     if saved.head.objects_left_out:
         echo(f"warning: {_objects(saved.head)} are not in {file}: use --with-objects", err=True)
+    for omission in saved.head.elsewhere:
+        echo(f"warning: the backup omits {omission}", err=True)
     if saved.head.personal:
         echo(
             f"warning: {PERSONAL} are not in {file}, because it is not encrypted: use --encrypt, or"
@@ -333,6 +335,7 @@ def _head_record(file: Path, head: BackupMetadata) -> dict[str, object]:
             "inline_secrets": head.inline,
             "documents": bool(head.personal),
             "objects": bool(head.objects_left_out),
+            "elsewhere": head.elsewhere,
         },
     }
 
@@ -374,6 +377,8 @@ def _print_omitted_data(head: BackupMetadata) -> None:
         echo(f"{PERSONAL} are not included, because the backup was not encrypted")
     if head.objects_left_out:
         echo(f"{_objects(head)} are not included: the backup was made without --with-objects")
+    for omission in head.elsewhere:
+        echo(f"the backup omits {omission}")
 
 
 def _objects(head: BackupMetadata) -> str:

@@ -43,6 +43,7 @@ def read_contents(
         for warning in merge_accounts(member, data, state, is_continued=plan.is_continued).warnings
     ]
     warnings += fleet_warnings(read.manifest)
+    warnings += [f"the backup omits {omission}" for omission in head.elsewhere]
     if lacks_fleet(head):
         warnings.append("the fleet is not included, because the backup was made without secrets")
     return BackupContents(

@@ -32,6 +32,7 @@ from gateway.features.backup.collect import (
     collect_state,
     leave_out_personal,
 )
+from gateway.features.backup.elsewhere import stored_elsewhere
 from gateway.features.backup.machine import (
     CONSOLE_MEMBER,
     console_certificates,
@@ -141,6 +142,7 @@ def save(
             service_user=owner_name(state.stat()) if state.exists() else "",
             has_console=has_console,
             fleet_key=fleet_key(state) or "",
+            elsewhere=tuple(stored_elsewhere(inventory.root, with_objects=with_objects)),
         )
         objects = storage_dir(state) if with_objects else None
         return _write(file, partial, head, collected, passphrase, objects, owners=_owners(collected, config))

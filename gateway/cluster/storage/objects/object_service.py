@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Final, Protocol
@@ -151,8 +151,8 @@ class ObjectService:
         return messages.CommitResponse(entry=build_entry(request.key, item, details))
 
     async def Download(  # noqa: N802
-        self, request: messages.DownloadRequest, _call: Call
-    ) -> AsyncIterator[messages.DownloadResponse]:
+        self, request: messages.DownloadRequest, _call: Call | None = None
+    ) -> AsyncGenerator[messages.DownloadResponse, None]:
         """Yield an object's entry and then its content.
 
         Plain values and files can be downloaded in the same way.

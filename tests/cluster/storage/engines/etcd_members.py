@@ -82,6 +82,10 @@ class EtcdMembers:
         process.kill()
         process.wait(scaled_timeout(10))
 
+    def pid(self, number: int) -> int:
+        """Return the ID of a server's process."""
+        return self._processes[number].pid
+
     def data(self, number: int) -> Path:
         """Return a member's data directory."""
         return self._folder / f"etcd{number}"

@@ -84,6 +84,10 @@ class NatsServers:
         process.kill()
         process.wait(scaled_timeout(10))
 
+    def pid(self, number: int) -> int:
+        """Return the ID of a server's process."""
+        return self._processes[number].pid
+
     def stand_still(self, number: int) -> None:
         """Suspend a server, like a hung machine whose connections stay open."""
         self._processes[number].send_signal(signal.SIGSTOP)

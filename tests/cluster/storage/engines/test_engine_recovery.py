@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from gateway.aio.clock import SystemClock
+from gateway.api.management.wire import StorageSettings
 from gateway.cluster.storage.copy import FIRST, LAST, StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine
 from gateway.cluster.storage.engines import monitor
@@ -157,7 +159,9 @@ def test_user_changes_trigger_a_login_and_revoked_permission_shows_in_health(
             await watch_up_to(engine, 1, revision)
 
             health = HealthService(engine, StoreCopy(engine), ())
-            task = asyncio.create_task(monitor.monitor_writes(health))
+            settings = StorageSettings(etcd=etcd.settings())
+            (probe,) = monitor.create_monitors(settings, engine, health, SystemClock())
+            task = asyncio.create_task(probe.run())
             etcd.control(root, "user", "revoke-role", "gateway", "gateway")
             await until(lambda: "permission denied" in health.write_error)
             etcd.control(root, "user", "grant-role", "gateway", "gateway")

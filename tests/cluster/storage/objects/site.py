@@ -28,6 +28,7 @@ from gateway.cluster.storage.rpc.query_service import QueryService
 from gateway.cluster.storage.rpc.storage_service import StorageService
 from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.server import RpcServer
+from gateway.core.probation import Probation
 from gateway.disk.backup_lock import is_locked_for_backup
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
@@ -49,7 +50,14 @@ class Member:
     """One member. `stop` ends it abruptly, like a killed process."""
 
     def __init__(
-        self, name: str, engine: StoreEngine, directory: Path, *, settings: ObjectSettings, judge: Any = None
+        self,
+        name: str,
+        engine: StoreEngine,
+        directory: Path,
+        *,
+        settings: ObjectSettings,
+        judge: Any = None,
+        probation: Probation | None = None,
     ) -> None:
         clock = self.clock = MovedClock()
         self.name = name
@@ -65,6 +73,7 @@ class Member:
             settings=settings,
             files=engine,  # type: ignore[arg-type]  # only tests with a real engine request a file
             clock=clock,
+            probation=probation,
             is_backup_running=partial(is_locked_for_backup, directory),
             is_first_start=not (directory / "index.sqlite").exists(),
         )
@@ -148,13 +157,26 @@ def chunks_of(content: bytes) -> list[bytes]:
 
 @asynccontextmanager
 async def members(
-    directory: Path, count: int = 1, *, engine: Any = None, judge: Any = None, **settings: Any
+    directory: Path,
+    count: int = 1,
+    *,
+    engine: Any = None,
+    judge: Any = None,
+    probation: Probation | None = None,
+    **settings: Any,
 ) -> AsyncIterator[Any]:
     """Start `count` members and yield them."""
     engine = engine or StoreEngine()
     settings = {"copies": min(2, count), "copies_min": min(2, count)} | settings
     started = [
-        Member(f"{number}", engine, directory / f"{number}", settings=ObjectSettings(**settings), judge=judge)
+        Member(
+            f"{number}",
+            engine,
+            directory / f"{number}",
+            settings=ObjectSettings(**settings),
+            judge=judge,
+            probation=probation,
+        )
         for number in range(1, count + 1)
     ]
     async with asyncio.timeout(scaled_timeout(30)):

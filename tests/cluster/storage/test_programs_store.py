@@ -1,0 +1,173 @@
+"""The commands, status, health, caches and backups of real gateways speak of the store that programs use."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.cluster.api import PATH
+from gateway.terminal.control_client import ControlRequestError, call
+from tests.cluster.member_rig import cache_gateway
+from tests.cluster.members import Members
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.s3_store import seaweedfs, storage_section
+from tests.cluster.storage.objects.uploads import Content, Uploader
+from tests.cluster.storage.storage_process import Storage
+from tests.kit.simulate.simulator import gateway as say
+from tests.system.process import Gateway
+from tests.system.waiting import until
+
+pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(180)]
+FILM = Content(1, 2_500_000)
+
+
+class Site:
+    """Running gateways with their storage platforms."""
+
+    def __init__(self, folder: Path, count: int) -> None:
+        self.folder = folder
+        self.sections: dict[int, dict[str, Any]] = {number: {} for number in range(1, count + 1)}
+        self.members = Members(
+            folder, count, site=lambda number: {"storage": {"listen": "127.0.0.1:0", **self.sections[number]}}
+        )
+        self.platforms = {number: Storage(gateway) for number, gateway in self.members.gateways.items()}
+
+    def reconfigure(self, number: int, section: dict[str, Any]) -> Storage:
+        self.platforms[number].kill()
+        self.sections[number] = section
+        self.members.configure(number)
+        self.members.gateways[number].reload()
+        self.platforms[number].start()
+        return self.platforms[number]
+
+    def await_status(self, number: int, text: str) -> None:
+        def status() -> str:
+            return self.members.cluster(number, "status")
+
+        until(lambda: text in status(), status, within_s=45)
+
+    def fetch(self, number: int, key: str) -> bytes:
+        """Return the digest of the file that `gateway cluster get --output` saves."""
+        saved = self.folder / "saved"
+        saved.unlink(missing_ok=True)
+        output = self.members.cluster(number, "get", key, "--output", str(saved))
+        assert saved.exists(), output
+        return hashlib.sha256(saved.read_bytes()).digest()
+
+    def back_up(self, number: int, *options: str) -> str:
+        gateway, file = self.members.gateways[number], self.folder / "site.backup"
+        done = say(
+            "backup", str(file), "--config", str(gateway.config_dir), "--state", str(gateway.state), *options
+        )
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+
+@contextmanager
+def running_site(folder: Path, count: int) -> Iterator[Site]:
+    site = Site(folder, count)
+    with ExitStack() as stack:
+        stack.callback(site.members.stop)
+        site.members.start_all()
+        for platform in site.platforms.values():
+            stack.callback(platform.kill)
+            platform.start()
+        yield site
+
+
+@contextmanager
+def running_cache(site: Site) -> Iterator[Gateway]:
+    cache = cache_gateway(site.members, site.folder / "cache", site.members.addresses)  # type: ignore[arg-type]
+    try:
+        cache.start()
+        yield cache
+    finally:
+        cache.kill()
+
+
+def upload(platform: Storage, key: str, content: Content = FILM) -> None:
+    metadata = platform.metadata()
+    asyncio.run(Uploader([platform.address], lambda: metadata).upload(key, content))
+
+
+def await_warning(gateway: Gateway, text: str) -> None:
+    def health() -> str:
+        return json.dumps(gateway.get("/healthz").json)
+
+    until(lambda: text in health(), health, within_s=45)
+
+
+def etcd_section(etcd: EtcdMembers) -> dict[str, Any]:
+    return {"engine": "etcd", "etcd": {"addresses": list(etcd.settings().addresses)}}
+
+
+def test_objects_are_listed_and_fetched_and_a_switch_without_a_move_is_reported(tmp_path: Path) -> None:
+    with (
+        EtcdMembers(tmp_path) as etcd,
+        running_site(tmp_path / "site", 2) as site,
+        running_cache(site) as cache,
+    ):
+        members, gateways = site.members, site.members.gateways
+        upload(site.platforms[1], "films/ü 1")
+        upload(site.platforms[1], "empty", Content(2, 0))
+        members.cluster(1, "put", "films/note", "text")
+        (listed,) = map(json.loads, members.cluster(2, "objects", "films/*", "--json").splitlines())
+        assert (listed["key"], listed["size_bytes"]) == ("films/ü 1", 2_500_000)
+        assert [line.split()[0] for line in members.cluster(2, "objects").splitlines()] == [
+            "key", "empty", "films/ü",
+        ]  # fmt: skip
+        assert site.fetch(2, "films/ü 1") == FILM.digest()
+        assert site.fetch(2, "empty") == hashlib.sha256().digest()
+        assert members.cluster(2, "get", "films/note") == "text\n"
+        assert "omits" not in site.back_up(1, "--with-objects")
+        saved = tmp_path / "from-cache"
+        done = say("cluster", "get", "films/ü 1", "--output", str(saved), "--state", str(cache.state))
+        assert (done.returncode, saved.exists()) == (1, False)
+        assert "is an object" in done.stderr
+
+        site.reconfigure(1, etcd_section(etcd))
+        await_warning(gateways[2], "`storage.engine: embedded`, and member 1 has `etcd`")
+        await_warning(gateways[1], "their earlier keys were not moved")
+        await_warning(cache, "use etcd, so this cache does not get what they write")
+        for command in (("get", "films/note"), ("get", "films/*"), ("put", "films/note", "new")):
+            assert "note: programs use etcd, not this store" in members.cluster(1, *command)
+        assert "the backup omits the keys and applications of programs" in site.back_up(1)
+        site.await_status(1, "programs keep their keys in etcd, failures tolerated: 0")
+        etcd.kill(0)
+        await_warning(gateways[1], "etcd does not accept writes")
+        site.await_status(1, f"not serving: {etcd.settings().addresses[0]}")
+
+        site.reconfigure(1, {})
+        for gateway in (gateways[2], cache):
+            until(lambda g=gateway: "etcd" not in json.dumps(g.get("/healthz").json), lambda: "no warning")
+
+
+@pytest.mark.long
+def test_the_move_to_s3_ends_and_a_failure_of_s3_is_reported(tmp_path: Path) -> None:
+    (tmp_path / "s3").mkdir()
+    with running_site(tmp_path / "site", 3) as site:
+        upload(site.platforms[1], "film")
+        assert "omits object chunks that only other members have" in site.back_up(1, "--with-objects")
+        with seaweedfs(tmp_path / "s3") as store:
+            section = storage_section(store, tmp_path / "secret")
+            for number in (2, 3):
+                site.reconfigure(number, section)
+            site.reconfigure(1, {**section, "s3": {**section["s3"], "access_key": "unknown"}})
+            await_warning(site.members.gateways[1], "S3 does not accept writes")
+            site.await_status(2, "still to move: 3 chunks on member 1\n")
+            site.members.make_leader(2)
+            with pytest.raises(ControlRequestError, match="3 chunks not yet moved to S3"):
+                call("PUT", PATH, site.members.gateways[2].state, {"do": "remove", "member": "1"})
+            site.reconfigure(1, section)
+            site.await_status(2, "the move is complete")
+            assert not [path for path in tmp_path.glob("site/**/objects/??/*") if path.is_file()]
+            assert site.fetch(3, "film") == FILM.digest()
+            assert "omits the content of objects" in site.back_up(1, "--with-objects")
+        await_warning(site.members.gateways[2], "S3 does not accept writes: no response from")
