@@ -131,8 +131,9 @@ def measure(engine: str, keys: int, size: int) -> None:
         assert storage.process is not None
         gateway, platform = usage_of(storage.gateway.running.pid), usage_of(storage.process.pid)
         server_mb = "-" if server is None else f"{usage_of(server).rss_mb:.0f}"
+        peak_mb = gateway.peak_mb + platform.peak_mb
         print(
-            f"{engine:10}{gateway.rss_mb:8.0f}{platform.rss_mb:12.0f}{gateway.peak_mb + platform.peak_mb:11.0f}"
+            f"{engine:10}{gateway.rss_mb:8.0f}{platform.rss_mb:12.0f}{peak_mb:11.0f}"
             f"{server_mb:>11}{start_s:9.1f}{rate:10.0f}",
             flush=True,
         )
@@ -146,9 +147,7 @@ def main() -> int:
     parser.add_argument("--engine", choices=ENGINES, action="append", help="default: all")
     options = parser.parse_args()
     print(f"{options.keys:,} keys of {options.value_bytes:,} bytes")
-    print(
-        f"{'':10}{'run MB':>8}{'storage MB':>12}{'peaks MB':>11}{'server MB':>11}{'start s':>9}{'writes/s':>10}"
-    )
+    print("            run MB  storage MB   peaks MB  server MB  start s  writes/s")
     for engine in options.engine or ENGINES:
         measure(engine, options.keys, options.value_bytes)
     return 0

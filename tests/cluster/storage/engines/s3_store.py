@@ -44,6 +44,7 @@ def seaweedfs(folder: Path) -> Iterator[S3Settings]:
     def initialise(bucket: S3Bucket) -> None:
         bucket.put("", b"")  # creates the bucket
         bucket.put("begin", bytes(1 << 20))  # creating the first volume takes a while
+        bucket.put("warm/up", b"1")  # a new server can stall its next write for 15 s
 
     with _running(command, folder):
         _await(settings, initialise, folder)
