@@ -42,8 +42,8 @@ FEATURE: Final = Feature(
             "cli.storage:storage", "several gateways", "Serve the site's store to programs."
         ),
     },
-    change_facts="cache.removal:facts",
-    change_plan="cache.removal:consequences",
+    change_facts="change_plan:facts",
+    change_plan="change_plan:consequences",
     command_hooks="cli.hooks:Hooks",
     processes=(Process(name="storage", arguments=("storage", "--state", "{state}"), triggers=("store",)),),
     services=(

@@ -42,7 +42,8 @@ client.close();
 
 async def javascript(address: str, authority: Path) -> Any:
     program = PROGRAM.replace("SDK", (CLIENTS / "javascript/lib/index.js").as_uri())
-    command = [node(), "--input-type=module", "-e", program, address, str(authority)]
+    # An IP address as the server name is deprecated in Node.js 20, and an error in later versions.
+    command = [node(), "--throw-deprecation", "--input-type=module", "-e", program, address, str(authority)]
     process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
     output, _ = await process.communicate()
     return json.loads(output)
@@ -114,5 +115,26 @@ def test_client_verifies_the_gateway_certificate(write: Any, tmp_path: Path) -> 
             assert re.match(r"Unavailable: no gateway (answered|responded) within 1 s", result)
         await server.stop()
         following.cancel()
+
+    check()
+
+
+@pytest.mark.integration
+def test_javascript_rejects_a_certificate_for_another_address(tmp_path: Path) -> None:
+    info = prepare(tmp_path, ())
+    credentials = grpc.ssl_server_credentials(
+        [(Path(info.key_file).read_bytes(), Path(info.file).read_bytes())]
+    )
+
+    @in_loop
+    async def check() -> None:
+        server = RpcServer([], judge=LocalAuthorizer())
+        address = f"127.0.0.2:{await server.start('127.0.0.2:0', credentials)}"
+        async with asyncio.timeout(scaled_timeout(20)):
+            while "127.0.0.2 is not in the cert" not in (
+                result := await javascript(address, tmp_path / AUTHORITY)
+            ):
+                assert result.startswith("Unavailable: no gateway"), result
+        await server.stop()
 
     check()

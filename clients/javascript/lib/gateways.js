@@ -1,5 +1,7 @@
 // Connections to the gateways of a site, failover between them, and access tokens.
 import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
+import { checkServerIdentity } from "node:tls";
 import { Client, Metadata, connectivityState as State, credentials } from "@grpc/grpc-js";
 import { create, fromBinary } from "@bufbuild/protobuf";
 import { ApplicationService, GetTokenRequestSchema } from "./generated/application_service_pb.js";
@@ -39,8 +41,15 @@ class Gateway {
   constructor(address, roots, isDirect) {
     this.address = address;
     const isInsecure = roots === undefined && isLoopback(address);
-    const security = isInsecure ? credentials.createInsecure() : credentials.createSsl(roots);
     const route = isDirect ? { "grpc.enable_http_proxy": 0 } : {};
+    const host = hostOf(address);
+    const verification = {};
+    if (!isInsecure && isIP(host)) {
+      // Node.js rejects an IP address as the TLS server name. The certificate is still verified for that address.
+      route["grpc.ssl_target_name_override"] = "gateway.invalid";
+      verification.checkServerIdentity = (_name, certificate) => checkServerIdentity(host, certificate);
+    }
+    const security = isInsecure ? credentials.createInsecure() : credentials.createSsl(roots, null, null, verification);
     this.#client = new Client(address, security, { ...OPTIONS, ...route });
     this.#uploadOptions = { ...UPLOAD_OPTIONS, ...route };
     this.#uploadCredentials = trackingSockets(security, this.#uploadSockets);
@@ -319,8 +328,12 @@ function rootsOf(authority) {
   throw new TypeError(`${authority}: found no certificate, expected a PEM file such as authority.pem`);
 }
 
+function hostOf(address) {
+  return address.replace(/:\d*$/, "").replace(/[[\]]/g, "");
+}
+
 /** Returns whether the gateway is on this machine. Such a gateway is reached without TLS if no authority was given. */
 function isLoopback(address) {
-  const host = address.replace(/:\d*$/, "").replace(/[[\]]/g, "");
+  const host = hostOf(address);
   return host === "localhost" || host === "::1" || /^127\.\d+\.\d+\.\d+$/.test(host);
 }

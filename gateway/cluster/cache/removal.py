@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.change_plan import Consequence, Impact
 from gateway.core.clock import NS_PER_S
 from gateway.core.formatting import format_count
 from gateway.core.service import HEALTHY, Service, ServiceHealth
@@ -19,18 +19,11 @@ _REASON: Final = "`cache` was removed before the change was sent, so the key may
 
 
 class HasCache(msgspec.Struct, frozen=True):
-    """The fact that a configuration has a cache."""
+    """The fact that a configuration has a cache, as earlier releases stored it."""
 
 
-def facts(compiled: CompiledSite) -> HasCache | None:
-    """As `Feature.change_facts`."""
-    return HasCache() if "cache" in compiled.site.sections else None
-
-
-async def consequences(ports: Ports, change: Change) -> list[Consequence]:
-    """Warn if a cache with queued changes is removed."""
-    if change.old(HasCache) is None or change.new(HasCache) is not None:
-        return []
+def queue_consequences(ports: Ports) -> list[Consequence]:
+    """Warn if the cache that a change removes has queued changes."""
     from gateway.cluster.cache.service import CacheService  # only for a site that has had a cache
 
     service = ports.service(CacheService)

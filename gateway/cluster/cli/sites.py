@@ -92,7 +92,7 @@ def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> Non
         raise SystemExit(1)
 
 
-@click.command(short_help="Create or renew the certificates of sites.")
+@click.command(short_help="Create or renew the certificates of sites or members.")
 @click.argument("names", nargs=-1, required=True, metavar="SITE...")
 @click.option(
     "--dir",
@@ -101,6 +101,11 @@ def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> Non
     required=True,
     metavar="DIR",
     help="The directory for the CA and the certificates.",
+)
+@click.option(
+    "--cluster",
+    metavar="NAME",
+    help="Issue them for this cluster instead: each SITE is a member's number, or a name for a cache.",
 )
 @click.option(
     "--renew", is_flag=True, help="Replace the certificates of these sites. Their keys stay the same."
@@ -112,15 +117,21 @@ def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> Non
     show_default=True,
     help="Validity period of the certificates, in days.",
 )
-def certificates(directory: Path, names: tuple[str, ...], days: int, *, renew: bool) -> None:
+def certificates(
+    directory: Path, names: tuple[str, ...], days: int, cluster: str | None, *, renew: bool
+) -> None:
     """Create a key and a certificate for each SITE in DIR.
 
     Also prints the YAML that uses them. The first call creates the CA. Use the same DIR to add a site later.
     No key is ever overwritten.
     """
-    from gateway.cluster.cli.site_certificates import issue
+    from gateway.cluster.cli.site_certificates import issue, issue_for_cluster
 
-    for line in issue(directory, names, days=days, renew=renew):
+    if cluster is None:
+        lines = issue(directory, names, days=days, renew=renew)
+    else:
+        lines = issue_for_cluster(directory, cluster, names, days=days, renew=renew)
+    for line in lines:
         echo(line)
 
 
