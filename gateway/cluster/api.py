@@ -301,8 +301,8 @@ def without_old_copy(
         elif programs.has_moved and not isinstance(result, Applied):
             refused(
                 MOVED,
-                f"the store has moved to {programs.engine}: read its keys with a storage client, or one at a "
-                "time with `gateway cluster get KEY` on a member that has `storage`",
+                f"the store has moved, or is being moved, to {programs.engine}: read its keys with a storage "
+                "client, or one at a time with `gateway cluster get KEY` on a member that has `storage`",
             )
         else:
             notice = f"programs use {programs.engine}, not this store: a storage client reaches their keys"

@@ -98,6 +98,25 @@ engines:
     remedy: "Have programs list their keys again, or restore etcd with `--bump-revision` and `--mark-compacted`."
     why: "a watch request contains only a revision, and does not identify the history that the revision belongs to"
   start-up with etcd reads only the stored data: {status: todo, kind: defect, why: "at startup the gateway streams up to 20,000 revisions and keeps 8 MB; resident memory is 126 MB with 200 MB of history, and 71 MB with an empty store"}
+  a full etcd allows reads and deletions, and a full NATS reads; lost redundancy; replicas are never reduced: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
+  a deletion in a full etcd is applied exactly once:
+    status: todo
+    kind: not-planned
+    risk: wrong
+    when: "While etcd is full, a deletion whose response is lost is applied again. It may then report `Changed` or that the key was not there, or delete a value that was written after etcd got space again."
+    remedy: "Delete with `if_revision`, and read the key after `Changed`."
+    why: "a full etcd cannot store the record that identifies a retry. For the same reason, the first write of a session that was opened meanwhile ends with `Unknown`"
+  deletions in a full NATS: {status: todo, kind: not-planned, why: "a deletion is a message in the log, and frees space only after two more snapshots"}
+  status, health, commands, caches and backups name the store that programs use: {status: done, proof: [tests/cluster/storage/test_programs_store.py]}
+  no reader gets the old copy of a moved store:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "After a move to etcd or NATS, `ClusterClient` and caches with 0.5.0 or earlier still read the old copy without a warning."
+    remedy: "Update the caches first, use a storage client, and delete the old copy."
+    why: "the member protocol also serves the move and the gateways themselves, so only the commands, the control socket and current caches reject such reads"
+  the move to S3 survives a rollback, and shows its progress: {status: done, proof: [tests/cluster/storage/objects/test_s3_move.py]}
+  chunks in a real S3 store are deleted only by their owner: {status: done, proof: [tests/cluster/storage/engines/test_s3_ownership.py]}
   NATS with credentials files (JWT) or keys: {status: todo, kind: not-planned, why: "users authenticate with passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/cluster/storage/engines/test_s3_chunks.py]}
 

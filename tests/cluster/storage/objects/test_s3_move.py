@@ -1,4 +1,4 @@
-"""The move of chunks to S3: a probation, its progress, and the removal of a member."""
+"""The move of chunks to S3: a probation, its progress, and the review of the change."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from gateway.cluster.change_plan import Stores, consequences
 from gateway.cluster.storage.objects import object_storage, s3_move
+from gateway.core.changes.change_plan import Change, Description, encode_facts
 from gateway.core.errors import StorageError
 from gateway.core.probation import Probation
 from tests.cluster.storage.objects.site import members, until
@@ -90,3 +92,18 @@ def test_a_failing_bucket_and_a_damaged_chunk_are_named(tmp_path: Path, bucket: 
             assert alone.objects.status().unmoved == (("1", 1),)
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "effects"),
+    [
+        (Stores(engine="embedded"), Stores(engine="embedded", has_s3=True), ["cannot be reversed"]),
+        (Stores(engine="etcd", has_s3=True), Stores(engine="nats"), ["copies no keys", "only in S3"]),
+        (Stores(engine="etcd", has_s3=True), Stores(engine="etcd", has_s3=True), []),
+        (None, Stores(engine="etcd", has_s3=True), []),  # a new section, or the facts of an earlier release
+    ],
+)
+def test_the_review_of_a_change_names_its_effect(old: Stores | None, new: Stores, effects: list[str]) -> None:
+    change = Change(Description(facts=encode_facts([old])), Description(facts=encode_facts([new])))
+    plan = asyncio.run(consequences(None, change))  # type: ignore[arg-type]  # only a cache needs the ports
+    assert all(effect in entry.summary for effect, entry in zip(effects, plan, strict=True))
