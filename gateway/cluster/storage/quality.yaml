@@ -101,7 +101,7 @@ engines:
   a full etcd allows reads and deletions, and a full NATS reads; lost redundancy; replicas are never reduced: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
   a deletion in a full etcd is applied exactly once:
     status: todo
-    kind: not-planned
+    kind: defect
     risk: wrong
     when: "While etcd is full, a deletion whose response is lost is applied again. It may then report `Changed` or that the key was not there, or delete a value that was written after etcd got space again."
     remedy: "Delete with `if_revision`, and read the key after `Changed`."
