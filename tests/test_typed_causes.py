@@ -48,7 +48,8 @@ FOREIGN_PEER = [
     "_FUTURE in error.reason",
     "_LEASE_EXISTS not in error.reason",
     "_TOO_MANY_OPERATIONS in reason",
-    "text in reason",
+    "text in reason",  # a stale token
+    "text in reason",  # a request that is too large
 ]
 # Released versions send or store only the text, so these texts must not change.
 OLDER_RELEASE = [

@@ -25,7 +25,7 @@ def test_members_and_a_cache_connect_with_the_issued_certificates(tmp_path: Path
     done = say("cluster", "certificates", "1", "2", "station-4", "--cluster", NAME, "--dir", str(certs))
     assert "cert: member-2.pem" in done.stdout, done.stderr
     members = Members(tmp_path / "site", 2)
-    cache = cache_gateway(members, tmp_path / "cache", members.addresses)  # type: ignore[arg-type]
+    cache = cache_gateway(members, tmp_path / "cache", members.addresses)  # type: ignore[arg-type]  # only the ports are used
     install(cache, certs, "station-4")
     for number, gateway in members.gateways.items():
         install(gateway, certs, f"member-{number}")

@@ -25,7 +25,6 @@ from gateway.cluster.storage.api.agreement import DrainChange, DrainView
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.drain import CALLS_TIMEOUT_S, REDIRECT_S, Drain, DrainingAuthoriser
 from gateway.cluster.storage.engines.choice import OpenEngine, open_engine
-from gateway.cluster.storage.engines.monitor import StoreMonitor, create_monitors
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.http.server import HttpServer
 from gateway.cluster.storage.move.gate import StoreGate, StoreRefusedError
@@ -36,6 +35,7 @@ from gateway.cluster.storage.rpc.error_replies import error_reply
 from gateway.cluster.storage.server import STOP_S, RpcServer
 from gateway.cluster.storage.server_certificate import ServerCertificate
 from gateway.cluster.storage.shared_keys import replace_shared_keys
+from gateway.cluster.storage.store_monitor import StoreMonitor, create_monitors
 from gateway.cluster.storage.tag_feed import TagFeed
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock

@@ -116,7 +116,7 @@ engines:
     remedy: "Update the caches first, use a storage client, and delete the old copy."
     why: "the member protocol also serves the move and the gateways themselves, so only the commands, the control socket and current caches reject such reads"
   the move to S3 survives a rollback, and shows its progress: {status: done, proof: [tests/cluster/storage/objects/test_s3_move.py]}
-  chunks in a real S3 store are deleted only by their owner: {status: done, proof: [tests/cluster/storage/engines/test_s3_ownership.py]}
+  chunks in a real S3 store are deleted only by their owner: {status: done, proof: [tests/cluster/storage/objects/test_ownership.py]}
   NATS with credentials files (JWT) or keys: {status: todo, kind: not-planned, why: "users authenticate with passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/cluster/storage/engines/test_s3_chunks.py]}
 

@@ -328,7 +328,7 @@ class StorageAccess(Service[StorageSetup]):
         """As `ObjectKeeper.external_stores`."""
         reports = () if self._is_hung() else self._processes.values()
         probed = {store.name: store for state in reports for store in state.stores}
-        names = filter(None, (self._settings.engine_title, self._settings.s3 and "S3"))
+        names = filter(None, (self._settings.engine_title, "" if self._settings.s3 is None else "S3"))
         return tuple([probed.get(name) or ExternalStore(name, NOT_PROBED) for name in names])
 
     # Status

@@ -166,6 +166,9 @@ class ForbiddenSource:
     def large_values(self) -> None:
         return None
 
+    def programs_store(self) -> None:
+        return None
+
     def file_requests(self) -> ForbiddenSource:
         return self
 

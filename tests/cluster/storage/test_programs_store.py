@@ -18,6 +18,7 @@ from tests.cluster.member_rig import cache_gateway
 from tests.cluster.members import Members
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.s3_store import seaweedfs, storage_section
+from tests.cluster.storage.move.moving_site import MovingSite
 from tests.cluster.storage.objects.uploads import Content, Uploader
 from tests.cluster.storage.storage_process import Storage
 from tests.kit.simulate.simulator import gateway as say
@@ -26,6 +27,7 @@ from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(180)]
 FILM = Content(1, 2_500_000)
+OLD_COPY_COMMANDS = (("get", "*"), ("get", "recipe", "--json"), ("watch",), ("put", "recipe", "1"))
 
 
 class Site:
@@ -83,8 +85,8 @@ def running_site(folder: Path, count: int) -> Iterator[Site]:
 
 
 @contextmanager
-def running_cache(site: Site) -> Iterator[Gateway]:
-    cache = cache_gateway(site.members, site.folder / "cache", site.members.addresses)  # type: ignore[arg-type]
+def running_cache(members: Members) -> Iterator[Gateway]:
+    cache = cache_gateway(members, members.folder / "cache", members.addresses)  # type: ignore[arg-type]  # only the ports are used
     try:
         cache.start()
         yield cache
@@ -112,7 +114,7 @@ def test_objects_are_listed_and_fetched_and_a_switch_without_a_move_is_reported(
     with (
         EtcdMembers(tmp_path) as etcd,
         running_site(tmp_path / "site", 2) as site,
-        running_cache(site) as cache,
+        running_cache(site.members) as cache,
     ):
         members, gateways = site.members, site.members.gateways
         upload(site.platforms[1], "films/ü 1")
@@ -147,6 +149,47 @@ def test_objects_are_listed_and_fetched_and_a_switch_without_a_move_is_reported(
         site.reconfigure(1, {})
         for gateway in (gateways[2], cache):
             until(lambda g=gateway: "etcd" not in json.dumps(g.get("/healthz").json), lambda: "no warning")
+
+
+def test_nothing_shows_the_old_copy_after_a_move(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        etcd = stack.enter_context(EtcdMembers(tmp_path, max_txn_ops=1024))
+        site = stack.enter_context(MovingSite(tmp_path / "site"))
+        cache = stack.enter_context(running_cache(site.members))
+        client = stack.enter_context(site.program("mes", site.add_application("mes")))
+        member, saved = site.members.gateways[1], tmp_path / "saved"
+
+        def run(gateway: Gateway, *arguments: str) -> tuple[int, str, str]:
+            done = say("cluster", *arguments, "--state", str(gateway.state))
+            return done.returncode, done.stdout, done.stderr
+
+        client.write("recipe", "old")
+        client.upload("drawing", b"old drawing")
+        until(lambda: run(cache, "get", "recipe")[1] == "old\n", "the cached recipe")
+        site.write_draft(etcd_section(etcd))
+        site.move()
+        assert run(member, "get", "recipe")[:2] == (1, "")  # its platform still has the old engine
+        assert "programs keep their keys in etcd" in run(member, "status")[1]
+        site.configure(1, etcd_section(etcd))
+        client.write("recipe", "new")
+        client.upload("drawing", b"new drawing")
+
+        assert run(member, "get", "recipe") == (0, "new\n", "")
+        assert run(member, "get", "drawing", "--output", str(saved))[0] == 0
+        assert saved.read_bytes() == b"new drawing"
+        assert "drawing" in run(member, "objects")[1]
+        await_warning(cache, "use etcd, so this cache does not get what they write")
+        for gateway, *command in (
+            (cache, "get", "recipe"),
+            (cache, "get", "recipe", "--output", str(saved)),
+            *((gateway, *command) for gateway in (member, cache) for command in OLD_COPY_COMMANDS),
+        ):
+            code, output, error = run(gateway, *command)
+            assert (code, output, "moved" in error and "etcd" in error) == (1, "", True), (command, error)
+        with pytest.raises(ControlRequestError, match="has moved"):
+            call("GET", f"{PATH}/files/recipe", member.state, {})
+        until(lambda: "in etcd, failures tolerated: 0" in run(member, "status")[1], "the probe of etcd")
+        until(lambda: "etcd" not in json.dumps(member.get("/healthz").json), "no warning")
 
 
 @pytest.mark.long

@@ -6,41 +6,25 @@ import asyncio
 import secrets
 import shutil
 import tracemalloc
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.api.management.wire import StorageSettings
+from gateway.cluster.storage import store_monitor as monitor
 from gateway.cluster.storage.copy import FIRST, LAST, StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine
-from gateway.cluster.storage.engines import monitor
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.engines import etcd_rig, nats_rig
+from tests.cluster.storage.engines.copies import contents, running_copy
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.etcd_rig import restore_etcd
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.objects.site import until
 
 pytestmark = pytest.mark.interop
-
-
-@asynccontextmanager
-async def running_copy(engine: Engine) -> AsyncIterator[StoreCopy]:
-    copy = StoreCopy(engine)
-    task = asyncio.create_task(copy.run())
-    try:
-        yield copy
-    finally:
-        task.cancel()
-        await asyncio.wait([task])
-
-
-def contents(copy: StoreCopy) -> dict[bytes, bytes]:
-    return {key: item.value for key, item in copy.range(FIRST)}
 
 
 async def write(engine: Engine, key: bytes, count: int) -> int:

@@ -18,9 +18,9 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_FULL, REASON_INVA
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Revoke, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.engines import etcd_rig, nats_rig
+from tests.cluster.storage.engines.copies import contents, running_copy
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
-from tests.cluster.storage.engines.test_engine_recovery import contents, running_copy
 
 pytestmark = pytest.mark.interop
 

@@ -218,7 +218,7 @@ def test_return_and_deletion_of_the_old_copy(stack: ExitStack, tmp_path: Path) -
     assert client.read("recipe").text == "returned"
     assert client.read("recipe").revision > moved_revision
     assert content(client, "drawing", tmp_path) == picture(3)
-    assert site.members.view(1)["keys"] == 2  # the record and the lock
+    until(lambda: site.members.view(1)["keys"] == 3, "only the record, the lock and the member's engine")
 
     etcd.control("del", "--prefix", "edge-gateway/plant/")
     site.await_warning(1, "this etcd does not have it")

@@ -6,51 +6,32 @@ import asyncio
 import shutil
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from gateway.aio.clock import SystemClock
 from gateway.api.management.wire import S3Settings
 from gateway.cluster.storage.components import object_warnings
 from gateway.cluster.storage.entries import INTERNAL_PREFIX
 from gateway.cluster.storage.generated.storage_service_pb2 import DeleteRequest
 from gateway.cluster.storage.objects import object_storage
 from gateway.cluster.storage.objects.chunk_files import FOLDERS, digest_of
+from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put, Transaction
+from tests.cluster.storage.engines.s3_store import seaweedfs
+from tests.cluster.storage.objects.memory_bucket import S3, MemoryBucket
 from tests.cluster.storage.objects.site import Member, members, until
 from tests.cluster.storage.store_engine import StoreEngine
-
-S3 = S3Settings(url="http://127.0.0.1:1", bucket="gateways", region="", access_key="", secret="")
-
-
-class MemoryBucket:
-    """Stands in for `S3Bucket`, whose requests `engines/test_s3_chunks.py` tries on real stores."""
-
-    def __init__(self) -> None:
-        self.objects: dict[str, bytes] = {}
-        self.put, self.get = self.objects.__setitem__, self.objects.get
-
-    def copy(self, source: str, name: str) -> bool:
-        if source in self.objects:
-            self.objects[name] = self.objects[source]
-        return source in self.objects
-
-    def remove(self, name: str) -> None:
-        self.objects.pop(name, None)
-
-    def names(self, prefix: str, *, after: str = "") -> Iterator[str]:
-        return (name for name in sorted(self.objects) if name.startswith(prefix) and name > after)
-
-    def close(self) -> None:
-        """Do nothing: there are no connections."""
 
 
 class Place:
     """Starts clusters whose chunks are on their disks, or in one bucket under the same name."""
 
-    def __init__(self, directory: Path, bucket: MemoryBucket | None) -> None:
+    def __init__(self, directory: Path, bucket: MemoryBucket | S3Bucket | None) -> None:
         self.directory, self.bucket = directory, bucket
 
     def start(
@@ -67,16 +48,40 @@ class Place:
             self.bucket.remove(name)
 
 
-@pytest.fixture
-def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
-    shared = MemoryBucket()
-    monkeypatch.setattr(object_storage, "S3Bucket", lambda *_: shared)
-    return Place(tmp_path, shared)
+BUCKETS = ["bucket", pytest.param("seaweedfs", marks=[pytest.mark.interop, pytest.mark.long])]
 
 
-@pytest.fixture(params=["disk", "bucket"])
-def place(request: pytest.FixtureRequest, tmp_path: Path) -> Place:
-    return request.getfixturevalue("bucket") if request.param == "bucket" else Place(tmp_path, None)
+@pytest.fixture(scope="module")
+def real_store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Settings]:
+    with seaweedfs(tmp_path_factory.mktemp("s3")) as settings:
+        yield settings
+
+
+def open_place(request: pytest.FixtureRequest, directory: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
+    if request.param == "disk":
+        return Place(directory, None)
+    if request.param == "bucket":
+        shared = MemoryBucket()
+        monkeypatch.setattr(object_storage, "S3Bucket", lambda *_: shared)
+        return Place(directory, shared)
+    # The members' clocks are moved, and S3 rejects a signature with the wrong time.
+    connect = partial(S3Bucket, request.getfixturevalue("real_store"), SystemClock())
+    monkeypatch.setattr(object_storage, "S3Bucket", lambda *_: connect())
+    real = connect()
+    request.addfinalizer(real.close)
+    for name in list(real.names("plant/")):
+        real.remove(name)
+    return Place(directory, real)
+
+
+@pytest.fixture(params=BUCKETS)
+def bucket(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
+    return open_place(request, tmp_path, monkeypatch)
+
+
+@pytest.fixture(params=["disk", *BUCKETS])
+def place(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
+    return open_place(request, tmp_path, monkeypatch)
 
 
 async def restored(store: StoreEngine) -> StoreEngine:

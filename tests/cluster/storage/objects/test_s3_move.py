@@ -13,8 +13,8 @@ from gateway.cluster.storage.objects import object_storage, s3_move
 from gateway.core.changes.change_plan import Change, Description, encode_facts
 from gateway.core.errors import StorageError
 from gateway.core.probation import Probation
+from tests.cluster.storage.objects.memory_bucket import S3, MemoryBucket
 from tests.cluster.storage.objects.site import members, until
-from tests.cluster.storage.objects.test_ownership import S3, MemoryBucket
 from tests.cluster.storage.store_engine import StoreEngine
 
 FILM = random.Random(1).randbytes(2_500_000)
@@ -83,7 +83,7 @@ def test_a_failing_bucket_and_a_damaged_chunk_are_named(tmp_path: Path, bucket: 
     async def run() -> None:
         engine, put = await store_film(tmp_path), bucket.put
         damage_a_chunk()
-        bucket.put = fail  # type: ignore[assignment]
+        bucket.put = fail  # type: ignore[assignment]  # it has the same parameters
         async with members(tmp_path, engine=engine, s3=S3, cluster="plant") as (alone,):
             await until(lambda: "the bucket is full" in alone.objects.status().move_obstacle)
             assert alone.objects.status().unmoved == (("1", 3),)
