@@ -40,6 +40,7 @@ class ControlBlock:
 
     def __init__(self, client: Client, name: Name, attributes: dict[str, bytes]) -> None:
         self.name: Final = name
+        self.key: Final = "/".join(name)  # the full reference, which is also the default of RptID
         self.is_buffered: Final = name[1].split("$")[1] == "BR"
         self.attributes: Final = attributes
         self._client: Final = client
@@ -59,11 +60,6 @@ class ControlBlock:
             "set `instance` if its name ends with a number" if model.instance is None else "check `instance`"
         )
         raise BlockError(f"the relay has no such block: {advice}")
-
-    @property
-    def key(self) -> str:
-        """The full reference, which is also the default of RptID."""
-        return "/".join(self.name)
 
     @property
     def triggers(self) -> int:

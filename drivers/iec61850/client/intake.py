@@ -108,7 +108,7 @@ class Intake:
     def _add_reported(self, cause: BatchCause, events: list[_Row], states: list[_Row]) -> None:
         """Add the events of a report in the order of their times, and those of its states that are news."""
         if events:
-            self._add(cause, _shorten(_by_time(events)))
+            self._add(cause, _shorten(_by_time(events) if len(events) > 1 else events))
         if states:
             has_changed = self.batcher.has_changed
             changed = [row for row in _shorten(states) if has_changed(row[0].column, row[1], row[2])]
@@ -194,6 +194,11 @@ def _by_time(rows: list[_Row]) -> list[_Row]:
 
 def _shorten(rows: list[_Row]) -> list[_Row]:
     """Give 32-bit floats their shortest decimal form."""
+    if len(rows) == 1:  # most reports; this saves two comprehensions
+        channel, value, quality, native, time = rows[0]
+        if channel.is_single and value is not None:
+            return [(channel, kit.shortest_singles([value])[0], quality, native, time)]
+        return rows
     singles = [row[1] for row in rows if row[0].is_single and row[1] is not None]
     if not singles:
         return rows
