@@ -6,7 +6,9 @@ import contextlib
 import gc
 import os
 import signal
+import tempfile
 import uuid
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -14,12 +16,15 @@ from hypothesis import HealthCheck, settings
 
 from gateway.aio.host.backports import patch_asyncio
 from gateway.aio.host.heap import YOUNG_MAX
+from gateway.disk.mounts import memory_mount
 from gateway.features.demo import ports
 from tests.support.search_path import prefer_system_programs
 
 ID_LENGTH_MAX = 500
 
 prefer_system_programs()
+if memory_mount(Path(tempfile.gettempdir())):  # each gateway would warn that its state is in memory
+    os.environ["TMPDIR"] = tempfile.tempdir = "/var/tmp"
 # No pydantic plug-in is installed, but every process would search hundreds of packages for one.
 os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
 pytest_plugins = [

@@ -10,6 +10,7 @@ from typing import NoReturn
 
 import msgspec
 
+from gateway.aio.tls_formats import is_der_certificate, other_format
 from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import ConfigError
 
@@ -44,6 +45,11 @@ class TlsFiles(msgspec.Struct, frozen=True, kw_only=True):
         except TlsFileError:
             return ""
 
+    def require_pem(self) -> None:
+        """Raise `TlsFileError` if `ca` is in another format, which gRPC could not read."""
+        if self.ca is not None and (wrong := _wrong_format("ca", self.ca)):
+            raise wrong
+
     def _paths_by_key(self) -> tuple[tuple[str, Path | None], ...]:
         return (("ca", self.ca), ("cert", self.cert), ("key_file", self.key_file))
 
@@ -55,7 +61,8 @@ def verifying_context(*, file: Path | str | None = None, pem: bytes = b"") -> ss
     """
     # `ssl` accepts only ASCII, also in the text around certificates, and takes "" to mean the system's CAs.
     text = pem.decode("ascii", "ignore") + "\n" if pem else None
-    context = ssl.create_default_context(cafile=file, cadata=text)
+    der = _der_certificate(file)
+    context = ssl.create_default_context(cafile=None if der else file, cadata=der or text)
     # Python 3.13 rejects certificates without key identifiers, which plants' private CAs often issue.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
@@ -94,7 +101,8 @@ def server_context(files: TlsFiles, *, takes_anybody: bool = False) -> ssl.SSLCo
         return context
     context.verify_mode = ssl.CERT_REQUIRED
     try:
-        context.load_verify_locations(cafile=files.ca)
+        der = _der_certificate(files.ca)
+        context.load_verify_locations(cafile=None if der else files.ca, cadata=der)
     except (OSError, ssl.SSLError) as error:
         raise _no_certificates(files, error) from None
     _set_up(context, files)
@@ -116,6 +124,8 @@ def _set_up(context: ssl.SSLContext, files: TlsFiles) -> None:
     try:
         context.load_cert_chain(files.cert, files.key_file, password=lambda: _reject_encrypted(files))
     except (OSError, ssl.SSLError) as error:
+        if wrong := _wrong_format("cert", files.cert) or _wrong_format("key_file", files.key_file):
+            raise wrong from None
         problem = f"{files.cert} with {files.key_file}, which are not a valid pair: {_reason(error)}"
         raise TlsFileError("cert", problem, "a certificate and its key in PEM format") from None
 
@@ -126,8 +136,24 @@ def _reject_encrypted(files: TlsFiles) -> NoReturn:
 
 
 def _no_certificates(files: TlsFiles, error: OSError) -> TlsFileError:
+    if files.ca is not None and (wrong := _wrong_format("ca", files.ca)):
+        return wrong
     problem = f"{files.ca or 'the system'}, which contains no certificate: {_reason(error)}"
     return TlsFileError("ca", problem, "certificates in PEM format")
+
+
+def _der_certificate(file: Path | str | None) -> bytes | None:
+    """Return a file's content if it is in DER, as Windows exports a certificate. Raises `OSError`."""
+    data = read_bounded(Path(file), SECRET_BYTES_MAX) if file else b""
+    return data if is_der_certificate(data) else None
+
+
+def _wrong_format(key: str, path: Path) -> TlsFileError | None:
+    try:
+        other = other_format(path, read_bounded(path, SECRET_BYTES_MAX), key=key)
+    except OSError:  # the caller reports its own error
+        return None
+    return other and TlsFileError(key, f"{path}, which is in {other.name} format", f"PEM: {other.command}")
 
 
 def _read(key: str, path: Path) -> bytes:

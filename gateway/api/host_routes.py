@@ -13,6 +13,7 @@ from gateway.api.ports import Configuration, Ports
 from gateway.api.rejected import rejected_message_routes
 from gateway.api.reload import reload_routes
 from gateway.api.route import Fallback, Route
+from gateway.api.setup_codes import setup_code_route
 from gateway.api.tag_access import TagAccess
 from gateway.api.web.http_frames import frame_routes
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
@@ -38,4 +39,5 @@ def host_routes(ports: Ports, worker: Worker) -> tuple[Route | Fallback, ...]:
         *rejected_message_routes(ports),
         *loss_routes(ports.host(LossRegister)),
         *reload_routes(ports.host(Configuration), worker),
+        setup_code_route(ports.state, worker),
     )

@@ -65,6 +65,7 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     from gateway.aio.host.memory import share_heap
     from gateway.cli.site_state import announce_state, record_state
     from gateway.config.load import load
+    from gateway.config.referenced_files import any_connection, no_connection
     from gateway.core.formats import GATEWAY
     from gateway.disk.format_marks import check_part
     from gateway.pipeline.plan.kinds import kinds
@@ -99,7 +100,8 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     gateway: Gateway | None = None
 
     def load_site() -> Site:
-        site = load(config, kinds(state=state_dir))
+        is_trial = startup is not None and startup.trial is not None  # which falls back at once
+        site = load(config, kinds(state=state_dir), may_stop=no_connection if is_trial else any_connection)
         announce_state(config, state_dir, is_default=state is None)
         return site
 

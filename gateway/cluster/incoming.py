@@ -42,6 +42,7 @@ class Identity(msgspec.Struct, frozen=True):
 
 def contexts(files: TlsFiles) -> tuple[ssl.SSLContext, ssl.SSLContext]:
     """Return the (client, server) TLS contexts, which require TLS 1.3. Raises `TlsFileError`."""
+    files.require_pem()
     pair = client_context(files), server_context(files)
     for context in pair:
         context.minimum_version = ssl.TLSVersion.TLSv1_3

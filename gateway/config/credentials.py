@@ -53,7 +53,7 @@ def credential_path(
     if (
         not credentials_dir
         and os.access(SERVICE_CREDENTIALS / name, os.F_OK)
-        and _is_service_directory(directory)
+        and is_service_directory(directory)
     ):
         return SERVICE_CREDENTIALS / name
     existing = next((candidate for candidate in candidates if os.access(candidate, os.F_OK)), None)
@@ -70,7 +70,7 @@ def folder_credentials(directory: Path, environ: Mapping[str, str] = os.environ)
     return {path.name.removeprefix(prefix): path for path in paths if path.name.startswith(prefix)}
 
 
-def _is_service_directory(directory: Path) -> bool:
+def is_service_directory(directory: Path) -> bool:
     """Return whether the installed service runs the configuration in this directory."""
     for unit in SERVICE_UNITS:
         try:

@@ -25,6 +25,7 @@ from gateway.config.parsing.scalars import format_value
 from gateway.config.parsing.sources import Sources
 from gateway.config.parsing.tree import Mapping, position_of, to_python, without
 from gateway.config.permissions import describe_denial
+from gateway.config.referenced_files import MayStop, no_connection
 from gateway.config.resolve.calculated import Calculated
 from gateway.config.resolve.callers import callers
 from gateway.config.resolve.device_cache import DeviceCache
@@ -73,13 +74,21 @@ class Report(msgspec.Struct, frozen=True):
     unreadable_files: dict[str, UnreadableFile] = {}  # by error
 
 
-def load(path: Path, kinds: Kinds, *, before: Site | None = None, awaits_devices: bool = False) -> Site:
+def load(
+    path: Path,
+    kinds: Kinds,
+    *,
+    before: Site | None = None,
+    awaits_devices: bool = False,
+    may_stop: MayStop = no_connection,
+) -> Site:
     """Load the configuration from a file or from DIR/gateway.yaml. Raise `ConfigErrors` listing all errors.
 
     Parts that are unchanged since the previous configuration `before` are not parsed or validated again.
     With `awaits_devices`, references may match no tag, as for devices that are still to be discovered.
+    `may_stop` selects the links and uplinks that an unusable file stops, instead of being an error.
     """
-    report = check(path, kinds, before=before, awaits_devices=awaits_devices)
+    report = check(path, kinds, before=before, awaits_devices=awaits_devices, may_stop=may_stop)
     if report.site is None:
         raise ConfigErrors(report.errors, report.warnings)
     for line in () if kinds.tried or kinds.instead or awaits_devices else report.left_out:
@@ -87,10 +96,17 @@ def load(path: Path, kinds: Kinds, *, before: Site | None = None, awaits_devices
     return report.site
 
 
-def check(path: Path, kinds: Kinds, *, before: Site | None = None, awaits_devices: bool = False) -> Report:
+def check(
+    path: Path,
+    kinds: Kinds,
+    *,
+    before: Site | None = None,
+    awaits_devices: bool = False,
+    may_stop: MayStop = no_connection,
+) -> Report:
     """Validate a configuration and report all errors and warnings. Never raises for invalid content.
 
-    `before` and `awaits_devices` are as for `load`.
+    The options are as for `load`.
     """
     collector = Collector()
     if awaits_devices:
@@ -101,7 +117,7 @@ def check(path: Path, kinds: Kinds, *, before: Site | None = None, awaits_device
         root = read_files(file, collector, sources=sources)
     except ConfigError as error:
         return Report((f"{error} (a file, or a directory with {MAIN_FILE})",), ())
-    collector.root = root
+    collector.root, collector.may_stop = root, may_stop
     collector.console_secrets_dir = None if kinds.state is None else kinds.state(file.parent) / FOLDER
     collector.staged_secrets.update(kinds.staged_secrets)
     maps = Maps.of_site(file, kinds.maps, sources)
@@ -302,6 +318,9 @@ def _assemble(
         left_out_sections=frozenset(unusable),
         left_out=tuple(collector.left_out[already_left_out:]),
         skipped=collector.skipped,
+        files=tuple(collector.referenced_files),
+        may_stop=collector.may_stop,
+        console_secrets_dir=collector.console_secrets_dir,
         sources=sources,
         texts=DeviceTexts() if links.left_out else known_devices.texts(),
         locate=locator,

@@ -6,9 +6,12 @@ import errno
 import grp
 import os
 import pwd
+import shlex
 import stat
 from pathlib import Path
 from typing import Final, Literal
+
+from gateway.config.credentials import FOLDER, SCHEME
 
 Access = Literal["read", "write"]
 
@@ -50,6 +53,22 @@ def describe_denial(path: Path, access: Access) -> str:
     if status.st_uid:  # never advise running as root
         text += f", or start the container with --user {status.st_uid}:{status.st_gid}"
     return text
+
+
+def read_remedy(path: Path) -> str:
+    """Return how to let this process read a file whose mode, or whose directory's mode, denies it."""
+    obstacle = None if is_container() else _find_obstacle(path.absolute(), "read")
+    if obstacle is None:
+        return ""
+    blocked, status = obstacle
+    if blocked != path.absolute():  # the directory may hold other secrets, so do not advise opening it
+        if blocked == path.absolute().parent and blocked.name == FOLDER:
+            return f"write {SCHEME}{path.name} instead of the path"
+        return "copy the file to a directory that this user can enter"
+    quoted = shlex.quote(str(blocked))
+    if status.st_uid == os.geteuid():
+        return f"run: chmod u+r {quoted}"
+    return f"run: sudo chgrp {group_name(os.getegid())} {quoted} && sudo chmod g+r {quoted}"
 
 
 def user_name(uid: int) -> str:

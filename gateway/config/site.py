@@ -29,6 +29,7 @@ from gateway.config.models import (
 from gateway.config.parsing.device_texts import DeviceTexts
 from gateway.config.parsing.reuse import reuse_equal
 from gateway.config.parsing.sources import Sources
+from gateway.config.referenced_files import MayStop, ReferencedFile, no_connection
 from gateway.config.site_section import EventRule, HoldsText, SiteSection
 from gateway.config.tags.device_tags import filter_tags
 from gateway.config.tags.tag_spec import TagSpec as TagSpec  # noqa: PLC0414 - drivers import it from here
@@ -282,6 +283,9 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
     left_out: tuple[str, ...] = ()
     # why a link, device or uplink of the files is absent, such as for a missing extra; by section and name
     skipped: Mapping[tuple[str, str], str] = {}
+    files: tuple[ReferencedFile, ...] = ()  # those that its keys name: see `needed_files`
+    may_stop: MayStop = no_connection  # as given to `load`
+    console_secrets_dir: Path | None = None  # where a credential that is set in the console appears
     sources: Sources
     texts: DeviceTexts  # source text of the devices, to detect changes on reload
     locate: Callable[[Iterable[Problem]], list[str]]

@@ -54,6 +54,12 @@ a start on a failed disk:
   Sparkplug announces a failed start, and so does a pair with one client id or a fixed status topic: {status: exempt, why: "NDEATH may contain only bdSeq, and an NBIRTH would show the node as online; a pair's gateway would displace its partner's session or status"}
   document sources listen although their store is absent or unreadable: {status: todo, kind: defect, why: "senders get no connection, and keep their documents"}
 
+next start:
+  an unreadable key or password is named, and stops only its connection: {status: done, proof: [tests/system/test_unreadable_files.py, tests/pipeline/plan/test_stopped_connections.py, tests/cli/test_check_as_root.py]}
+  state in memory is reported: {status: done, proof: [tests/system/test_state_in_memory.py, tests/disk/test_mounts.py]}
+  a container's state in the host's memory is reported: {status: exempt, why: "a container cannot see the file system below its own layer"}
+  check sees the unit's sandbox: {status: exempt, why: "it reads as the service's user, so it accepts a readable file under /home or /tmp, which the unit hides; a reload rejects that file, and a start names it"}
+
 damage:
   lost totals are uncertain, with a warning: {status: done, proof: [tests/runtime/test_failed_disk.py::test_lost_totals_are_uncertain_until_an_operator_accepts_them]}
   a lost alarm list is a warning for the whole run: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_lost_alarm_list_is_a_warning_until_the_next_start]}

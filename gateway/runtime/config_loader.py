@@ -55,13 +55,22 @@ class ConfigLoader:
         self._worker: Final = worker
         self._planner: Final = planner
 
-    def load(self, tried: Mapping[str, bytes] | None = None, *, reused: Collection[str] = ()) -> CompiledSite:
+    def load(
+        self,
+        tried: Mapping[str, bytes] | None = None,
+        *,
+        reused: Collection[str] = (),
+        keeps_stopped: bool = False,
+    ) -> CompiledSite:
         """Load and compile the files on disk. Safe in a thread: only a reload changes the state it reads.
 
-        `tried` is as `Kinds.tried`. The identities in `reused` are replaced with provisional ones.
+        `tried` is as `Kinds.tried`. The identities in `reused` are replaced with provisional ones. With
+        `keeps_stopped`, the unusable file of a connection that is already stopped is no error.
         """
         available = kinds(state=self._state, tried=tried)
-        site = load(self._path, available, before=self._active.site).beside(self._active.site)
+        stopped = frozenset(self._active.compiled.stopped if keeps_stopped else ())
+        site = load(self._path, available, before=self._active.site, may_stop=stopped.__contains__)
+        site = site.beside(self._active.site)
         if reused:
             site = with_provisional_uids(site, reused)
         compiled = compile_site(site, known=self._links.running, layouts_known=self._active.own_layouts)

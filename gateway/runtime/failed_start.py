@@ -7,6 +7,7 @@ import logging
 import os
 from typing import Final
 
+from gateway.config.referenced_files import Connection
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.uplink import ReportsFailedStart
@@ -25,7 +26,11 @@ def stop_reason(error: BaseException) -> str:
 
 async def report_failed_start(compiled: CompiledSite, error: StorageError, clock: Clock) -> None:
     """Publish the error on each status topic, and delay the exit of a service that has one."""
-    uplinks = [uplink for uplink in compiled.uplinks.values() if isinstance(uplink, ReportsFailedStart)]
+    uplinks = [
+        uplink
+        for name, uplink in compiled.uplinks.items()
+        if isinstance(uplink, ReportsFailedStart) and Connection("uplink", name) not in compiled.stopped
+    ]
     attempts = await asyncio.gather(
         *[uplink.report_failed_start(stop_reason(error), clock) for uplink in uplinks]
     )

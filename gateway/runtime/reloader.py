@@ -110,6 +110,10 @@ class Reloader:
         if self._is_enabled and self.requested == 1:
             self._launch()
 
+    def retry_stopped(self) -> None:
+        """Schedule a reload that starts the stopped connections whose files have become usable."""
+        self.request(is_discovery=True)
+
     def _launch(self) -> None:
         with self._unsaved.collecting():  # a request from a thread's callback lacks the gateway's context
             self._supervisor.launch("reload", self._run())
@@ -119,7 +123,9 @@ class Reloader:
         try:
             while True:
                 requested = self.requested
-                if await self._worker.run(partial(is_unchanged_on_disk, self._active.compiled)):
+                if not self._active.compiled.stopped and await self._worker.run(
+                    partial(is_unchanged_on_disk, self._active.compiled)
+                ):
                     await self._handle_unchanged()
                 else:
                     with full_collections_disabled():
@@ -148,6 +154,7 @@ class Reloader:
         if self._is_stopping():
             await asyncio.Event().wait()  # nothing may be started now; the shutdown cancels this task
         has_new_files = compiled.files != self._active.compiled.files
+        has_new_files |= compiled.stopped != self._active.compiled.stopped
         old_version, new_version = served_version(self._active.site), served_version(site)
         is_same = old_version == new_version and not has_new_files
         if is_same and have_same_uplinks(compiled.uplinks, self._active.compiled.uplinks):
@@ -213,7 +220,10 @@ class Reloader:
     async def _load(self, reused: Collection[str] = ()) -> CompiledSite | None:
         """Compile the files, which takes seconds with many tags, or reject them."""
         try:
-            return await self._worker.run(partial(self._loader.load, reused=reused))
+            is_automatic = not self.repeats_discovery
+            return await self._worker.run(
+                partial(self._loader.load, reused=reused, keeps_stopped=is_automatic)
+            )
         except ConfigError as error:
             self._reject(error.errors if isinstance(error, ConfigErrors) else (str(error),))
             return None

@@ -46,13 +46,14 @@ from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site, is_unchanged_on_disk
+from gateway.pipeline.status import state_in_memory
 from gateway.pipeline.status.health import ClockAndCertificates
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.recent_logs import RecentLogs, keep_recent_logs
 from gateway.pipeline.status.recorded_tags import ConfiguredTags
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.status.tag_inputs import TagInputs
-from gateway.runtime import orphaned_backlog
+from gateway.runtime import file_monitor, orphaned_backlog
 from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.changes import Changes
 from gateway.runtime.clock_upgrade import ClockUpgrade
@@ -215,6 +216,11 @@ class Gateway:
         holds = self._planner.before_start(compiled, overrides)
         if holds.origins.reused:
             compiled = compile_site(with_provisional_uids(site, holds.origins.reused))
+        for connection, stopped in compiled.stopped.items():
+            _log.error(
+                f"{connection.kind} is stopped until its files are usable",
+                extra={connection.kind: connection.name, "reason": stopped.reason},
+            )
         compiled.bridges = with_stopped_routes(compiled.bridges, holds.bridges)
         compiled.site = compiled.site.without_text()
         return compiled
@@ -331,6 +337,14 @@ class Gateway:
         self._clock_and_certificates = ClockAndCertificates(
             lambda: self.site, clock=self._clock, read_files=self._read_files
         )
+        self._state_in_memory = state_in_memory.StateInMemory(lambda: self.site, self._state)
+        self._files = file_monitor.FileMonitor(
+            lambda: self.compiled,
+            clock=self._clock,
+            worker=self._loading,
+            is_on_probation=lambda: self._probation.probation.is_active,
+            retry=lambda: self._reloader.retry_stopped(),  # noqa: PLW0108 - created later
+        )
         self._process = Process(threads=self._thread_levels, crashes=self._crashes.totals, links=self.links)
         self.status = Status(
             hub=core.hub,
@@ -409,7 +423,7 @@ class Gateway:
         core.links.recall_from(history)
 
         def try_out(files: Mapping[str, bytes]) -> Site:
-            candidate = loader.load(files).site
+            candidate = loader.load(files, keeps_stopped=True).site
             core.addresses.check(candidate)
             return candidate
 
@@ -473,6 +487,10 @@ class Gateway:
             "surroundings": self._clock_and_certificates,
             "process": self._process,
         }
+        if self._files.has_findings:
+            others[file_monitor.NAME] = self._files
+        if self._state_in_memory.has_findings:
+            others[state_in_memory.NAME] = self._state_in_memory
         if self._clock_upgrade.grace.is_active:
             others["clock upgrade"] = self._clock_upgrade
         if self._restart_state.has_findings:
@@ -510,6 +528,7 @@ class Gateway:
             self._tags_writer.failures.clear()
         self._remove_leftovers()
         self._clock_and_certificates.check_certificates()
+        self._files.on_reloaded()
 
     def _is_settled(self) -> bool:
         return self._is_started and not self._reloader.requested
@@ -559,6 +578,7 @@ class Gateway:
         self._core.maintain()
         self._losses.maintain()
         self._probation.maintain()
+        self._files.maintain()
         self._unsaved.maintain(self._supervisor.launch, self._retrying.run)
         if self._store.ownerless.is_due:
             self._supervisor.launch("ownerless state", self._store.ownerless.maintain(self._auditing.run))

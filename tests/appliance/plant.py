@@ -14,7 +14,7 @@ HEAD = struct.Struct(">HHHBB")  # MBAP header and function, Modbus Messaging on 
 class Unit(asyncio.Protocol):
     """One connection. The counter is shared by all connections."""
 
-    count = 0
+    count = int(sys.argv[3]) if len(sys.argv) > 3 else 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)

@@ -81,7 +81,18 @@ def administrators(state: Path) -> list[str]:
 
 def new_setup_code(state: Path, *, keeps_earlier: bool = False) -> str:
     """Generate and audit a setup code. Raises `GatewayError`."""
+    from gateway.api.setup_codes import SETUP_CODE_PATH, NewSetupCode
+    from gateway.terminal.control_client import ControlRequestError, NoGatewayError, call
+
     with audited(state, "make-code", "first administrator"):
+        try:
+            body = call("POST", SETUP_CODE_PATH, state, {"earlier": "keep"} if keeps_earlier else {})
+            return msgspec.json.decode(body, type=NewSetupCode).code
+        except NoGatewayError:  # the code is for a gateway that starts later
+            pass
+        except ControlRequestError as error:
+            if not error.is_not_served:  # an earlier release is still running
+                raise
         return SetupCode(state).generate(keeps_earlier=keeps_earlier)
 
 

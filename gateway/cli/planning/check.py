@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +12,7 @@ import click
 import msgspec
 
 from gateway.core.formatting import format_count
-from gateway.disk.state_directory import default_state_dir
+from gateway.disk.state_directory import INSTALLED_STATE, default_state_dir, is_installed
 from gateway.terminal.control_options import state_option
 from gateway.terminal.hooks import collect
 from gateway.terminal.json_output import emit, is_json, json_option
@@ -37,7 +38,7 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
     """Check the configuration in DIR for errors.
 
     Reports all errors with file, line and column, without opening any connection. The exit code is 78 if
-    there are errors.
+    there are errors. Run as root, it also checks that the gateway's user can read each file.
 
     With --against-running, the running gateway lists what the configuration would do to its history,
     backlogs, served addresses and other state. Nothing is applied. The exit code is also 78 if a reload would
@@ -57,6 +58,7 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
     from gateway.pipeline.plan.uplink_plugins import uplink_errors
     from gateway.terminal.locate import find_state_dir
 
+    is_state_of_site = state is not None and not against_running
     if against_running:
         state = state or find_state_dir(may_skip_local=False)
     report = check_config(config, kinds(state=state))
@@ -74,7 +76,11 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
             errors += config_errors.errors
     if report.site is not None:
         warnings += report.site.located(security_warnings(report.site))
-        site, state = report.site, state or default_state_dir(config)
+        site = report.site
+        of_next_start = _check_next_start(site, state, is_state_of_site=is_state_of_site)
+        errors += of_next_start[0]
+        warnings += of_next_start[1]
+        state = state or default_state_dir(config)
         warnings += collect(lambda hooks: site.located(hooks.warnings(site, state)))
         notes += describe_patterns(site, state)
         notes += (f"{note} (note)" for note in collect(lambda hooks: hooks.notes(site)))
@@ -113,6 +119,25 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
         echo(line)
     if not is_ok:
         raise SystemExit(EXIT_CONFIG)
+
+
+def _check_next_start(
+    site: Site, state: Path | None, *, is_state_of_site: bool
+) -> tuple[list[str], list[str]]:
+    """Return the errors and the warnings about what the gateway's user and its state directory will meet."""
+    from gateway.cli.planning.service_access import denied_to_service
+    from gateway.config.credentials import is_service_directory
+    from gateway.pipeline.status.state_in_memory import memory_warnings
+
+    if (state is None or is_installed(state)) and is_service_directory(site.directory.resolve()):
+        state, is_state_of_site = INSTALLED_STATE, True
+    state = state or default_state_dir(site.directory)
+    if not os.access(state, os.F_OK):  # no gateway has run with it
+        return [], []
+    warnings = list(memory_warnings(site, state)) if site.journal.in_memory == "warn" else []
+    denied = denied_to_service(site, state)
+    # any other directory may be root's own copy, which no gateway runs
+    return (denied, warnings) if is_state_of_site else ([], [*denied, *warnings])
 
 
 def _remarks(compiled: CompiledSite) -> Iterator[str]:

@@ -127,6 +127,11 @@ class JournalSection(Model):
         description="Size of each audit of commands: accepted, rejected, of bridges, and overrides. 8MB "
         "holds about 25,000 commands. It does not count towards `max`.",
     )
+    in_memory: Literal["warn", "intended"] = Field(
+        "warn",
+        description="What to do if the state directory or the journal is in memory (tmpfs, or an overlay on "
+        "it), so that a reboot loses it. warn: a warning and an alarm; intended: neither.",
+    )
     history: HistorySection | None = Field(
         None, description="Which past values are kept for `gateway history`. Default: none."
     )

@@ -20,7 +20,13 @@ from gateway.config.model import Model
 from gateway.config.models import Link, ServerLink
 from gateway.config.parsing.scalars import choice, closest_match, format_choices, format_value
 from gateway.config.parsing.tree import FilePosition, Mapping, Node, to_python
-from gateway.config.permissions import describe_denial, describe_os_error
+from gateway.config.referenced_files import (
+    CERTIFICATE_KEYS,
+    Connection,
+    ReferencedFile,
+    check_readable,
+    describe_failure,
+)
 from gateway.config.site import LinkSpec, UplinkSpec
 from gateway.config.values import FileRef, expected_name, is_name
 
@@ -97,7 +103,8 @@ class Links:
             self._errors.leave_out(warning, entry=("links", str(name)))
             self._unusable.add(str(name))
             return
-        model = resolve_file_paths(model, node, position, self._errors)
+        connection = None if isinstance(model, ServerLink) else Connection("link", str(name))
+        model = resolve_file_paths(model, node, position, self._errors, connection)
         spec = self._spec("links", str(name), driver, model)
         key_position = locate(node, (model.wire_key(),), position)
         if (
@@ -290,7 +297,7 @@ def uplinks(section: Node | None, kinds: Kinds, errors: Collector) -> tuple[dict
         for model_error in model_errors:
             errors.add(model_error)
         if model is not None:
-            model = resolve_file_paths(model, node, position, errors)
+            model = resolve_file_paths(model, node, position, errors, Connection("uplink", str(name)))
         if model is not None and not model_errors:
             specs[str(name)] = UplinkSpec(name=str(name), kind=kind, model=model, path=("uplinks", str(name)))
     return specs, names
@@ -308,21 +315,28 @@ def _is_unusable(uplink: str, node: Node, kinds: Kinds, errors: Collector) -> bo
     return True
 
 
-def resolve_file_paths(model: ModelT, node: Node, position: FilePosition, errors: Collector) -> ModelT:
+def resolve_file_paths(
+    model: ModelT, node: Node, position: FilePosition, errors: Collector, connection: Connection | None = None
+) -> ModelT:
     """Return the model with absolute file paths.
 
     Each path is resolved relative to the file that contains it. Of nested models, only `proxy` and the
-    entries of mappings, such as `clients`, are included.
+    entries of mappings, such as `clients`, are included. `connection` is the link or uplink that the model
+    describes.
     """
     update: dict[str, object] = {}
     proxy = vars(model).get("proxy")
     if isinstance(proxy, HttpProxy) and isinstance(node, Mapping) and "proxy" in node.items:
-        update["proxy"] = resolve_file_paths(proxy, node.items["proxy"], node.places["proxy"], errors)
+        update["proxy"] = resolve_file_paths(
+            proxy, node.items["proxy"], node.places["proxy"], errors, connection
+        )
     for name, key in _mappings_with_files(type(model)):
         written = node.items.get(key) if isinstance(node, Mapping) else None
         if isinstance(written, Mapping):
             update[name] = {
-                entry: resolve_file_paths(value, written.items.get(entry, written), written.place, errors)
+                entry: resolve_file_paths(
+                    value, written.items.get(entry, written), written.place, errors, connection
+                )
                 for entry, value in getattr(model, name).items()
             }
     for name, key, reference in _file_fields(type(model)):
@@ -332,11 +346,13 @@ def resolve_file_paths(model: ModelT, node: Node, position: FilePosition, errors
         if isinstance(value, list):
             positions = [locate(node, (key, index), position) for index in range(len(value))]
             update[name] = [
-                _absolute(path, reference, key_position, errors)
+                _absolute(path, reference, key_position, errors, key=key, connection=connection)
                 for path, key_position in zip(value, positions, strict=True)
             ]
         else:
-            update[name] = _absolute(value, reference, locate(node, (key,), position), errors)
+            update[name] = _absolute(
+                value, reference, locate(node, (key,), position), errors, key=key, connection=connection
+            )
     return model.model_copy(update=update) if update else model
 
 
@@ -375,7 +391,16 @@ def _mappings_with_files(model: type[Model]) -> tuple[tuple[str, str], ...]:
     )
 
 
-def _absolute(value: str, reference: FileRef, position: FilePosition, errors: Collector) -> str:
+def _absolute(
+    value: str,
+    reference: FileRef,
+    position: FilePosition,
+    errors: Collector,
+    *,
+    key: str,
+    connection: Connection | None,
+) -> str:
+    """Resolve, check and record one reference, and return its absolute path."""
     credential = credential_name(value)
     if credential is None:
         path, expected = Path(position.file).parent / value, "the path of a file"
@@ -384,7 +409,37 @@ def _absolute(value: str, reference: FileRef, position: FilePosition, errors: Co
         staged = errors.staged_secrets.get(credential)
         path = staged or credential_path(credential, config_dir, own=errors.console_secrets_dir)
         expected = missing_credential_hint(credential, config_dir)
-    _check_file(value, path, reference, position, errors, expected=expected)
+    connection = connection if reference.secret or key in CERTIFICATE_KEYS else None
+    may_stop, failure = connection is not None and errors.may_stop(connection), ""
+    try:
+        mode = check_readable(path).st_mode
+    except OSError as error:
+        reason = describe_failure(path, error)
+        if may_stop:
+            failure = reason + (f"; expected {expected}" if credential else "")
+        elif isinstance(error, PermissionError) and os.access(path, os.F_OK):
+            denial = reason.removeprefix(f"{error.strerror}: ")
+            errors.add_unreadable_file(position, value, f"a file that this user can read: {denial}")
+        else:
+            errors.add_unreadable_file(position, value, expected, reason)
+    else:
+        if not stat.S_ISREG(mode):
+            if may_stop:  # Docker creates a directory in place of a missing file
+                failure = "it is not a regular file"
+            else:
+                errors.add((position, f"{format_value(value)}, which is not a regular file", expected))
+        elif reference.secret and mode & stat.S_IROTH:
+            errors.warn((position, f"the world-readable secret {format_value(value)}", f"chmod o-rwx {path}"))
+    errors.referenced_files.append(
+        ReferencedFile(
+            path=path.absolute(),
+            place=str(position),
+            key=key,
+            name=value,
+            connection=connection,
+            error=failure,
+        )
+    )
     return str(path.absolute())
 
 
@@ -401,19 +456,3 @@ def _metadata(field: Any) -> list[Any]:
         for item in getattr(argument, "__metadata__", ())
     ]
     return [*field.metadata, *inner]
-
-
-def _check_file(
-    value: str, path: Path, reference: FileRef, position: FilePosition, errors: Collector, *, expected: str
-) -> None:
-    try:
-        mode = path.stat().st_mode
-        if not stat.S_ISREG(mode):
-            errors.add((position, f"{format_value(value)}, which is not a regular file", expected))
-        elif not os.access(path, os.R_OK):
-            expected = f"a file that this user can read: {describe_denial(path, 'read')}"
-            errors.add_unreadable_file(position, value, expected)
-        elif reference.secret and mode & stat.S_IROTH:
-            errors.warn((position, f"the world-readable secret {format_value(value)}", f"chmod o-rwx {path}"))
-    except OSError as error:
-        errors.add_unreadable_file(position, value, expected, describe_os_error(error, "read"))

@@ -16,6 +16,7 @@ import msgspec
 
 import gateway
 from gateway.core.errors import GatewayError
+from gateway.disk.mounts import memory_mount
 
 HOST: Final = "127.0.0.1"
 _ADDRESS: Final = re.compile(rf"{re.escape(HOST)}:(\d+)")
@@ -93,6 +94,18 @@ def _copy_writable(config: Path, copy_to: Path) -> None:
             _copy_writable(path, copy_to / path.name)
         else:
             shutil.copyfile(path, copy_to / path.name)
+    if (main_file := copy_to / "gateway.yaml").is_file() and memory_mount(copy_to):
+        _declare_memory(main_file)
+
+
+def _declare_memory(main_file: Path) -> None:
+    """Add `journal: {in_memory: intended}`, because a demo's state is beside this copy, and temporary."""
+    text = main_file.read_text(encoding="utf-8")
+    if re.search(r"(?m)^journal:", text) is None:
+        text += "\njournal: {in_memory: intended}\n"
+    elif "in_memory" not in text:
+        text = re.sub(r"(?m)^journal:.*\n( +)(?=\w)", r"\g<0>in_memory: intended\n\1", text)
+    main_file.write_text(text, encoding="utf-8")
 
 
 def _rewrite(directory: Path, defaults: DemoPorts, chosen: DemoPorts) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -13,6 +13,7 @@ import msgspec
 from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.resolve.links import named_files
 from gateway.config.site import Site
+from gateway.pipeline.plan.uplink_plugins import compile_uplink
 
 if TYPE_CHECKING:
     from cryptography.x509 import Certificate
@@ -29,24 +30,59 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
     path: Path
     end: datetime.datetime
     is_issuer: bool = False  # whether it follows the first certificate in the file
+    is_replaced: bool = False  # the file has changed, but this certificate may still be in use
 
     def warning(self, now: datetime.datetime) -> str:
         """Return the expiry warning message."""
         day = f"{self.end:%Y-%m-%d}"
         subject = f"{self.where}: the certificate {'of an issuer in ' if self.is_issuer else ''}{self.path}"
+        remark = "; its file has changed, but a reload has not applied that" if self.is_replaced else ""
         if self.end <= now:
-            return f"{subject} expired on {day}"
-        return f"{subject} expires in {(self.end - now).days} days, on {day}"
+            return f"{subject} expired on {day}{remark}"
+        return f"{subject} expires in {(self.end - now).days} days, on {day}{remark}"
+
+    def is_due(self, now: datetime.datetime) -> bool:
+        """Return whether it is time to warn."""
+        return self.end - now < WARN_BEFORE
 
 
 def expiring_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
     """Return the files whose chain expires within `WARN_BEFORE`, earliest first. Reads files."""
-    expiring = []
+    return [expiry for expiry in expiries(site) if expiry.is_due(now)]
+
+
+def expiries(site: Site) -> list[CertificateExpiry]:
+    """Return when the chain in each certificate file expires, earliest first. Reads files."""
+    ends = []
     for owner, path, certificates in configured_certificates(site):
         earliest = min(_chain(certificates), key=lambda certificate: certificate.not_valid_after_utc)
-        if (end := earliest.not_valid_after_utc) - now < WARN_BEFORE:
-            expiring.append(CertificateExpiry(owner, path, end, is_issuer=earliest is not certificates[0]))
-    return sorted(expiring, key=lambda expiry: (expiry.end, expiry.where, expiry.path))
+        is_issuer = earliest is not certificates[0]
+        ends.append(CertificateExpiry(owner, path, earliest.not_valid_after_utc, is_issuer=is_issuer))
+    return sorted(ends, key=_by_end)
+
+
+def expiries_in_use(site: Site, before: Iterable[CertificateExpiry]) -> list[CertificateExpiry]:
+    """Return `expiries`, but keep each entry of `before` whose owner does not use the changed file yet.
+
+    A link needs a reload. An uplink reads its files for each connection, if all of them are usable.
+    """
+    current = {(expiry.where, expiry.path): expiry for expiry in expiries(site)}
+    for old in before:
+        new = current.get((old.where, old.path))
+        if new is not None and new.end == old.end:
+            continue
+        kind, _, name = old.where.partition(" ")
+        if kind == "uplink" and name in site.uplinks:
+            is_kept = bool(compile_uplink(site, site.uplinks[name]).problems)
+        else:
+            is_kept = new is None or (kind == "link" and name in site.links)
+        if is_kept:
+            current[old.where, old.path] = msgspec.structs.replace(old, is_replaced=True)
+    return sorted(current.values(), key=_by_end)
+
+
+def _by_end(expiry: CertificateExpiry) -> tuple[datetime.datetime, str, Path]:
+    return expiry.end, expiry.where, expiry.path
 
 
 def configured_certificates(site: Site) -> Iterator[tuple[str, Path, list[Certificate]]]:

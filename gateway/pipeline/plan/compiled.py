@@ -14,6 +14,7 @@ from gateway.config.models import ServerLink
 from gateway.config.parsing.bounded_read import digest_of_file
 from gateway.config.parsing.sources import Sources
 from gateway.config.plugins.packages import PluginError
+from gateway.config.referenced_files import Connection
 from gateway.config.resolve.devices import scan_names
 from gateway.config.resolve.loops import TopicLink
 from gateway.config.server_events import event_point, server_events
@@ -57,6 +58,7 @@ from gateway.pipeline.plan.presentation import (
     with_current_uids,
 )
 from gateway.pipeline.plan.rules import check_rules
+from gateway.pipeline.plan.stopped_connections import StoppedConnection, StoppedConnections
 from gateway.pipeline.plan.uplink_plugins import compile_uplink
 
 if TYPE_CHECKING:
@@ -108,6 +110,7 @@ class Link(msgspec.Struct):
     devices: tuple[object, ...]  # the specs it was built from, for change detection
     parts: CompiledLink
     driver: LinkDriver
+    is_stopped: bool = False  # `parts` were compiled with an unusable file, and are never reused
 
     @property
     def task(self) -> str:
@@ -140,6 +143,7 @@ class CompiledSite(msgspec.Struct):
     adapted: frozenset[str] = frozenset()  # running links whose devices change without a restart
     disabled_links: Mapping[str, CompiledLink] = {}  # with only their disabled devices; they never run
     disabled: tuple[Layout, ...] = ()  # the layouts of the disabled devices
+    stopped: Mapping[Connection, StoppedConnection] = {}  # compiled with unusable files, so they must not run
 
     def link_of(self, device: str) -> CompiledLink:
         """Return the compiled link that has a device, even if the device is disabled."""
@@ -194,6 +198,7 @@ def compile_site(
     problems: list[Problem] = []
     layouts_known = tuple(layouts_known)
     files = _digests(site)  # hash before reading, so that a concurrent change is detected next time
+    stopped = StoppedConnections(site)
     links: dict[str, CompiledLink] = {}
     adapted: set[str] = set()
     disabled = {
@@ -205,7 +210,11 @@ def compile_site(
         if spec.is_server:
             continue
         before = (known or {}).get(name)
-        if before is not None and (reused := _reuse(before, site, spec)) is not None:
+        if (
+            before is not None
+            and not before.is_stopped
+            and (reused := _reuse(before, site, spec)) is not None
+        ):
             links[name] = reused
             problems.extend(reused.problems)
             adapted.update(() if reused is before.parts else (name,))
@@ -265,6 +274,7 @@ def compile_site(
             partial = partial_layouts(links.values(), virtual, counter_blocks)
             shown = [now for layout, now in zip(layouts, current_layouts, strict=True) if layout in partial]
             problems.extend(uplink.layout_problems(site, current_layouts, set(shown)))
+    problems = stopped.without_stopping(problems)
     planners = Planners(site)
     feature_errors = planners.errors()
     if problems or feature_errors:
@@ -306,6 +316,7 @@ def compile_site(
         adapted=frozenset(adapted),
         disabled_links=disabled,
         disabled=unread,
+        stopped=stopped.result(),
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from typing import Final
 
 from gateway.config.plugins.features import features
@@ -12,7 +12,7 @@ from gateway.config.site import Site
 from gateway.core.clock import Clock, undetermined_reason
 from gateway.core.formatting import duration
 from gateway.core.service import MonitoredPart, ServiceHealth
-from gateway.pipeline.plan.certificates import CertificateExpiry, expiring_soon
+from gateway.pipeline.plan.certificates import CertificateExpiry, expiries_in_use
 from gateway.shipped_features import SHIPPED_FEATURES
 
 _log = logging.getLogger("gateway")
@@ -38,7 +38,8 @@ class ClockAndCertificates(MonitoredPart):
         self._read_files: Final = read_files
         self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
         self._step: tuple[int, int] | None = None  # size and monotonic time of the last clock step
-        self._certificates: tuple[CertificateExpiry, ...] = ()
+        self._in_use: list[CertificateExpiry] = []
+        self._certificates: tuple[CertificateExpiry, ...] = ()  # those that cause a warning
         self._next_check_ns = 0  # time of the next certificate check
         self._next_uplink_check_ns = 0
 
@@ -47,30 +48,33 @@ class ClockAndCertificates(MonitoredPart):
         now_ns = self._clock.monotonic_ns()
         self._check_clock(now_ns)
         if now_ns >= self._next_check_ns:
-            self.check_certificates()
+            self._next_check_ns = now_ns + CERTIFICATES_EVERY_NS
+            self._read_certificates(is_applied=False)
         elif self._certificates and now_ns >= self._next_uplink_check_ns:
             self._next_uplink_check_ns = now_ns + UPLINK_CERTIFICATES_EVERY_NS
-            # Uplinks read their files for each connection. Other parts may use the old ones until a reload.
             uplinks = {f"uplink {name}" for name in self._site().uplinks}
             if any(expiry.where in uplinks for expiry in self._certificates):
-                self._read_certificates(lambda expiry: expiry.where in uplinks)
+                self._read_certificates(is_applied=False, only=uplinks)
 
     def check_certificates(self) -> None:
-        """Check the certificates now, for example after a reload."""
+        """Check the certificates after a reload, which has put their files to use."""
         self._next_check_ns = self._clock.monotonic_ns() + CERTIFICATES_EVERY_NS
-        self._read_certificates(lambda _expiry: True)
+        self._read_certificates(is_applied=True)
 
-    def _read_certificates(self, may_end: Callable[[CertificateExpiry], bool]) -> None:
-        """Update the warnings. One whose file was replaced remains unless `may_end` accepts it."""
+    def _read_certificates(self, *, is_applied: bool, only: Container[str] | None = None) -> None:
+        """Update the warnings, or `only` those of some owners."""
         site, now = self._site(), self._now()
 
         def read() -> None:
-            expiring = tuple(expiring_soon(site, now))
+            in_use = expiries_in_use(site, () if is_applied else self._in_use)
+            if only is not None:
+                in_use = [expiry for expiry in in_use if expiry.where in only]
+                in_use += [expiry for expiry in self._in_use if expiry.where not in only]
+            expiring = tuple([expiry for expiry in in_use if expiry.is_due(now)])
             for expiry in expiring:
                 if expiry not in self._certificates:
                     _log.warning(expiry.warning(now))
-            remaining = (old for old in self._certificates if old not in expiring and not may_end(old))
-            self._certificates = (*expiring, *remaining)
+            self._in_use, self._certificates = in_use, expiring
 
         self._read_files(read)
 

@@ -7,18 +7,16 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.clock import Clock
 from gateway.core.contracts.gated_driver import OWNS_BUS, TakingOverDriver
 from gateway.core.driver import LinkDriver
 from gateway.core.pair.duty import Output, OutputGate
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ
-from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import Link
 from gateway.runtime.connections.failed_driver import ClosedDriver
+from gateway.runtime.connections.link_gap import put_gap
 from gateway.runtime.displacement import Displacement
 
 _log = logging.getLogger("gateway.links")
@@ -146,19 +144,4 @@ class ExclusiveLink:
             self._put_gap()
 
     def _put_gap(self) -> None:
-        image = self._image()
-        for layout in filter(image.has, self._link.parts.layouts):
-            before, is_scanned = image.snapshot(layout).quality, self._is_scanned(layout)
-            reasons = [item_at(before, column) & NOT_YET_READ or COMM_LOST for column in range(len(layout))]
-            if reasons:
-                self._sink.put(
-                    Batch(
-                        layout=layout,
-                        values=(None,) * len(layout),
-                        quality=tuple([BAD | reason for reason in reasons]),
-                        kind=BatchKind.SCAN if is_scanned else BatchKind.EVENT,
-                        cause=BatchCause.CYCLIC if is_scanned else BatchCause.EVENT,
-                        received_ns=self._clock.wall_ns(),
-                        monotonic_ns=self._clock.monotonic_ns(),
-                    )
-                )
+        put_gap(self._link.parts, self._sink, self._image(), self._clock, self._is_scanned)

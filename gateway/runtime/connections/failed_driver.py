@@ -5,6 +5,7 @@ They report the reason while other links keep running.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
@@ -12,8 +13,11 @@ from gateway.core.bounded import QueueLevel
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.driver import CompiledLink, DeviceReport, LinkReport, LinkState
 from gateway.core.point import Layout
+from gateway.core.ports import Sink
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+
+_STORAGE_POLL_S: Final = 0.2
 
 
 class FailedDriver:
@@ -46,6 +50,22 @@ class FailedDriver:
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002
         """Reject the command, because the link is offline."""
         return command.result(Outcome.REJECTED, self._report.reason, cause=RejectionCause.OFFLINE)
+
+
+class StoppedDriver(FailedDriver):
+    """Replaces the driver of a link whose key, certificate or password is unusable."""
+
+    def __init__(self, parts: CompiledLink, reason: str, put_gap: Callable[[], None], sink: Sink) -> None:
+        devices = dict.fromkeys(layout.device for layout in parts.layouts)
+        super().__init__(parts.link.model.peer(), reason, devices)
+        self._put_gap: Final = put_gap
+        self._sink: Final = sink
+
+    async def run(self) -> None:
+        """Mark the link's tags as bad, once the journal has room."""
+        while self._sink.is_blocked():  # noqa: ASYNC110 - a sink has no event
+            await asyncio.sleep(_STORAGE_POLL_S)
+        self._put_gap()
 
 
 class ClosedDriver(FailedDriver):

@@ -12,6 +12,7 @@ from typing import Final
 
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.config.plugins.packages import describe_missing
+from gateway.config.referenced_files import Connection
 from gateway.config.site import LinkSpec, Site
 from gateway.core.alarms import FaultReportingDriver, ReportedAlarms
 from gateway.core.clock import Clock
@@ -49,7 +50,13 @@ from gateway.pipeline.flow.times.source_times import TimePolicy
 from gateway.pipeline.flow.values.image import stale_after_ns
 from gateway.pipeline.plan.compiled import CompiledSite, Link, fingerprint, has_same_settings
 from gateway.pipeline.plan.disabled import DEVICE_DISABLED, DisabledLink
-from gateway.runtime.connections.failed_driver import ClosedDriver, DisabledDriver, FailedDriver
+from gateway.runtime.connections.failed_driver import (
+    ClosedDriver,
+    DisabledDriver,
+    FailedDriver,
+    StoppedDriver,
+)
+from gateway.runtime.connections.link_gap import put_gap
 from gateway.runtime.connections.link_monitor import LinkMonitor
 from gateway.runtime.connections.resume_positions import PositionStore
 from gateway.runtime.pulse_store import StoredPulses
@@ -199,7 +206,11 @@ class Links(LinkMonitor):
     def _start_link(
         self, spec: LinkSpec, parts: CompiledLink, sink: Sink, alarms: ReportedAlarms | None
     ) -> None:
+        stopped = self._compiled.stopped.get(Connection("link", spec.name))
+
         def create(parts: CompiledLink) -> LinkDriver:
+            if stopped is not None:
+                return StoppedDriver(parts, stopped.reason, partial(self._put_gap, parts, sink), sink)
             driver = self._create_driver(spec, parts, sink)
             if alarms is not None and isinstance(driver, FaultReportingDriver):
                 driver.report_faults_to(alarms)
@@ -215,10 +226,13 @@ class Links(LinkMonitor):
         else:
             driver = create(parts) if paired is None else ClosedDriver(parts)
         link = self._running[spec.name] = Link(
-            spec, fingerprint(self._compiled.site, spec.name), parts, driver
+            spec, fingerprint(self._compiled.site, spec.name), parts, driver, is_stopped=stopped is not None
         )
         run = driver.run if paired is None else paired.add(link, lambda: create(link.parts), sink)
         self._supervisor.spawn(link.task, run)
+
+    def _put_gap(self, parts: CompiledLink, sink: Sink) -> None:
+        put_gap(parts, sink, self._image(), self._clock, lambda layout: layout.scan in self.site.scans)
 
     def _adapt(self, link: Link, parts: CompiledLink) -> None:
         link.parts, link.devices = parts, fingerprint(self._compiled.site, link.spec.name)
@@ -238,7 +252,8 @@ class Links(LinkMonitor):
             driver: object = parts.make_driver(sink=sink, clock=self._clock)
             if isinstance(driver, InheritingDriver):
                 for link in self._replaced:
-                    if link.spec.driver == spec.driver and not isinstance(link.parts, DisabledLink):
+                    has_run = not link.is_stopped and not isinstance(link.parts, DisabledLink)
+                    if link.spec.driver == spec.driver and has_run:
                         driver.inherit(link.driver)
         # one failing driver must not stop the others; the traceback is logged
         except Exception as error:  # noqa: BLE001

@@ -30,6 +30,7 @@ class RunningUplink(msgspec.Struct):
     delivered: int = 0  # number of acknowledged messages at the last check
     delivered_ns: int = 0  # monotonic time at which the uplink last made progress or was idle
     paired: PairedUplink | None = None  # `uplink`, on a gateway of a pair
+    is_stopped: bool = False  # by an unusable file: see `CompiledSite.stopped`
 
     @property
     def is_closed(self) -> bool:

@@ -29,8 +29,14 @@ class FailedUplink:
 
     is_idle: Final = True
 
-    def __init__(self, reason: str) -> None:
-        self._report: Final = UplinkReport(state=LinkState.DOWN, address="", reason=reason, refusal=reason)
+    def __init__(self, reason: str, *, is_rejected: bool = True) -> None:
+        self._report: Final = UplinkReport(
+            state=LinkState.DOWN,
+            address="",
+            reason=reason,
+            error=reason,
+            refusal=reason if is_rejected else "",
+        )
 
     def connect(self, feed: UplinkFeed) -> None:
         """Ignore the feed, as nothing can be sent."""

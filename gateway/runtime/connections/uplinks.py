@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from gateway.api.ports import Ports
 from gateway.api.topics import FeatureTopics, UplinkTopics
 from gateway.config.plugins.packages import describe_missing
+from gateway.config.referenced_files import Connection
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.alarms import RepeatsAlarms, ReportedAlarms
 from gateway.core.bounded import QueueLevel
@@ -148,9 +149,18 @@ class Uplinks(FlowService[CompiledSite]):
             if running is None:
                 parts = section.uplinks[name]
                 self._count += 1
-                create = partial(self._create_uplink, spec, parts, topics.on(name))
+                create: Callable[[], Uplink] = partial(self._create_uplink, spec, parts, topics.on(name))
+                if (stopped := section.stopped.get(Connection("uplink", name))) is not None:
+                    create = partial(FailedUplink, stopped.reason, is_rejected=False)
                 paired = self._pair_uplink(spec, parts, create)
-                running = RunningUplink(spec, parts, paired or create(), self._count, paired=paired)
+                running = RunningUplink(
+                    spec,
+                    parts,
+                    paired or create(),
+                    self._count,
+                    paired=paired,
+                    is_stopped=stopped is not None,
+                )
                 self._running[name] = running
                 running.delivered_ns = self._clock.monotonic_ns()
                 running.uplink.connect(self._build_feed(name, layouts))
@@ -201,7 +211,9 @@ class Uplinks(FlowService[CompiledSite]):
         changed = [
             name
             for name, running in self._running.items()
-            if name not in section.uplinks or section.uplinks[name].made_from != running.parts.made_from
+            if name not in section.uplinks
+            or running.is_stopped
+            or section.uplinks[name].made_from != running.parts.made_from
         ]
         for name in changed:
             await self._supervisor.stop(self._running.pop(name).task)

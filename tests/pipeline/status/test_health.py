@@ -16,6 +16,7 @@ from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.health import ClockAndCertificates
 from tests.support.certificates import Authority
+from tests.support.unprivileged import denied
 
 S = 1_000_000_000
 
@@ -88,3 +89,28 @@ def test_certificate_is_reported_before_it_expires(tmp_path: Path, caplog: pytes
     assert site.after(30) == (soon, der), "a link may use its old certificate until a reload"
     site.part.check_certificates()
     assert site.after(1) == (soon,)
+
+
+def test_warning_concerns_the_certificate_in_use(tmp_path: Path) -> None:
+    authority = Authority(tmp_path, "plant")
+    _, key = authority.issue("up", days=9)
+    authority.issue("plc", days=31)
+    (tmp_path / "gateway.yaml").write_text(
+        "version: 1\ngateway: {name: gw}\n"
+        "links: {plc: {driver: modbus, host: 127.0.0.1, transport: tls, cert: plc.pem, key_file: plc.key}}\n"
+        "uplinks: {up: {kind: mqtt, url: 'mqtts://127.0.0.1', cert: up.pem, key_file: up.key}}\n"
+    )
+    site = Watched(load(tmp_path, kinds()))
+    assert len(site.after(1)) == 1
+    authority.issue("up", days=400)
+    authority.issue("plc", days=400)
+    with denied(key):
+        [warning] = site.after(31)
+    assert warning.startswith(f"uplink up: the certificate {tmp_path}/up.pem expires in 8 days")
+    assert site.after(31) == ()
+    site.clock.now_ns += 2 * 86_400 * S
+    [warning] = site.after(1)
+    assert warning.startswith(f"link plc: the certificate {tmp_path}/plc.pem expires in 28 days")
+    assert warning.endswith("its file has changed, but a reload has not applied that")
+    site.part.check_certificates()
+    assert site.after(1) == ()

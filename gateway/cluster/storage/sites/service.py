@@ -114,6 +114,7 @@ class SitesService:
         """Listen for other sites and compete for the agent role, until cancelled."""
         try:
             tls = _tls_files(self._settings, self._files)
+            tls.require_pem()
             self._client, server = client_context(tls), server_context(tls)
         except ConfigError as error:
             self._error = f"cannot connect to other sites: {error}"

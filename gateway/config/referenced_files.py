@@ -1,0 +1,112 @@
+"""The files that a configuration refers to, and whether this process can read them.
+
+Loading a configuration, `gateway check` as root and the health of a running gateway all decide it here.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+import msgspec
+
+from gateway.config.credentials import credential_name
+from gateway.config.permissions import describe_os_error, read_remedy
+
+if TYPE_CHECKING:
+    from gateway.config.site import Site
+
+CERTIFICATE_KEYS: Final = frozenset({"ca", "cert"})
+
+
+class Connection(NamedTuple):
+    """A link with devices, or an uplink: a part that the rest of a site can run without."""
+
+    kind: Literal["link", "uplink"]
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+
+MayStop = Callable[[Connection], bool]
+"""Whether an unusable key, certificate or password stops only this connection, instead of being an error."""
+
+
+def no_connection(_connection: Connection) -> bool:
+    """Return False. With this `MayStop`, every unusable file is an error."""
+    return False
+
+
+def any_connection(_connection: Connection) -> bool:
+    """Return True. This is the `MayStop` of a start."""
+    return True
+
+
+class ReferencedFile(msgspec.Struct, frozen=True, kw_only=True):
+    """A file that a start reads."""
+
+    path: Path  # absolute
+    place: str = ""  # `FILE:LINE:COLUMN` of the reference, if known
+    key: str = ""  # the key that names it; empty for the configuration's own files
+    name: str = ""  # as written
+    connection: Connection | None = None  # set if it is a key, certificate or password of one
+    error: str = ""  # why it was unreadable at loading, which `MayStop` has allowed
+
+    @property
+    def credential(self) -> str | None:
+        """NAME, if the file is given as `credential:NAME`."""
+        return credential_name(self.name)
+
+
+class ReadFailure(NamedTuple):
+    """A file that cannot be read."""
+
+    file: ReferencedFile
+    reason: str  # with the remedy, if one is known
+
+
+def check_readable(path: Path) -> os.stat_result:
+    """Return a file's status. Raise `OSError` unless it opens with this process's effective ids.
+
+    A pipe or device is not opened, because that can have an effect.
+    """
+    status = path.stat()
+    if stat.S_ISREG(status.st_mode):
+        os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC))
+    return status
+
+
+def describe_failure(path: Path, error: OSError) -> str:
+    """Return why `check_readable` has failed, with the remedy. Call it with the same effective ids."""
+    remedy = read_remedy(path) if error.errno == errno.EACCES else ""
+    return describe_os_error(error, "read") + (remedy and f"; {remedy}")
+
+
+def needed_files(site: Site) -> list[ReferencedFile]:
+    """Return each file that a start with this configuration reads, once."""
+    files = {file.path: file for file in reversed(site.files)}
+    for device in site.devices.values():  # a reload does not resolve an unchanged device again
+        for path in map(Path, device.model.files()):
+            files.setdefault(path, ReferencedFile(path=path, key="devices"))
+    for path, digest in site.sources.digests.items():
+        if digest is not None:
+            files.setdefault(path.absolute(), ReferencedFile(path=path.absolute()))
+    return sorted(files.values(), key=lambda file: file.path)
+
+
+def read_failures(files: list[ReferencedFile]) -> list[ReadFailure]:
+    """Return the files that this process cannot read. Blocks."""
+    failures = []
+    for file in files:
+        try:
+            check_readable(file.path)
+        except OSError as error:
+            # Deleting or renaming one of the configuration's own files is an ordinary edit.
+            if file.key or not isinstance(error, FileNotFoundError):
+                failures.append(ReadFailure(file, describe_failure(file.path, error)))
+    return failures
