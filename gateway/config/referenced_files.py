@@ -8,17 +8,15 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
 from gateway.config.credentials import credential_name
+from gateway.config.parsing.sources import Sources
 from gateway.config.permissions import describe_os_error, read_remedy
-
-if TYPE_CHECKING:
-    from gateway.config.site import Site
 
 CERTIFICATE_KEYS: Final = frozenset({"ca", "cert"})
 
@@ -87,13 +85,16 @@ def describe_failure(path: Path, error: OSError) -> str:
     return describe_os_error(error, "read") + (remedy and f"; {remedy}")
 
 
-def needed_files(site: Site) -> list[ReferencedFile]:
-    """Return each file that a start with this configuration reads, once."""
-    files = {file.path: file for file in reversed(site.files)}
-    for device in site.devices.values():  # a reload does not resolve an unchanged device again
-        for path in map(Path, device.model.files()):
-            files.setdefault(path, ReferencedFile(path=path, key="devices"))
-    for path, digest in site.sources.digests.items():
+def needed_files(
+    references: Sequence[ReferencedFile], of_devices: Iterable[str], sources: Sources
+) -> list[ReferencedFile]:
+    """Return each file that a start reads, once. Of several references, one without a connection prevails."""
+    files: dict[Path, ReferencedFile] = {}
+    for file in sorted(references, key=lambda file: file.connection is not None):
+        files.setdefault(file.path, file)
+    for path in map(Path, of_devices):  # a reload does not resolve an unchanged device again
+        files.setdefault(path, ReferencedFile(path=path, key="devices"))
+    for path, digest in sources.digests.items():
         if digest is not None:
             files.setdefault(path.absolute(), ReferencedFile(path=path.absolute()))
     return sorted(files.values(), key=lambda file: file.path)

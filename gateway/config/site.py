@@ -29,7 +29,7 @@ from gateway.config.models import (
 from gateway.config.parsing.device_texts import DeviceTexts
 from gateway.config.parsing.reuse import reuse_equal
 from gateway.config.parsing.sources import Sources
-from gateway.config.referenced_files import MayStop, ReferencedFile, no_connection
+from gateway.config.referenced_files import MayStop, ReferencedFile, needed_files, no_connection
 from gateway.config.site_section import EventRule, HoldsText, SiteSection
 from gateway.config.tags.device_tags import filter_tags
 from gateway.config.tags.tag_spec import TagSpec as TagSpec  # noqa: PLC0414 - drivers import it from here
@@ -380,6 +380,11 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
         """
         by_rule = [rule.stopped for rule in self.expose] + [rule.stopped for rule in self.bridge]
         return tuple(problem for problems in by_rule for problem in problems)
+
+    def needed_files(self) -> list[ReferencedFile]:
+        """Return each file that a start with this configuration reads."""
+        of_devices = {file for device in self.devices.values() for file in device.model.files()}
+        return needed_files(self.files, of_devices, self.sources)
 
     def exposed_on(self, link: str) -> list[ExposeRule]:
         """Return the `expose` rules of a server link."""

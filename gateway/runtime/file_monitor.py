@@ -12,7 +12,6 @@ from gateway.config.referenced_files import (
     Connection,
     ReadFailure,
     ReferencedFile,
-    needed_files,
     read_failures,
 )
 from gateway.core.clock import NS_PER_S, Clock
@@ -99,12 +98,12 @@ class FileMonitor(MonitoredPart):
         self._schedule()
 
     def _describe(self, sample: _Sample) -> tuple[str, ...]:
-        stopped = self._compiled().stopped
+        reasons = " ".join(stopped.reason for stopped in self._compiled().stopped.values())
         warnings = [
             f"the next start cannot read {file.path}, and {file.connection or 'the gateway'} would not run: "
             f"{reason}"
             for file, reason in sample.failures
-            if file.connection not in stopped or str(file.path) not in stopped[file.connection].reason
+            if f"cannot read {file.path}: " not in reasons
         ]
         if sample.is_edited:  # a retry would apply edits that nobody has asked it to apply
             warnings += [
@@ -125,7 +124,7 @@ class FileMonitor(MonitoredPart):
 def _take_sample(
     compiled: CompiledSite, configuration: object, files: list[ReferencedFile] | None
 ) -> _Sample:
-    files = needed_files(compiled.site) if files is None else files
+    files = compiled.site.needed_files() if files is None else files
     changed = {
         connection: digests
         for connection, stopped in compiled.stopped.items()

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import shutil
+import ssl
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -28,7 +30,9 @@ def exported(folder: Path, key: str, arguments: str) -> dict[str, Path]:
 
 
 @pytest.mark.parametrize("context", [client_context, server_context])
-def test_authority_in_der_is_the_only_one_trusted(tmp_path: Path, context) -> None:
+def test_authority_in_der_is_the_only_one_trusted(
+    tmp_path: Path, context: Callable[[TlsFiles], ssl.SSLContext]
+) -> None:
     files = TlsFiles(**exported(tmp_path, "ca", "x509 -in plant.pem -outform DER"))
     assert [item["subject"] for item in context(files).get_ca_certs()] == [((("commonName", "plant"),),)]
 

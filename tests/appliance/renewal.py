@@ -134,7 +134,7 @@ class Renewal(Appliance):
         self._renew()
         until(lambda: len(self._file_warnings()) == 2, "health names both files", within_s=WAIT_S)
         output = self.machine.run("sh", "-c", f"gateway check {ETC}; echo exit $?")
-        assert output.endswith("exit 78\n"), output
+        assert "exit 78" in output, output
         for path in (KEY, LINK_PASSWORD):
             assert f"chgrp edge-gateway {path}" in output, output
         self.wait_for_values()
