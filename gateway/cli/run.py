@@ -64,11 +64,8 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     from gateway.aio.host.loop import run as run_loop
     from gateway.aio.host.memory import share_heap
     from gateway.cli.site_state import announce_state, record_state
-    from gateway.config.load import load
-    from gateway.config.referenced_files import any_connection, no_connection
     from gateway.core.formats import GATEWAY
     from gateway.disk.format_marks import check_part
-    from gateway.pipeline.plan.kinds import kinds
     from gateway.pipeline.plan.plugins import missing_drivers
     from gateway.runtime.runtime import EXIT_RESTART, Gateway
 
@@ -100,8 +97,7 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     gateway: Gateway | None = None
 
     def load_site() -> Site:
-        is_trial = startup is not None and startup.trial is not None  # which falls back at once
-        site = load(config, kinds(state=state_dir), may_stop=no_connection if is_trial else any_connection)
+        site = _load(config, state_dir, is_trial=startup is not None and startup.trial is not None)
         announce_state(config, state_dir, is_default=state is None)
         return site
 
@@ -142,6 +138,26 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     if code:
         fall_back(f"exit status {code}: see the log")
     raise SystemExit(code)
+
+
+def _load(config: Path, state: Path, *, is_trial: bool) -> Site:
+    """Load the configuration for a start, in which an unusable key stops only its link or uplink.
+
+    The trial of a change fails instead, and falls back at once.
+    """
+    import msgspec
+
+    from gateway.cli.site_state import was_used
+    from gateway.config.load import load
+    from gateway.config.referenced_files import any_connection, no_connection
+    from gateway.pipeline.plan.kinds import kinds
+
+    site = load(config, kinds(state=state), may_stop=no_connection if is_trial else any_connection)
+    if was_used(state):
+        return site
+    # In a new site, a file with wrong content is a mistake like any other.
+    unreadable = {file.connection for file in site.files if file.error}
+    return msgspec.structs.replace(site, may_stop=unreadable.__contains__)
 
 
 def _register(state: Path) -> None:

@@ -24,7 +24,7 @@ _RECORDS_KEPT: Final = 256
 
 def announce_state(config: Path, state: Path, *, is_default: bool) -> None:
     """Log the state directory, before the gateway uses it. `is_default` is false if `--state` selected it."""
-    state, is_empty = state.resolve(), not _was_used(state)
+    state, is_empty = state.resolve(), not was_used(state)
     _log.info(
         "using a new state directory" if is_empty else "using the state directory", extra={"path": str(state)}
     )
@@ -34,7 +34,7 @@ def announce_state(config: Path, state: Path, *, is_default: bool) -> None:
     if previous is None:
         if is_empty and is_default and (nearby := _nearby_state(config)):
             _warn("starting with an empty state, but this site may have run with another", nearby)
-    elif previous != state and _was_used(previous):
+    elif previous != state and was_used(previous):
         prefix = "starting with an empty state, but " if is_empty else ""
         _warn(f"{prefix}this site last ran with another state directory", previous)
     elif is_empty and (is_default or previous == state):
@@ -54,7 +54,7 @@ def record_state(config: Path, state: Path) -> None:
         link.unlink(missing_ok=True)
         link.symlink_to(state.resolve())
         for old in sorted(link.parent.iterdir(), key=lambda path: path.lstat().st_mtime)[:-_RECORDS_KEPT]:
-            if not _was_used(old):
+            if not was_used(old):
                 old.unlink(missing_ok=True)
     except (OSError, RuntimeError) as error:
         _log.info("cannot record which state directory this site uses", extra={"reason": str(error)})
@@ -70,7 +70,7 @@ def _is_managed() -> bool:
     return "STATE_DIRECTORY" in os.environ
 
 
-def _was_used(state: Path) -> bool:
+def was_used(state: Path) -> bool:
     """Return whether a gateway has run with this directory. `gateway init` alone does not count."""
     return any(os.access(state / name, os.F_OK) for name in (LOCK, JOURNAL))
 
@@ -98,7 +98,7 @@ def _nearby_state(config: Path) -> Path | None:
     candidates = (default_state_dir(directory), directory / "state", directory.parent / "state")
     of_other_sites = _recorded_states(config)
     return next(
-        (path for path in candidates if _was_used(path) and path.resolve() not in of_other_sites), None
+        (path for path in candidates if was_used(path) and path.resolve() not in of_other_sites), None
     )
 
 

@@ -12,6 +12,7 @@ import msgspec
 from gateway.aio.tasks.threads import Worker
 from gateway.config.files import main_file
 from gateway.config.load import load
+from gateway.config.referenced_files import MayStop, no_connection
 from gateway.config.resolve.provisional_uids import with_provisional_uids
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
@@ -60,16 +61,15 @@ class ConfigLoader:
         tried: Mapping[str, bytes] | None = None,
         *,
         reused: Collection[str] = (),
-        keeps_stopped: bool = False,
+        may_stop: MayStop = no_connection,
     ) -> CompiledSite:
         """Load and compile the files on disk. Safe in a thread: only a reload changes the state it reads.
 
-        `tried` is as `Kinds.tried`. The identities in `reused` are replaced with provisional ones. With
-        `keeps_stopped`, the unusable file of a connection that is already stopped is no error.
+        `tried` is as `Kinds.tried`. The identities in `reused` are replaced with provisional ones. `may_stop`
+        is as for `gateway.config.load.load`.
         """
         available = kinds(state=self._state, tried=tried)
-        stopped = frozenset(self._active.compiled.stopped if keeps_stopped else ())
-        site = load(self._path, available, before=self._active.site, may_stop=stopped.__contains__)
+        site = load(self._path, available, before=self._active.site, may_stop=may_stop)
         site = site.beside(self._active.site)
         if reused:
             site = with_provisional_uids(site, reused)

@@ -46,6 +46,11 @@ class ProbationMonitor:
         self._is_polling = False
         self.probation: Final = Probation(is_active=is_trial_start or self._read().is_pending)
 
+    @property
+    def is_change_rolling_back(self) -> bool:
+        """Whether the open transaction is restoring the previous configuration."""
+        return self._phase() == "rolling back"
+
     async def before_reload(self, old_version: str, new_version: str) -> bool:
         """Begin a probation if the reload is pending confirmation. Return whether it is a rollback."""
         self._reloads += 1

@@ -423,7 +423,7 @@ class Gateway:
         core.links.recall_from(history)
 
         def try_out(files: Mapping[str, bytes]) -> Site:
-            candidate = loader.load(files, keeps_stopped=True).site
+            candidate = loader.load(files, may_stop=self.compiled.keeping_stopped()).site
             core.addresses.check(candidate)
             return candidate
 

@@ -6,7 +6,7 @@ import asyncio
 import gc
 import threading
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 import pytest
 
@@ -33,10 +33,10 @@ def test_event_loop_keeps_running_while_a_configuration_is_read(
     config.write_text(CONFIG % 1)
     started, gate = threading.Event(), threading.Event()
 
-    def slow(path: Path, known_kinds: object, *, before: Site) -> Site:
+    def slow(path: Path, known_kinds: object, *, before: Site, **options: Any) -> Site:
         started.set()
         assert gate.wait(scaled_timeout(8))
-        return load(path, known_kinds, before=before)  # type: ignore[arg-type]  # as it was called
+        return load(path, known_kinds, before=before, **options)  # type: ignore[arg-type]  # as it was called
 
     async def main() -> tuple[str, int]:
         gateway = runtime.Gateway(config, state=tmp_path / "state", clock=SystemClock())
@@ -81,9 +81,9 @@ class Reloading:
         self.write("more/e.yaml", DEVICE % ("e", "k", "A"))
         self.write("secret", "one")
 
-        def counted(path: Path, known_kinds: object, *, before: Site) -> Site:
+        def counted(path: Path, known_kinds: object, *, before: Site, **options: Any) -> Site:
             self.loads += 1
-            return load(path, known_kinds, before=before)  # type: ignore[arg-type]  # as it was called
+            return load(path, known_kinds, before=before, **options)  # type: ignore[arg-type]  # as it was called
 
         monkeypatch.setattr(config_loader, "load", counted)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -9,6 +10,9 @@ from typing import Any
 
 import pytest
 
+from gateway.api.users.store import UserStore
+from tests.console.api_client import PASSWORD
+from tests.console.console_process import USERS, Console
 from tests.support.certificates import Authority
 from tests.support.peers import mosquitto
 from tests.system.listeners import WireListener
@@ -125,6 +129,8 @@ def test_repair_does_not_apply_edits_that_nobody_has_reloaded(site: Site) -> Non
 def test_key_of_another_certificate_stops_only_its_uplink(site: Site, tmp_path: Path) -> None:
     authority = Authority(tmp_path, "plant")
     (cert, _), (_, key) = authority.issue("new"), authority.issue("old")
+    site.gateway.start()
+    site.gateway.stop()
     site.config["uplinks"]["cloud"] = {
         "kind": "mqtt", "url": f"mqtts://127.0.0.1:{site.port}", "cert": str(cert), "key_file": str(key),
         "client_id": "other", "status": False,
@@ -145,3 +151,24 @@ def test_probation_fails_on_a_stopped_connection(site: Site, make_gateway: Calla
     assert gateway.get("/healthz").code == 503
     # which is the `illness` that installers of all releases roll back on
     assert "uplink broker is stopped" in gateway.status()["health"]["reasons"][0]
+
+
+def test_rollback_returns_to_a_stopped_connection(site: Site) -> None:
+    gateway, console = site.gateway, Console(site.gateway)
+    site.uplink_password.unlink()
+    UserStore(gateway.state).add("erik", USERS["erik"], PASSWORD)
+    gateway.start()
+    before = gateway.status()["config_version"]
+    console.start()
+    try:
+        site.config["uplinks"]["broker"]["password_file"] = "link"
+        api = console.client("erik")
+        based_on = {"gateway.yaml": api("GET", "config/files/gateway.yaml").json["digest"]}
+        change = {"files": {"gateway.yaml": json.dumps(site.config)}, "based_on": based_on}
+        assert api("POST", "config/apply", change).code == 202
+        gateway.await_connected()
+        api("POST", "config/rollback", {})
+        site.await_warning("uplink broker is stopped")
+    finally:
+        console.kill()
+    assert gateway.status()["config_version"] == before

@@ -14,7 +14,7 @@ from gateway.config.models import ServerLink
 from gateway.config.parsing.bounded_read import digest_of_file
 from gateway.config.parsing.sources import Sources
 from gateway.config.plugins.packages import PluginError
-from gateway.config.referenced_files import Connection
+from gateway.config.referenced_files import Connection, MayStop
 from gateway.config.resolve.devices import scan_names
 from gateway.config.resolve.loops import TopicLink
 from gateway.config.server_events import event_point, server_events
@@ -144,6 +144,10 @@ class CompiledSite(msgspec.Struct):
     disabled_links: Mapping[str, CompiledLink] = {}  # with only their disabled devices; they never run
     disabled: tuple[Layout, ...] = ()  # the layouts of the disabled devices
     stopped: Mapping[Connection, StoppedConnection] = {}  # compiled with unusable files, so they must not run
+
+    def keeping_stopped(self) -> MayStop:
+        """Return the `MayStop` of a reload that nobody has requested: only stopped connections stay so."""
+        return frozenset(self.stopped).__contains__
 
     def link_of(self, device: str) -> CompiledLink:
         """Return the compiled link that has a device, even if the device is disabled."""
