@@ -353,7 +353,7 @@ class MeterReplay:
 
     def _undo_jump(self, level: Level) -> None:
         """Take back what a wrong reading has counted, and give later boundaries the last true one."""
-        jump: _Jump = self._jumped_in.pop(_key(level), None) or _Jump(self._index, 0, NEVER_NS, 0)
+        jump: _Jump = self._jumped_in.pop(_key(level), _Jump(self._index, 0, NEVER_NS, 0))
         since, time_ns, at_ns, counted = jump
         while self._large and self._large[-1].at_ns >= at_ns:
             self._large.pop()
