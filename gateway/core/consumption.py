@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import enum
-from typing import NamedTuple
+import math
+from collections.abc import Collection, Sequence
+from typing import Final, NamedTuple
 
 import msgspec
 
+from gateway.core.meter_entries import DatedEntry
 from gateway.core.point import Point
 
 
@@ -14,6 +17,7 @@ class Doubt(enum.Enum):
     """The reason why a consumption is an estimate or unknown. The most important one is first."""
 
     NO_READINGS = "no readings"
+    MISFIT = "an entry does not fit the recorded readings"
     OTHER_UNIT = "readings were recorded without a unit, or with one that cannot be converted"
     REDEFINED = "the meter was replaced, or the tag's address or scaling changed"
     JUMP = "the reading was reset or jumped"
@@ -23,10 +27,21 @@ class Doubt(enum.Enum):
     INPUT = "an input of the calculation was reset, jumped or changed"
     CLOCK = "the clock was set back"
     UNSYNCHRONISED = "the gateway's clock was not synchronised"
+    LEFT_OUT = "some days are left out"
+    ENTERED = "a reading was entered by hand"
     BOTH_ENDS = "no reading at the start or the end"
     START = "no reading at the start"
     END = "no reading at the end"
     HOURS = "only hourly readings are kept, and the period does not start or end on a full hour of UTC"
+
+
+# a device's time that is further in the future is not used
+_IMPLIED: Final = {  # a reason makes these others redundant
+    Doubt.REDEFINED: (Doubt.JUMP,),
+    Doubt.JUMP: (Doubt.STUCK,),
+    Doubt.BOTH_ENDS: (Doubt.START, Doubt.END),
+}
+_EDGES: Final = frozenset({Doubt.BOTH_ENDS, Doubt.START, Doubt.END, Doubt.HOURS})
 
 
 class MeterReading(NamedTuple):
@@ -50,11 +65,56 @@ class Consumption(msgspec.Struct, frozen=True, gc=False):
     last: MeterReading | None = None
     doubt: Doubt | None = Doubt.NO_READINGS  # None if the amount is exact
     further_doubts: tuple[Doubt, ...] = ()  # the less important ones
+    entries: tuple[DatedEntry, ...] = ()  # those on which the amount rests
+    parts: tuple[Consumption, ...] = ()  # the period split at the entries about tenants, if it has any
 
     @property
     def doubts(self) -> tuple[Doubt, ...]:
-        """All reasons why the amount is not exact."""
+        """All reasons why the amount is not exact, the main one first."""
         return () if self.doubt is None else tuple(dict.fromkeys((self.doubt, *self.further_doubts)))
+
+    @property
+    def inner_doubts(self) -> set[Doubt]:
+        """The reasons other than a missing reading at the start or end."""
+        return {*self.doubts} - _EDGES
+
+
+def ranked(doubts: Collection[Doubt]) -> tuple[Doubt | None, tuple[Doubt, ...]]:
+    """Return the main reason, and the others that it does not imply."""
+    if not doubts:
+        return None, ()
+    listed = {*doubts}
+    if {Doubt.START, Doubt.END} <= listed:
+        listed.add(Doubt.BOTH_ENDS)
+    listed -= {other for doubt in listed for other in _IMPLIED.get(doubt, ())}
+    main, *others = (doubt for doubt in Doubt if doubt in listed)
+    return main, tuple(others)
+
+
+def edge_doubts(periods: Sequence[Consumption], first: MeterReading, last: MeterReading) -> set[Doubt]:
+    """Return the reasons for readings that are not from the start and the end of consecutive periods."""
+    edges = (
+        (periods[0], first.time_ns != periods[0].start_ns, Doubt.START),
+        (periods[-1], last.time_ns != periods[-1].end_ns, Doubt.END),
+    )
+    return {Doubt.HOURS if Doubt.HOURS in edge.doubts else doubt for edge, is_off, doubt in edges if is_off}
+
+
+def joined(periods: Sequence[Consumption]) -> Consumption:
+    """Return the consumption of consecutive periods as one."""
+    if len(periods) == 1:
+        return periods[0]
+    start_ns, end_ns = periods[0].start_ns, periods[-1].end_ns
+    entries = tuple(dict.fromkeys([entry for period in periods for entry in period.entries]))
+    known = [period for period in periods if period.amount is not None]
+    doubts = {doubt for period in periods for doubt in period.inner_doubts} - {Doubt.NO_READINGS}
+    if not known or (first := known[0].first) is None or (last := known[-1].last) is None:
+        return Consumption(
+            start_ns, end_ns, None, None, None, *ranked(doubts or [Doubt.NO_READINGS]), entries
+        )
+    amount = math.fsum([period.amount or 0 for period in known])
+    doubts |= edge_doubts(periods, first, last)
+    return Consumption(start_ns, end_ns, amount, first, last, *ranked(doubts), entries)
 
 
 class MeterPeriods(msgspec.Struct, frozen=True):
@@ -80,6 +140,7 @@ class MeterFacts(msgspec.Struct, frozen=True):
     is_part: bool = False  # it has `overlaps`
     sources: tuple[str, ...] = ()  # the tags from which it is calculated
     overlaps: tuple[str, ...] = ()  # the totals that include it or one of its sources
+    tenant: str | None = None  # the device's description, which starts `description`; None up to 0.5.0
 
 
 class RemovedMeter(NamedTuple):

@@ -12,6 +12,7 @@ from gateway.core.aggregates.time_functions import FunctionCall, State
 from gateway.core.aggregates.time_spans import Every
 from gateway.core.consumption import Consumption
 from gateway.core.errors import GatewayError
+from gateway.core.meter_entries import DatedEntry
 from gateway.core.point import Point, Value
 from gateway.core.samples import Gap, Sample
 
@@ -108,6 +109,7 @@ class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):
     meters: frozenset[str] = frozenset()
     """The tags whose consumption is returned instead of rows; see `consumption_query`."""
     boundaries_ns: tuple[int, ...] = ()  # of the periods of `meters`, ascending
+    entries: Mapping[str, Sequence[DatedEntry]] = {}  # by meter, oldest first; the history service adds them
 
 
 class HistoryPage(msgspec.Struct, frozen=True, kw_only=True):

@@ -419,7 +419,7 @@ class Gateway:
     def _host_parts(self, site: Site, loader: ConfigLoader) -> dict[object, object]:
         """Return the host components that `Ports.host` provides, by interface."""
         core, store = self._core, self._store
-        history = HistoryService(store.journal, clock=self._clock)
+        history = HistoryService(store.journal, clock=self._clock, entries=store.meter_entries)
         core.links.recall_from(history)
 
         def try_out(files: Mapping[str, bytes]) -> Site:

@@ -37,6 +37,7 @@ from gateway.pipeline.journal.lanes.lane import StreamBatch
 from gateway.pipeline.journal.levels import levels as journal_levels
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.plan.subscriptions import LANES, buffers_of, is_spilling, lane_bytes, segment_bytes
+from gateway.pipeline.status.entry_book import EntryBook
 from gateway.pipeline.status.history import history_status
 from gateway.pipeline.status.recorded_tags import RecordedTags
 from gateway.pipeline.views.source import JournalStatus
@@ -125,6 +126,7 @@ class Store(MonitoredPart):
             self.journal, site, AtomicFile(self.filesystem, self.directory / HISTORY_LIMITS), self.probation
         )
         self.recorded_tags: Final = RecordedTags(self.filesystem, self.directory)
+        self.meter_entries: Final = EntryBook(self.filesystem, state)
 
     @property
     def min_buffer_bytes(self) -> int:

@@ -7,20 +7,21 @@ from collections.abc import Sequence
 from typing import Final
 
 from gateway.api.management.history import ChartQueries
-from gateway.api.ports import Configuration, Ports
+from gateway.api.ports import Ports
 from gateway.api.request import Listener, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.config.keys.zones import load_zone
 from gateway.core.history import consumption_query
 from gateway.core.role import Role
 from gateway.features.consumption.csv_file import csv_parts
-from gateway.features.consumption.meters import Meter, sorted_meters
-from gateway.features.consumption.model import ConsumptionCsvQuery, ConsumptionQuery, Table
+from gateway.features.consumption.entries_api import entry_routes, with_entries
+from gateway.features.consumption.meters import Meter, site_meter_list
+from gateway.features.consumption.model import RANGE_MARK, ConsumptionCsvQuery, ConsumptionQuery, Table
 from gateway.features.consumption.periods import requested_period
 from gateway.features.consumption.table import Results, build_table
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.status.entry_book import EntryBook
 from gateway.pipeline.status.history import HistoryService
-from gateway.pipeline.status.tag_inputs import TagInputs
 from gateway.pipeline.translate.match import Match
 
 
@@ -38,23 +39,24 @@ class _ConsumptionResource:
     async def as_csv(self, request: Request) -> Response:
         query = request.fields(ConsumptionCsvQuery)
         table, parts = await self._table(query), []
-        for part in csv_parts(table, query.decimal):
+        for part in csv_parts(table, query.decimal, has_tenants=query.tenants):
             parts.append(part.encode())
             await asyncio.sleep(0)
-        headers = (("Content-Disposition", f'attachment; filename="consumption-{table.date}.csv"'),)
+        name = table.date.replace(RANGE_MARK, "-to-") + (f"-by-{table.step}" if query.steps else "")
+        headers = (("Content-Disposition", f'attachment; filename="consumption-{name}.csv"'),)
         return Response(200, b"".join(parts), "text/csv; charset=utf-8", headers)
 
     async def _table(self, query: ConsumptionQuery) -> Table:
-        compiled, now_ns = self._ports.host(Configuration).compiled(), self._history.wall_ns()
-        period = requested_period(query.period, query.date, load_zone(compiled.site.time_zone), now_ns)
+        entries, now_ns = await with_entries(self._history, EntryBook.by_tag), self._history.wall_ns()
+        period = requested_period(query, load_zone(self._ports.site().time_zone), now_ns)
         since_ns, named = period.shifted(-1).start_ns, {*query.tag, *query.total}
         removed = [
             meter
             for meter in self._history.removed_meters
             if meter.removed_ns > since_ns or meter.point.name in named
         ]
-        meters = sorted_meters(compiled.site, TagInputs(compiled.virtual, compiled.windows), removed)
-        return await build_table(query, meters, period, now_ns, self._read)
+        meters = site_meter_list(self._ports, removed)
+        return await build_table(query, meters, period, now_ns, self._read, entries=entries)
 
     async def _read(self, meters: Sequence[Meter], boundaries_ns: Sequence[int]) -> Results:
         names, history = [meter.point.name for meter in meters], self._ports.site().journal.history
@@ -70,7 +72,7 @@ class _ConsumptionResource:
 
 
 def routes(ports: Ports) -> tuple[Route, ...]:
-    """Return the routes of the table."""
+    """Return the routes of the table and the entries."""
     resource = _ConsumptionResource(ports)
     return (
         Route(
@@ -78,7 +80,7 @@ def routes(ports: Ports) -> tuple[Route, ...]:
             path="/consumption",
             role=Role.VIEWER,
             handle=resource.as_json,
-            summary="Get the readings and consumption of the meters in a day, month or year.",
+            summary="Get the readings and consumption of the meters in a period.",
             served=Listener.API | Listener.V1,
             query=ConsumptionQuery,
             gives=Table,
@@ -94,4 +96,5 @@ def routes(ports: Ports) -> tuple[Route, ...]:
             query=ConsumptionCsvQuery,
             is_slow=True,
         ),
+        *entry_routes(ports),
     )

@@ -11,7 +11,7 @@ from gateway.features.consumption.texts import figure_text, group_digits, period
 
 COLOURS: Final = 8  # in console.css; the last one is for all further meters
 _TICKS_MAX: Final = 5
-_LINK_DATE_LENGTHS: Final = {"year": 7, "month": 10}
+_LINK_DATE_LENGTHS: Final = {"month": 7, "day": 10}
 
 
 class Block(NamedTuple):
@@ -69,7 +69,7 @@ def lay_out(table: Table, rows: Sequence[Row], total: Row, earlier: Sequence[Fig
             Bar(
                 label=_label(table, step),
                 text=_describe(table, step, figure, previous, total.unit),
-                date=step.from_[: _LINK_DATE_LENGTHS.get(table.period, 0)] if figure else "",
+                date=step.from_[: _LINK_DATE_LENGTHS.get(table.step, 0)] if figure else "",
                 state="future" if figure is None else figure.state,
                 blocks=[block(*part) for part in stacks[index]] if figure else [],
                 previous=None
@@ -106,16 +106,16 @@ def _ticks(low: float, high: float) -> list[float]:
 
 
 def _label(table: Table, step: Span) -> str:
-    if table.period == "year":
+    if table.step == "month":
         return period_title(step.from_[:7])[:3]
-    return step.from_[8:10].lstrip("0") if table.period == "month" else step.from_[11:13]
+    return step.from_[8:10].lstrip("0") if table.step == "day" else step.from_[11:13]
 
 
 def step_title(table: Table, step: Span) -> str:
     """Return the name of a step, such as `24 December 2026` or `08:00 to 09:00`."""
-    if table.period == "day":
+    if table.step == "hour":
         return f"{step.from_[11:16]} to {step.to[11:16]}"
-    return period_title(step.from_[: _LINK_DATE_LENGTHS[table.period]])
+    return period_title(step.from_[: _LINK_DATE_LENGTHS[table.step]])
 
 
 def _describe(table: Table, step: Span, figure: Figure | None, previous: Figure | None, unit: str) -> str:

@@ -1,8 +1,8 @@
-"""`gateway consumption`: what the meters counted in a day, month or year."""
+"""`gateway consumption`: what the meters counted in a period."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlencode
@@ -16,7 +16,7 @@ from gateway.terminal.text import write_out
 from gateway.terminal.url_option import gateway_options
 
 if TYPE_CHECKING:
-    from gateway.features.consumption.model import DecimalMark, Table
+    from gateway.features.consumption.model import DecimalMark, Row, Table
 
 RESPONSE_TIMEOUT_S: Final = 120.0
 
@@ -31,6 +31,9 @@ RESPONSE_TIMEOUT_S: Final = 120.0
 @click.option(
     "--date", default="", metavar="DATE", help="2026, 2026-12, 2026-12-24 or previous. Default: today."
 )
+@click.option("--from", "first_day", metavar="DAY", help="Instead of --date: the first day of a range.")
+@click.option("--to", "last_day", metavar="DAY", help="The last day of the range. Default: today.")
+@click.option("--tenants", is_flag=True, help="List by tenant, and split a row where its tenant changes.")
 @click.option("--total", multiple=True, metavar="PATTERN", help="Add up these meters. Can be repeated.")
 @click.option("--steps", is_flag=True, help="List the hours of a day, days of a month or months of a year.")
 @click.option("--details", is_flag=True, help="Include phases and other secondary registers.")
@@ -45,6 +48,9 @@ def consumption(
     tags: tuple[str, ...],
     period: str | None,
     date: str,
+    first_day: str | None,
+    last_day: str | None,
+    tenants: bool,
     total: tuple[str, ...],
     steps: bool,
     details: bool,
@@ -63,7 +69,9 @@ def consumption(
     if (as_csv and is_json()) or (decimal_comma and not as_csv):
         raise click.UsageError("--csv excludes --json, and --decimal-comma requires --csv")
     fields = {"date": date, "steps": int(steps), "details": int(details)}
-    query = urlencode({**fields, "period": period or (), "tag": tags, "total": total}, doseq=True)
+    optional = {"period": period, "from": first_day, "to": last_day, "tenants": int(tenants)}
+    given = {name: value for name, value in optional.items() if value}
+    query = urlencode({**fields, **given, "tag": tags, "total": total}, doseq=True)
     with closing(GatewayClient(url, timeout_s=RESPONSE_TIMEOUT_S)) as client:
         try:
             table = client.get(f"/v1/consumption?{query}", Table)
@@ -71,28 +79,39 @@ def consumption(
             raise GatewayError(error.reason) from None
     if as_csv:
         decimal: DecimalMark = "comma" if decimal_comma else "point"
-        write_out("".join(csv_parts(table, decimal)).removesuffix("\n"))
+        write_out("".join(csv_parts(table, decimal, has_tenants=tenants)).removesuffix("\n"))
     else:
-        emit(table, *_lines(table))
+        emit(table, *_lines(table, has_tenants=tenants))
 
 
-def _lines(table: Table) -> Iterator[str]:
-    from gateway.features.consumption.texts import figure_text, period_title, reading_text
+def _lines(table: Table, *, has_tenants: bool) -> Iterator[str]:
+    from gateway.features.consumption.texts import by_tenant, period_title
 
     yield f"{period_title(table.date)}{'' if table.next_date else ', so far'} ({table.time_zone})"
     if not table.kinds:
         yield "This site has no meters. Set meter: {medium: energy} on a tag that is a lifetime total."
+    for tenant, rows in by_tenant(table.meters) if has_tenants else ():
+        yield from _section(table, tenant or "No tenant", "consumption", rows, has_tenants=True)
     for kind in table.kinds:
-        lines: list[tuple[str, ...]] = []
-        for row in (row for row in (*table.meters, *table.totals) if row.kind == kind.key):
-            starts = [step.from_[:16].replace("T", " ") for step in table.steps]
-            figures = zip(starts, row.steps, strict=False) if starts else [(row.description, row.current)]
-            for label, figure in figures:
-                numbers = [reading_text(figure.first, row.unit), reading_text(figure.last, row.unit)]
-                numbers.append(figure_text(figure, row.unit))
-                plain = [text.replace("\u202f", " ").rjust(14) for text in numbers]
-                lines.append((row.tag or "total", label, *plain, figure.reason))
-        if lines:
-            heads = [text.rjust(14) for text in ("first", "last", kind.unit or "count")]
-            yield ""
-            yield from aligned([(kind.title, "", *heads, ""), *lines])
+        rows = [
+            row for row in (*(() if has_tenants else table.meters), *table.totals) if row.kind == kind.key
+        ]
+        yield from _section(table, kind.title, kind.unit or "count", rows, has_tenants=False)
+
+
+def _section(table: Table, title: str, unit: str, rows: Sequence[Row], *, has_tenants: bool) -> Iterator[str]:
+    from gateway.features.consumption.texts import figure_text, reading_text, row_steps, span_title
+
+    lines: list[tuple[str, ...]] = []
+    for row in rows:
+        steps = [(start[:16].replace("T", " "), figure) for (start, _), figure in row_steps(table, row)]
+        name = span_title(row.span) if has_tenants and row.span else row.description
+        for label, figure in steps if table.steps else [(name, row.current)]:
+            numbers = [reading_text(figure.first, row.unit), reading_text(figure.last, row.unit)]
+            numbers.append(figure_text(figure, row.unit) + (f" {row.unit:3}" if has_tenants else ""))
+            notes = "; ".join(filter(None, [figure.reason, *figure.entries]))
+            texts = [row.tag or "total", label, *(text.rjust(14) for text in numbers), notes]
+            lines.append(tuple([text.replace("\u202f", " ") for text in texts]))
+    if lines:
+        yield ""
+        yield from aligned([(title, "", *(text.rjust(14) for text in ("first", "last", unit)), ""), *lines])

@@ -14,7 +14,11 @@ FEATURE: Final = Feature(
         "/api/v1/unit-warnings": "unit_warnings:routes",
     },
     pages=("pages:PAGES",),
+    shared_tables="sharing:tables",
     commands={
-        "consumption": CliCommand("cli:consumption", "inspect", "Show what the meters counted in a period.")
+        "consumption": CliCommand("cli:consumption", "inspect", "Show what the meters counted in a period."),
+        "meter-entries": CliCommand(
+            "entries_cli:meter_entries", "operate", "Enter tenants and meter readings."
+        ),
     },
 )

@@ -8,6 +8,8 @@ from typing import Final, NamedTuple, get_args
 
 import msgspec
 
+from gateway.api.ports import Configuration, Ports
+from gateway.api.request import ApiError
 from gateway.config.keys.meter_key import Direction, Medium
 from gateway.config.site import Site
 from gateway.core.consumption import MeterFacts, RemovedMeter
@@ -15,6 +17,7 @@ from gateway.core.point import Point
 from gateway.features.consumption.model import Kind
 from gateway.pipeline.plan.meters import meter_facts, site_meters
 from gateway.pipeline.status.tag_inputs import TagInputs
+from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.units import linear_conversion, quantity_of, standard_unit
 
 _USUAL_UNITS: Final = {"energy": "kWh", "reactive energy": "kvarh", "apparent energy": "kVAh", "volume": "m³"}
@@ -41,6 +44,7 @@ class Meter(msgspec.Struct, frozen=True, kw_only=True):
 
     point: Point
     description: str
+    tenant: str  # the start of `description`
     kind: Kind
     is_detail: bool  # a secondary register, which is listed only on request
     sources: tuple[str, ...]  # the tag itself, and those from which it is calculated
@@ -53,6 +57,26 @@ class Meter(msgspec.Struct, frozen=True, kw_only=True):
         return (
             (lambda value: value) if linear is None or linear.factor == linear.divisor else linear.of_number
         )
+
+
+def site_meter_list(ports: Ports, removed: Iterable[RemovedMeter]) -> list[Meter]:
+    """Like `sorted_meters`, for the active configuration."""
+    compiled = ports.host(Configuration).compiled()
+    return sorted_meters(compiled.site, TagInputs(compiled.virtual, compiled.windows), removed)
+
+
+def matching_meters(field: str, patterns: Sequence[str], meters: Sequence[Meter]) -> list[Meter]:
+    """Return the meters that the names and patterns of a parameter select. Raises `ApiError`."""
+    if not patterns:
+        return []
+    if problems := check_match(patterns):
+        raise ApiError(
+            400, f"{field}: found {problems[0].found}, expected {problems[0].expected}", field=field
+        )
+    names, match = {meter.point.name for meter in meters}, Match(patterns)
+    if unknown := [text for text in patterns if text not in names and not set(text) & set("*!")]:
+        raise ApiError(404, f"{field}: found {unknown[0]:.300}, expected the name of a meter", field=field)
+    return [meter for meter in meters if match.covers(meter.point.device, meter.point.tag)]
 
 
 def sorted_meters(site: Site, inputs: TagInputs, removed: Iterable[RemovedMeter]) -> list[Meter]:
@@ -71,6 +95,7 @@ def sorted_meters(site: Site, inputs: TagInputs, removed: Iterable[RemovedMeter]
             Meter(
                 point=entry.point,
                 description=entry.facts.description,
+                tenant=entry.facts.description if entry.facts.tenant is None else entry.facts.tenant,
                 kind=kind,
                 is_detail=_is_detail(entry),
                 sources=(entry.point.name, *entry.facts.sources),

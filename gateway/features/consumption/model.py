@@ -11,6 +11,8 @@ from gateway.api.query_types import about
 Period: TypeAlias = Literal["day", "month", "year"]
 DecimalMark: TypeAlias = Literal["point", "comma"]
 FIRST_KIND: Final = "first"
+FIRST_DATE: Final = "1972"
+RANGE_MARK: Final = ".."  # between the first and the last day, in the date of a range
 
 
 class ConsumptionQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -18,6 +20,12 @@ class ConsumptionQuery(msgspec.Struct, frozen=True, kw_only=True):
 
     period: Annotated[Period | None, about("Default: the length of `date`, or month.")] = None
     date: Annotated[str, about("`2026`, `2026-12`, `2026-12-24` or `previous`. Default: today.")] = ""
+    from_: Annotated[str, about("Instead of `date`: the first day of a range, such as `2026-07-01`.")] = (
+        msgspec.field(default="", name="from")
+    )
+    to: Annotated[str, about("The last day of the range, which is included. Default: today.")] = ""
+    tenants: Annotated[bool, about("Split a row where its tenant changes, and sort by tenant.")] = False
+    moved: Annotated[bool, about("Leave out the registers that have never moved.")] = False
     tag: Annotated[list[str], about("Names or patterns of the meters. Default: all.")] = []
     kind: Annotated[str, about("The `key` of one kind of meter, or `first`. Default: all.")] = ""
     details: Annotated[bool, about("Include phases and other secondary registers.")] = False
@@ -52,6 +60,7 @@ class Figure(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     first_time: str | None = None
     last: float | None = None
     last_time: str | None = None
+    entries: Annotated[list[str], about("The entries on which the figure rests.")] = []
 
 
 class Kind(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,6 +84,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
     tag: str
     description: str
+    tenant: Annotated[str, about("Without `tenants`, all those of the period, separated by ` / `.")] = ""
+    span: Annotated[Span | None, about("The part of the period that the row covers.")] = None
     kind: str
     unit: str
     is_in_total: bool = False
@@ -89,14 +100,67 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
     openapi_name: ClassVar[str] = "ConsumptionTable"
 
-    period: Period
+    period: Period | Literal["range"]
     date: str
     previous_date: str
     next_date: Annotated[str | None, about("Null while the period is in progress.")]
     time_zone: str
     span: Span
     until: Annotated[str, about("The end of the period, or the current time if it is in progress.")]
+    now: Annotated[str, about("When the table was calculated.")] = ""
+    step: Annotated[str, about("The length of the steps: `hour`, `day` or `month`.")] = ""
     steps: list[Span]
     kinds: Annotated[list[Kind], about("All kinds that the site has.")]
     meters: list[Row]
     totals: Annotated[list[Row], about("One for each kind that has selected meters.")]
+
+
+class NewEntry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A fact about meters that their readings cannot show. Readings are in the unit of the table."""
+
+    openapi_name: ClassVar[str] = "NewMeterEntry"
+
+    kind: Literal["tenant", "replaced", "same", "reading", "leave-out"]
+    tag: Annotated[list[str], about("Names or patterns of the meters. Only one if the entry has a reading.")]
+    day: Annotated[str, about("A local day, such as `2026-04-16`.")]
+    tenant: Annotated[str, msgspec.Meta(max_length=100), about("With `tenant`. Empty for nobody.")] | None = (
+        None
+    )
+    old_reading: Annotated[float | None, about("With `replaced`: the old meter's last reading.")] = None
+    reading: Annotated[float | None, about("With `reading`, or the new meter's first reading.")] = None
+    number: Annotated[str, msgspec.Meta(max_length=40), about("With `replaced`: the new meter's.")] | None = (
+        None
+    )
+    time: Annotated[str | None, about("With `reading`: the local time. Default: `00:00`.")] = None
+    last_day: Annotated[str | None, about("With `leave-out`. Default: `day`.")] = None
+
+
+class ListedEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """An entry of one meter."""
+
+    openapi_name: ClassVar[str] = "MeterEntry"
+
+    id: str
+    tag: str
+    kind: Annotated[str, about("As in a new entry, or `description` after a changed description.")]
+    day: str
+    text: str
+    by: Annotated[str, about("Empty if the gateway has added the entry.")]
+
+
+class EntryMeter(msgspec.Struct, frozen=True):
+    """A meter that can have entries, with its current tenant."""
+
+    tag: str
+    tenant: str
+    unit: str
+    is_detail: bool
+
+
+class EntryList(msgspec.Struct, frozen=True):
+    """Entries, oldest first."""
+
+    openapi_name: ClassVar[str] = "MeterEntryList"
+
+    entries: list[ListedEntry]
+    meters: Annotated[list[EntryMeter], about("Only in the response to `GET`.")] = []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -14,14 +15,25 @@ from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, Panel
 from gateway.features.consumption import texts
 from gateway.features.consumption.chart import lay_out, step_title
-from gateway.features.consumption.model import FIRST_KIND, ConsumptionQuery, Figure, Row, Table
+from gateway.features.consumption.model import (
+    FIRST_DATE,
+    FIRST_KIND,
+    ConsumptionQuery,
+    EntryList,
+    Figure,
+    Row,
+    Table,
+)
 
-_DEFAULTS: Final = msgspec.structs.asdict(ConsumptionQuery())
-_STEP_NAMES: Final = {"day": "hour", "month": "day", "year": "month"}
+_DEFAULTS: Final = msgspec.to_builtins(ConsumptionQuery())
+
+
+class _EntriesQuery(msgspec.Struct, frozen=True):
+    back: str = ""  # the query of the Consumption page
 
 
 def _query_text(query: ConsumptionQuery, **changes: Any) -> str:
-    fields = msgspec.structs.asdict(replace(query, **changes))
+    fields = msgspec.to_builtins(replace(query, **changes))
     changed = {name: value for name, value in fields.items() if value != _DEFAULTS[name]}
     return urlencode(
         {name: "true" if value is True else value for name, value in changed.items()}, doseq=True
@@ -33,21 +45,27 @@ async def _read(request: PageRequest, query: ConsumptionQuery, **changes: Any) -
 
 
 async def _show_consumption(request: PageRequest) -> dict[str, Any]:
-    query = replace(request.fields(ConsumptionQuery), steps=False)
+    """Show one kind of meter, or with `tenants` all kinds. Rows are always split by tenant."""
+    query = replace(request.fields(ConsumptionQuery), steps=False, moved=False)
     recording = await request.read("/history/recording")
-    table = await _read(request, query, kind=query.kind or FIRST_KIND)
+    as_shown = {"tenants": True, "moved": not query.details}
+    table = await _read(request, query, **as_shown, kind="" if query.tenants else query.kind or FIRST_KIND)
     values: dict[str, Any] = {"table": table, "recording": recording, "texts": texts, "query": query}
     if not table.kinds:
         return values
     key = table.meters[0].kind if table.meters else query.kind
     kind = next((kind for kind in table.kinds if kind.key == key), table.kinds[0])
-    query = replace(query, period=table.period, kind=kind.key, date=query.date and table.date)
+    period = None if table.period == "range" else table.period
+    date = table.date if query.date or period is None else ""
+    query = replace(query, period=period, kind="" if query.tenants else kind.key, date=date, from_="", to="")
     amounts = [abs(row.current.consumption or 0) for row in table.meters]
     return values | {
         "query": query,
         "kind": kind,
-        "step_name": _STEP_NAMES[table.period],
+        "titles": {kind.key: kind.title for kind in table.kinds},
         "link": partial(_query_text, query),
+        "csv_link": partial(_query_text, query, **as_shown, date=table.date),
+        "last_day": (datetime.fromisoformat(table.span.to) - timedelta(seconds=1)).date().isoformat(),
         "largest": max(amounts, default=0) or 1,
         **await _headline(request, query, table),
     }
@@ -55,17 +73,26 @@ async def _show_consumption(request: PageRequest) -> dict[str, Any]:
 
 async def _headline(request: PageRequest, query: ConsumptionQuery, table: Table) -> dict[str, Any]:
     """Return the figures and chart of the total, or without a total those of a single meter."""
-    selected = [row for row in table.meters if row.is_in_total]
-    if not table.meters:
+    selected = list({row.tag: row for row in table.meters if row.is_in_total}.values())
+    if query.tenants or not table.meters:
         return {"shown": None}
     is_total = len(selected) > 1 and table.totals[0].current.state != "unknown"
-    shown = table.totals[0] if is_total else (selected or table.meters)[0]
-    only = {"tag": query.tag or query.total} if is_total else {"tag": [shown.tag], "total": []}
+    first = (selected or table.meters)[0].tag
+    only = {"tag": query.tag or query.total} if is_total else {"tag": [first], "total": []}
     now = await _read(request, query, **only, steps=True, date=table.date)
-    before = await _read(request, query, **only, steps=True, date=table.previous_date)
-    total, earlier = ((item.totals or item.meters)[0] for item in (now, before))
-    chart = lay_out(now, [row for row in now.meters if row.is_in_total or not is_total], total, earlier.steps)
-    return {"shown": shown, "chart": chart, "change": _change(table, shown), "peak": _peak(now, total)}
+    earlier: list[Figure] = []
+    if table.previous_date >= FIRST_DATE:
+        before = await _read(request, query, **only, steps=True, date=table.previous_date)
+        earlier = next((row.steps for row in before.totals or before.meters if before.step == now.step), [])
+    total = (now.totals or now.meters)[0]
+    chart = lay_out(now, [row for row in now.meters if row.is_in_total or not is_total], total, earlier)
+    return {"shown": total, "chart": chart, "change": _change(table, total), "peak": _peak(now, total)}
+
+
+async def _show_entries(request: PageRequest) -> dict[str, Any]:
+    listing = msgspec.convert(await request.read("/consumption/entries"), EntryList)
+    back = request.fields(_EntriesQuery).back
+    return {"entries": listing.entries, "meters": listing.meters, "texts": texts, "back": back}
 
 
 def _change(table: Table, row: Row) -> str:
@@ -104,6 +131,13 @@ PAGES: Final = (
         section=METERS,
         order=32,
         scripts=("consumption.js",),
+    ),
+    Page(
+        path="/consumption/entries",
+        template="consumption_entries.html",
+        show=_show_entries,
+        section=METERS,
+        scripts=("consumption-entries.js",),
     ),
     Panel(slot="tag-warnings", template="consumption_units.html", show=_show_unit_warnings),
 )

@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-import math
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cache, partial
 from itertools import groupby, pairwise
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
+
+from msgspec.structs import replace
 
 from gateway.api.management.tags.catalogue import machine_zone
 from gateway.api.request import ApiError
-from gateway.core.consumption import Consumption, Doubt
-from gateway.core.encoding.float32 import shortest_floats
-from gateway.features.consumption.meters import Meter, kinds_of
-from gateway.features.consumption.model import FIRST_KIND, ConsumptionQuery, Figure, Row, Span, Table
+from gateway.core.consumption import Consumption
+from gateway.core.meter_entries import DatedEntry
+from gateway.features.consumption.figures import figures, portion
+from gateway.features.consumption.meters import Meter, kinds_of, matching_meters
+from gateway.features.consumption.model import FIRST_KIND, ConsumptionQuery, Figure, Kind, Row, Span, Table
 from gateway.features.consumption.periods import LocalPeriod, local_time
-from gateway.features.consumption.totals import DECIMALS, REMOVED, total_row
-from gateway.pipeline.translate.match import Match, check_match
+from gateway.features.consumption.tenants import Tenancy, tenancies
+from gateway.features.consumption.texts import entry_text
+from gateway.features.consumption.totals import total_row
 
 _ROWS_PER_STEP: Final = 10  # between two iterations of the event loop
+OTHER_TENANT: Final = "the meter had another tenant"
 
 Results: TypeAlias = Mapping[str, Sequence[Consumption] | str]
 """The periods of each tag, or why the history does not have it."""
@@ -31,127 +36,158 @@ async def build_table(
     period: LocalPeriod,
     now_ns: int,
     read: Callable[[Sequence[Meter], Sequence[int]], Awaitable[Results]],
+    *,
+    entries: Mapping[str, Sequence[DatedEntry]],
 ) -> Table:
     """Return the table for a query. `read` queries the history between boundaries. Raises `ApiError`."""
     listed = _listed(query, meters)
-    is_selected = _matcher("total", query.total)
+    selected = {meter.point.name for meter in matching_meters("total", query.total, meters)}
     time_text = cache(partial(local_time, zone=period.zone))
     until_ns = min(period.end_ns, max(now_ns, period.start_ns + 1))
     bounds = period.step_bounds() if query.steps else []
-    periods = await read(listed, [period.shifted(-1).start_ns, period.start_ns, until_ns])
-    listed = [meter for meter in listed if _has_row(query, meter, periods[meter.point.name])]
+    ends_ns = period.shifted(-1).start_ns, period.start_ns, until_ns
+    listed = listed if query.moved else _of_kind(query, listed)
+    periods = await read(listed, ends_ns)
+    named = {*query.tag, *query.total}
+    idle = [
+        m for m in listed if query.moved and m.point.name not in named and _is_idle(m, periods[m.point.name])
+    ]
+    hidden = {meter.point.name for meter in idle}
+    listed = _of_kind(query, [meter for meter in listed if meter.point.name not in hidden])
+    listed = [
+        meter for meter in listed if meter.point.name in named or _has_row(meter, periods[meter.point.name])
+    ]
     begun = [bound for bound in bounds if bound < until_ns]
-    steps = await read(listed, [*begun, until_ns]) if begun else {}
-    rows = []
+    step_ends_ns = [*begun, until_ns] if begun else []
+    steps = await read(listed, step_ends_ns) if begun else {}
+    rows, in_totals = [], []
     for number, meter in enumerate(listed, start=1):
         name = meter.point.name
-        previous, current = _figures(meter, periods[name], 2, time_text)
-        rows.append(
-            Row(
-                tag=name,
-                description=meter.description,
-                kind=meter.kind.key,
-                unit=meter.kind.unit,
-                is_in_total=is_selected(meter),
-                removed=None if meter.removed_ns is None else time_text(meter.removed_ns),
-                current=current,
-                previous=previous,
-                steps=_figures(meter, steps[name], len(begun), time_text) if begun else [],
-            )
+        source = _RowSource(
+            meter, entries.get(name, ()), ends_ns, periods[name], steps.get(name, ()), time_text
         )
+        whole, *split = source.rows(len(begun), is_selected=name in selected, is_split=query.tenants)
+        rows += split or [whole]
+        in_totals += [(meter, whole)] * whole.is_in_total
         if not number % _ROWS_PER_STEP:
             await asyncio.sleep(0)
-    selected = [(meter, row) for meter, row in zip(listed, rows, strict=True) if row.is_in_total]
-    groups = [list(group) for _, group in groupby(selected, lambda pair: pair[1].kind)]
+    groups = [list(group) for _, group in groupby(in_totals, lambda pair: pair[1].kind)]
     return Table(
-        period=period.period,
+        period="range" if period.length else period.unit,
         date=period.date,
         previous_date=period.shifted(-1).date,
         next_date=period.shifted(1).date if period.end_ns <= now_ns else None,
         time_zone=getattr(period.zone, "key", None) or machine_zone(),
         span=Span(time_text(period.start_ns), time_text(period.end_ns)),
         until=time_text(until_ns),
+        now=time_text(now_ns),
+        step=period.step,
         steps=[Span(time_text(start), time_text(end)) for start, end in pairwise(bounds)],
-        kinds=kinds_of(meters),
-        meters=rows,
+        kinds=_kinds(meters, idle),
+        meters=sorted(rows, key=_tenant_order) if query.tenants and not query.kind else rows,
         totals=[total_row([meter for meter, _ in group], [row for _, row in group]) for group in groups],
     )
 
 
-def _has_row(query: ConsumptionQuery, meter: Meter, periods: Sequence[Consumption] | str) -> bool:
-    """Return whether to show a meter. A removed one needs a figure, unless the query has its name."""
-    if meter.removed_ns is None or meter.point.name in {*query.tag, *query.total}:
+class _RowSource(NamedTuple):
+    """Everything that is known about one meter."""
+
+    meter: Meter
+    entries: Sequence[DatedEntry]
+    ends_ns: tuple[int, int, int]  # of the previous and the current period
+    periods: Sequence[Consumption] | str
+    steps: Sequence[Consumption] | str
+    time_text: Callable[[int], str]
+
+    def rows(self, step_count: int, *, is_selected: bool, is_split: bool) -> list[Row]:
+        """Return the row of the whole period, and then those of its tenants if they are wanted and differ."""
+        previous_ns, start_ns, until_ns = self.ends_ns
+        stays = [
+            item
+            for item in tenancies(self.meter, self.entries, previous_ns, until_ns)
+            if item.end_ns > start_ns
+        ]
+        tenant, description = (
+            " / ".join(filter(None, dict.fromkeys(texts))) for texts in list(zip(*stays, strict=True))[2:4]
+        )
+        row = partial(self._row, step_count, is_selected=is_selected)
+        whole = row(Tenancy(previous_ns, until_ns, tenant, description, None), stays)
+        is_shared = len(stays) > 1 or stays[0].start_ns > previous_ns
+        return [whole, *(row(stay, [stay]) for stay in stays if is_split and is_shared)]
+
+    def _row(self, step_count: int, stay: Tenancy, sources: Sequence[Tenancy], *, is_selected: bool) -> Row:
+        meter, start_ns = self.meter, self.ends_ns[1]
+        previous, current = self._figures(self.periods, 2, stay)
+        moves = [entry_text(item.entry.entry) for item in sources if item.entry and item.start_ns >= start_ns]
+        return Row(
+            tag=meter.point.name,
+            description=stay.description,
+            tenant=stay.tenant,
+            span=Span(self.time_text(max(stay.start_ns, start_ns)), self.time_text(stay.end_ns)),
+            kind=meter.kind.key,
+            unit=meter.kind.unit,
+            is_in_total=is_selected,
+            removed=None if meter.removed_ns is None else self.time_text(meter.removed_ns),
+            current=replace(current, entries=moves + current.entries) if moves else current,
+            previous=previous,
+            steps=self._figures(self.steps, step_count, stay) if step_count else [],
+        )
+
+    def _figures(self, periods: Sequence[Consumption] | str, count: int, stay: Tenancy) -> list[Figure]:
+        if isinstance(periods, str):
+            return [Figure(reason=periods)] * count
+        own = figures(
+            self.meter, [portion(item, stay.start_ns, stay.end_ns) for item in periods], self.time_text
+        )
+        return [
+            figure
+            if stay.start_ns < period.end_ns and period.start_ns < stay.end_ns
+            else Figure(reason=OTHER_TENANT)
+            for period, figure in zip(periods, own, strict=True)
+        ]
+
+
+def _tenant_order(row: Row) -> tuple[bool, list[str]]:
+    """Sort `Flat 2` before `Flat 10`, and meters without a tenant last."""
+    runs = ("".join(run) for _, run in groupby(row.tenant.casefold(), str.isdecimal))
+    return not row.tenant, [*(run.zfill(12) if run.isdecimal() else run for run in runs), row.tenant]
+
+
+def _has_row(meter: Meter, periods: Sequence[Consumption] | str) -> bool:
+    """Return whether to show a meter. A removed one needs a figure."""
+    if meter.removed_ns is None:
         return True
     return not isinstance(periods, str) and any(period.amount is not None for period in periods)
 
 
+def _is_idle(meter: Meter, periods: Sequence[Consumption] | str) -> bool:
+    """Return whether a register has never moved. The main meter of a vacant flat has, unless it shows 0."""
+    if isinstance(periods, str) or (last := periods[-1].last) is None:
+        return False
+    if any(period.amount or (period.amount is not None and period.inner_doubts) for period in periods):
+        return False
+    return last.value == 0 or meter.kind.direction not in {"", "import", "both"}
+
+
+def _kinds(meters: Sequence[Meter], idle: Sequence[Meter]) -> list[Kind]:
+    """Return the kinds, in which the hidden registers count as secondary ones."""
+    hidden = Counter(meter.kind.key for meter in idle if not meter.is_detail)
+    return [
+        replace(kind, meters=kind.meters - hidden[kind.key], details=kind.details + hidden[kind.key])
+        for kind in kinds_of(meters)
+    ]
+
+
 def _listed(query: ConsumptionQuery, meters: Sequence[Meter]) -> list[Meter]:
     """Return the meters that a query lists. A secondary register is listed if the query has its name."""
-    names = {meter.point.name for meter in meters}
-    for field, patterns in (("tag", query.tag), ("total", query.total)):
-        _matcher(field, patterns)
-        if unknown := [text for text in patterns if text not in names and not set(text) & set("*!")]:
-            raise ApiError(
-                404, f"{field}: found {unknown[0]:.300}, expected the name of a meter", field=field
-            )
-    matches, named = _matcher("tag", query.tag or ["*/*"]), {*query.tag, *query.total}
-    listed = [
-        meter
-        for meter in meters
-        if matches(meter) and (query.details or not meter.is_detail or meter.point.name in named)
-    ]
+    matching, named = matching_meters("tag", query.tag or ["*/*"], meters), {*query.tag, *query.total}
     keys = [kind.key for kind in kinds_of(meters)]
     if query.kind not in {"", FIRST_KIND, *keys}:
         expected = ", ".join([*keys, FIRST_KIND])
         raise ApiError(404, f"kind: found {query.kind!r:.100}, expected one of {expected}", field="kind")
+    return [meter for meter in matching if query.details or not meter.is_detail or meter.point.name in named]
+
+
+def _of_kind(query: ConsumptionQuery, listed: Sequence[Meter]) -> list[Meter]:
     key = listed[0].kind.key if query.kind == FIRST_KIND and listed else query.kind
     return [meter for meter in listed if key in {"", meter.kind.key}]
-
-
-def _matcher(field: str, patterns: Sequence[str]) -> Callable[[Meter], bool]:
-    if not patterns:
-        return lambda _: False
-    if problems := check_match(patterns):
-        raise ApiError(
-            400, f"{field}: found {problems[0].found}, expected {problems[0].expected}", field=field
-        )
-    match = Match(patterns)
-    return lambda meter: match.covers(meter.point.device, meter.point.tag)
-
-
-def _figures(
-    meter: Meter, periods: Sequence[Consumption] | str, count: int, time_text: Callable[[int], str]
-) -> list[Figure]:
-    if isinstance(periods, str):
-        return [Figure(reason=periods)] * count
-    readings = list({end.value for period in periods for end in (period.first, period.last) if end})
-    # A float32 reading of 12345.6 is 12345.599609375.
-    shown = {
-        raw: short if raw % 1 else raw for raw, short in zip(readings, shortest_floats(readings), strict=True)
-    }
-    convert, figures = meter.converter(), []
-    for period in periods:
-        amount, first, last = period.amount, period.first, period.last
-        reason = "" if period.doubt is None else period.doubt.value
-        if meter.removed_ns is not None and (
-            meter.removed_ns <= period.start_ns
-            or (meter.removed_ns < period.end_ns and period.doubt is Doubt.END)
-        ):
-            reason = REMOVED
-        if amount is None or first is None or last is None or not math.isfinite(amount):
-            figures.append(Figure(reason=reason or "the readings are not finite"))
-            continue
-        if amount == last.value - first.value:
-            amount = shown[last.value] - shown[first.value]
-        figures.append(
-            Figure(
-                consumption=round(convert(amount), DECIMALS),
-                state="estimate" if reason else "exact",
-                reason=reason,
-                first=round(convert(shown[first.value]), DECIMALS),
-                first_time=time_text(first.time_ns),
-                last=round(convert(shown[last.value]), DECIMALS),
-                last_time=time_text(last.time_ns),
-            )
-        )
-    return figures

@@ -24,6 +24,7 @@ BODY_BYTES_MAX: Final = 4 << 20
 # Limit (Cluster): Requests of its partner that a gateway handles at once.
 # Beyond: The request fails.
 HANDLED_MAX: Final = 256
+UNSUPPORTED: Final = "the partner does not support the request"  # earlier releases send this text too
 
 
 class PartnerError(GatewayError):
@@ -116,7 +117,7 @@ class Partner:
             if (future := self._responses.get(message.id)) is not None and not future.done():
                 future.set_result(message)
         elif message.subject not in self._handlers:
-            self._reject(message, f"the partner does not support the request {message.subject[:64]!r}")
+            self._reject(message, f"{UNSUPPORTED} {message.subject[:64]!r}")
         elif self._handled >= HANDLED_MAX:
             self._reject(message, f"the partner is already handling {HANDLED_MAX} requests")
         else:

@@ -150,6 +150,11 @@ class Retention:
             lane.delete_delivered(len(lane.delivered().segments))
         self._lanes = ()
 
+    @property
+    def keep_ns(self) -> int:
+        """The age beyond which nothing is kept."""
+        return self._keep_ns
+
     def set_limits(self, *, keep_ns: int, max_bytes: int) -> None:
         """Use these limits from the next `enforce` on."""
         self._keep_ns, self._max_bytes = keep_ns, max_bytes

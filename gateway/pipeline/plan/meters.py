@@ -57,6 +57,7 @@ def meter_facts(site: Site, spec: TagSpec, inputs_of: Callable[[str], Iterable[s
         medium="" if key is None else key.medium,
         direction="" if key is None else key.direction,
         description=", ".join(filter(None, descriptions)),
+        tenant=descriptions[0] or "",
         is_part=key is not None and key.overlaps is not None,
         sources=tuple(sources)[1:],
         overlaps=tuple([total for source in sources for total in _overlapped(site, source)]),

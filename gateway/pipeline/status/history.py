@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from gateway.aio.tasks.threads import Worker
 from gateway.config.keys.journal import JournalSection
@@ -14,7 +14,7 @@ from gateway.core.changes.past_points import PastNames
 from gateway.core.changes.removal import name_list
 from gateway.core.clock import Clock
 from gateway.core.consumption import RemovedMeter
-from gateway.core.errors import StorageError
+from gateway.core.errors import InvariantError, StorageError
 from gateway.core.formatting import rfc3339
 from gateway.core.health.components import Component, ComponentKind
 from gateway.core.history import HistoryError, HistoryPage, HistoryQuery, Pages, RunningEpoch
@@ -29,6 +29,9 @@ from gateway.pipeline.views.tag_lineage import Lineage
 if TYPE_CHECKING:
     from gateway.pipeline.journal.queries.historian import Historian
     from gateway.pipeline.journal.retention import RetentionStats
+    from gateway.pipeline.status.entry_book import EntryBook
+
+T = TypeVar("T")
 
 _log = logging.getLogger("gateway.history")
 
@@ -52,9 +55,10 @@ NOTICE_NS: Final = KEEP_DAYS * 86_400_000_000_000  # how long health names the h
 class HistoryService(Service[JournalSection]):
     """Implements `HistorySource`. Use it on the event loop thread only."""
 
-    def __init__(self, journal: Journal, *, clock: Clock) -> None:
+    def __init__(self, journal: Journal, *, clock: Clock, entries: EntryBook | None = None) -> None:
         self._journal = journal
-        # Only the worker thread uses these two. The first query creates the historian, which is large.
+        # Only the worker thread uses these three. The first query creates the historian, which is large.
+        self._entries = entries
         self._historian: Historian | None = None
         self._names: PastNames | None = None
         self._clock = clock
@@ -73,8 +77,12 @@ class HistoryService(Service[JournalSection]):
         now_ns, is_kept = self._clock.wall_ns(), self._journal.retention is not None
 
         def update() -> tuple[Lineage, list[RemovedMeter]]:
-            lineage = file.update(tags, now_ns, may_create=is_kept or backfills_counters)
+            lineage = file.update(
+                tags, now_ns, may_create=is_kept or backfills_counters, entries=self._entries
+            )
             self._names = names = tags.names(lineage)
+            if self._entries is not None:
+                self._entries.use_names(names, tags.zone)
             if self._historian is not None:
                 self._historian.use_names(self._names)
             return lineage, names.removed_meters()
@@ -90,6 +98,12 @@ class HistoryService(Service[JournalSection]):
             done=done,
             failed=lambda error: _log.error("cannot relate the history to the current tags", exc_info=error),
         )
+
+    async def with_entries(self, work: Callable[[EntryBook], T]) -> T:
+        """Read or change the entries of meters, in the thread that applies them. Raises `StorageError`."""
+        if (entries := self._entries) is None:
+            raise InvariantError("the history service has no entries")
+        return await self._worker.run(lambda: work(entries))
 
     def health(self) -> ServiceHealth:
         """Return a notice if the history of a renamed tag has not followed it."""
@@ -182,7 +196,14 @@ class HistoryService(Service[JournalSection]):
             self._historian = self._journal.historian()
             if self._names is not None:
                 self._historian.use_names(self._names)
+        if self._entries is not None:
+            query = self._entries.applied_to(query, self._expired_ns(now.wall_ns))
         return (yield from self._historian.query(query, now))
+
+    def _expired_ns(self, now_ns: int) -> int:
+        """Return the time before which the history keeps nothing."""
+        retention = self._journal.retention
+        return 0 if retention is None else now_ns - retention.keep_ns
 
     def _next(self, running: _RunningQuery) -> None:
         self._worker.submit(

@@ -6,12 +6,14 @@ import hashlib
 import logging
 import math
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from datetime import tzinfo
 from functools import cache, cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from gateway.config.keys.zones import load_zone
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.resolve.outlines import outline_of, outline_without_tags
 from gateway.config.site import Site, TagSpec
@@ -44,6 +46,7 @@ from gateway.pipeline.views.tag_lineage import Lineage
 if TYPE_CHECKING:
     from gateway.pipeline.plan.calculated.summed_meters import MeterFinder
     from gateway.pipeline.plan.compiled import CompiledSite
+    from gateway.pipeline.status.entry_book import EntryBook
 
 _log = logging.getLogger("gateway.history")
 
@@ -264,6 +267,11 @@ class ConfiguredTags:
                 self._uids[layout.device] = layout.uids
                 self._points.setdefault(layout.device, []).append(layout.declared_points)
 
+    @cached_property
+    def zone(self) -> tzinfo:
+        """The site's time zone."""
+        return load_zone(self._site.time_zone)
+
     def names(self, lineage: Lineage) -> HistoryNames:
         """Return the names for history queries."""
         return HistoryNames(self._uids, cache(self._shared_tags), lineage, cache(self._meter_inputs))
@@ -374,8 +382,13 @@ class RecordedTags:
         }
         return HistoryNames(uids, lambda name: devices[name].tags, stored.lineage)
 
-    def update(self, tags: ConfiguredTags, now_ns: int, *, may_create: bool) -> Lineage:
-        """Record the active configuration, and return the lineage. Disk errors are logged."""
+    def update(
+        self, tags: ConfiguredTags, now_ns: int, *, may_create: bool, entries: EntryBook | None = None
+    ) -> Lineage:
+        """Record the active configuration, and return the lineage. Disk errors are logged.
+
+        The descriptions of meters that have changed are noted in `entries`.
+        """
         try:
             stored = self._file.load() or _Stored()
         except StorageError as error:
@@ -389,6 +402,13 @@ class RecordedTags:
             encoded = msgspec.Raw(msgspec.json.encode(new))
             if stored.digest and encoded != stored.tags:
                 lineage = _lineage_after(lineage, old, new, calculations, now_ns)
+            if entries is not None:
+                try:
+                    entries.note_descriptions(
+                        stored.lineage.meters | old.meters, new.meters, now_ns, tags.zone
+                    )
+                except StorageError as error:
+                    _log.error("cannot keep the former descriptions of meters", extra={"reason": str(error)})
             lineage = lineage.with_corrected_units(calculations.corrected_units)
             stored = _Stored(digest=tags.digest, tags=encoded, lineage=lineage)
             self._file.save(stored)

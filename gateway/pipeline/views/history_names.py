@@ -59,6 +59,15 @@ class HistoryNames:
                 meters.append(RemovedMeter(point, facts, removed.removed_ns))
         return meters
 
+    def identity_of(self, name: str) -> str:
+        """Return the identity of a configured or removed tag."""
+        return self._removed_by_name.get(name) or self._identities.of(name)
+
+    def name_and_unit(self, identity: str) -> tuple[str, str] | None:
+        """Return the name and unit under which an identity appears, or None if it is unknown."""
+        known = self._look_up(identity)
+        return None if known is None else (known[0], known[1].unit)
+
     def devices(self, stored: str) -> Iterable[str]:
         """Return the devices under which the tags of a stored device name or identity can appear."""
         return (stored, self._device(stored, stored), *self._other_devices.get(stored, ()))

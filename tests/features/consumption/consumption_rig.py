@@ -11,11 +11,14 @@ from urllib.parse import urlencode
 
 from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
+from gateway.config.keys.zones import load_zone
 from gateway.config.load import load
 from gateway.core.role import Role
+from gateway.disk.filesystem import RealFileSystem
 from gateway.features.consumption.api import routes
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.status.entry_book import EntryBook
 from tests.pipeline.journal import meter_model
 from tests.support.virtual_time import run
 
@@ -52,10 +55,18 @@ class ConsumptionRoutes:
     def __init__(self, past, folder: Path, config=None, removed=()):
         (folder / "gateway.yaml").write_text(json.dumps(config or building_config()))
         compiled = compile_site(load(folder, kinds()))
+        self.book, self.audited = EntryBook(RealFileSystem(), folder), []
+        self.book.use_names(past.names, load_zone(compiled.site.time_zone))
 
         def query(history_query, *, done, failed):
-            done(past.page(history_query))
+            done(past.page(self.book.applied_to(history_query)))
             return lambda: None
+
+        async def with_entries(work):
+            return work(self.book)
+
+        async def audit(caller, action, target):
+            self.audited.append((caller.name, action, target))
 
         host = SimpleNamespace(
             compiled=lambda: compiled,
@@ -63,8 +74,12 @@ class ConsumptionRoutes:
             wall_ns=past.site.clock.wall_ns,
             query=query,
             removed_meters=removed,
+            with_entries=with_entries,
+            management_parts=lambda: SimpleNamespace(audit=SimpleNamespace(change=audit)),
         )
-        self._ports = SimpleNamespace(host=lambda _: host, site=lambda: compiled.site)
+        self._ports = SimpleNamespace(
+            host=lambda _: host, service=lambda *_, **__: host, site=lambda: compiled.site
+        )
 
     def get(self, path="", **query):
         request = Request(
@@ -74,6 +89,22 @@ class ConsumptionRoutes:
             query=urlencode(query, doseq=True),
         )
         return run(Router(routes(self._ports)).respond(request))
+
+    def change(self, method, path="", **body):
+        request = Request(
+            caller=Caller(name="anna", role=Role.ENGINEER),
+            method=method,
+            path=f"/consumption/entries{path}",
+            body=json.dumps(body).encode() if body else b"",
+            content_type="application/json",
+        )
+        return run(Router(routes(self._ports)).respond(request))
+
+    def add(self, **entry):
+        """Add an entry, and return its id for the first meter."""
+        response = self.change("POST", **entry)
+        assert response.code == 200, response.body
+        return json.loads(response.body)["entries"][0]["id"]
 
     def table(self, **query):
         response = self.get(**query)

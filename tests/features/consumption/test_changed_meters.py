@@ -78,7 +78,9 @@ def routes(tmp_path_factory):
     site.journal.commit()
     historian, epoch = site.journal.historian(), RunningEpoch(site.clock.wall_ns(), site.journal.epoch)
     historian.use_names(names)
-    past = SimpleNamespace(site=site, page=lambda query: complete_page(historian.query(query, epoch)))
+    past = SimpleNamespace(
+        site=site, names=names, page=lambda query: complete_page(historian.query(query, epoch))
+    )
     return ConsumptionRoutes(past, folder, config(is_edited=True), names.removed_meters())
 
 

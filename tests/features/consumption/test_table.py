@@ -37,6 +37,7 @@ class SteadyHistory:
     """Every meter goes from 12345.6 to 12375.7 in each period, as float32 values."""
 
     site = SimpleNamespace(clock=SimpleNamespace(wall_ns=lambda: NOW_NS))
+    names = None
 
     def page(self, query):
         first, last = struct.unpack("2f", struct.pack("2f", 12345.6, 12375.7))

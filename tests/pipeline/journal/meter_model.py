@@ -65,6 +65,7 @@ class Building:
         self._per_hour = 3600 // scan_s
         self._hours = [datetime.fromtimestamp(at_ns // S, zone).hour for at_ns in self.times_ns]
         self.off = {scan for scans in self._faults(2 + days // 25) for scan in scans}
+        self.new_addresses: dict[str, int] = {}  # when the link of a meter changed
         self.meters = {make.name: self._meter(make, 2 + days // 40) for make in MAKES}
 
     def consumed(self, name: str, start_ns: int, end_ns: int) -> float:

@@ -48,7 +48,8 @@ class RecordedBuilding:
         )
         self._record()
         self.historian = self.site.journal.historian()
-        self.historian.use_names(self._names())
+        self.names = self._names()
+        self.historian.use_names(self.names)
 
     def _record(self):
         site, building, recorded, sealed_ns = self.site, self.building, {}, 0
@@ -81,8 +82,11 @@ class RecordedBuilding:
             for name, meter in self.building.meters.items()
             if meter.make.event == "replaced"
         }
-        tags = {p.device: {p.tag: TagOutline("", "hr:0", p.type, p.unit)} for p in self.points.values()}
-        return HistoryNames(dict.fromkeys(tags, NO_UIDS), tags.__getitem__, Lineage(redefinitions=replaced))
+        moved = {name: (at_ns,) for name, at_ns in self.building.new_addresses.items()}
+        tags = {}
+        for p in self.points.values():
+            tags.setdefault(p.device, {})[p.tag] = TagOutline("", "hr:0", p.type, p.unit)
+        return HistoryNames(dict.fromkeys(tags, NO_UIDS), tags.__getitem__, Lineage(redefinitions=replaced | moved, link_moves=moved))
 
     def page(self, query):
         now = RunningEpoch(self.site.clock.wall_ns(), self.site.journal.epoch)

@@ -10,15 +10,15 @@ const [all, decimal, problem] = ["all-meters", "decimal", "usage-problem"].map((
 let requests = 0;
 
 function selection() {
-  const [chosen, others] = [true, false].map((state) => boxes.filter((box) => box.checked === state).map((box) => box.value));
+  const [chosen, others] = [true, false].map((state) => [...new Set(boxes.filter((box) => box.checked === state).map((box) => box.value))]);
   const isLong = chosen.length > NAMES_MAX && others.length < chosen.length;
   return isLong ? ["*/*", ...others.map((name) => `!${name}`)] : chosen;
 }
 
 function updateControls() {
   const count = boxes.filter((box) => box.checked).length;
-  Object.assign(all, { checked: count > 0 && count === boxes.length, indeterminate: count > 0 && count < boxes.length });
-  table.classList.toggle("has-total", count > 0);
+  if (all) Object.assign(all, { checked: count > 0 && count === boxes.length, indeterminate: count > 0 && count < boxes.length });
+  table?.classList.toggle("has-total", count > 0);
   for (const link of document.querySelectorAll("[data-csv]")) {
     const url = new URL(link.href);
     url.searchParams.set("decimal", decimal.value);
@@ -55,7 +55,7 @@ function describeBar({ target }) {
   if (caption) caption.textContent = target.closest?.(".usage-chart [aria-label]")?.getAttribute("aria-label") ?? "";
 }
 
-if (table) {
+if (decimal) {
   decimal.value = localStorage.getItem("decimal") ?? ((1.5).toLocaleString().includes(",") ? "comma" : "point");
   updateControls();
   document.addEventListener("change", ({ target }) => {
@@ -68,7 +68,7 @@ if (table) {
       if (target.dataset.typed) target.onblur = go;
       else go();
     } else if (target === all || boxes.includes(target)) {
-      if (target === all) for (const box of boxes) box.checked = all.checked;
+      for (const box of boxes) if (target === all || box.value === target.value) box.checked = target.checked; // a meter has a row for each tenant
       showSelection();
     }
   });
@@ -78,5 +78,14 @@ if (table) {
     if (key === "Enter") target.blur();
   });
   document.addEventListener("click", ({ target }) => target.id === "print" && print());
+  document.addEventListener("submit", (event) => {
+    if (event.target.id !== "range") return;
+    event.preventDefault();
+    location.assign(`?${event.target.dataset.query}&${new URLSearchParams(new FormData(event.target))}`);
+  });
+  if (location.hash === "#print") {
+    history.replaceState(null, "", location.search);
+    print();
+  }
   for (const name of ["pointerover", "focusin"]) document.addEventListener(name, describeBar);
 }

@@ -16,7 +16,7 @@ from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 from gateway.core.pair.shared_state import SharedTable
-from gateway.features.redundancy.partner import PartnerUnreachableError
+from gateway.features.redundancy.partner import UNSUPPORTED, PartnerError, PartnerUnreachableError
 from gateway.features.redundancy.ports import Pair
 from gateway.features.redundancy.sharing.replica import Record, Replica, digest_of
 from gateway.features.redundancy.state_file import PairFile
@@ -183,6 +183,13 @@ class Replicator:
                 body = await self._pair.partner.request(self._subject, request, timeout_s=timeout_s)
             except PartnerUnreachableError:
                 break
+            except PartnerError as error:
+                if self._replica.records or not str(error).startswith(UNSUPPORTED):
+                    raise
+                self.has_pulled = self.is_current = (
+                    True  # an earlier release lacks a table that is empty here
+                )
+                return True
             page = msgspec.msgpack.decode(body, type=Page)
             await self._reconcile(page.records)
             self._cursor = page.cursor

@@ -6,13 +6,16 @@ The readings of `main - shop` do not show a reset of `shop`: it is a plain rise.
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections.abc import Mapping, Sequence
+from operator import attrgetter
 from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.core.consumption import Consumption, Doubt, MeterInputs, MeterPeriods
+from gateway.core.consumption import Consumption, Doubt, MeterInputs, MeterPeriods, joined
 
+_START: Final = attrgetter("start_ns")
 _JUMPS: Final = frozenset({Doubt.REDEFINED, Doubt.JUMP, Doubt.TOO_FAST, Doubt.STUCK})
 _OWN_JUMPS: Final = frozenset({Doubt.JUMP, Doubt.TOO_FAST})  # which exact inputs refute
 
@@ -20,27 +23,37 @@ _OWN_JUMPS: Final = frozenset({Doubt.JUMP, Doubt.TOO_FAST})  # which exact input
 def checked_against(
     meter: MeterPeriods, inputs: MeterInputs, results: Mapping[str, Sequence[Consumption]]
 ) -> MeterPeriods:
-    """Return a meter's periods, corrected or marked where one of its inputs has jumped."""
-    periods = [
-        _checked(
-            period,
-            [(results[name][index], weight) for name, weight in inputs.counters],
-            [results[name][index] for name in inputs.factors],
+    """Return a meter's periods, corrected or marked where one of its inputs has jumped.
+
+    The periods of the inputs may be shorter.
+    """
+
+    def during(period: Consumption, name: str) -> Consumption:
+        start, end = (
+            bisect_left(results[name], at_ns, key=_START) for at_ns in (period.start_ns, period.end_ns)
         )
-        for index, period in enumerate(meter.periods)
-    ]
-    return MeterPeriods(meter.point, periods)
+        return joined(results[name][start:end])
+
+    def checked(period: Consumption) -> Consumption:
+        terms = [(during(period, name), weight) for name, weight in inputs.counters]
+        result = _checked(period, terms, [during(period, name) for name in inputs.factors])
+        return replace(result, parts=tuple(map(checked, period.parts))) if period.parts else result
+
+    return MeterPeriods(meter.point, [checked(period) for period in meter.periods])
 
 
 def _checked(
     own: Consumption, terms: Sequence[tuple[Consumption, float]], factors: Sequence[Consumption]
 ) -> Consumption:
-    if own.amount is None or own.doubt is Doubt.REDEFINED:
+    has_entries = any(term.entries for term, _ in terms)
+    if own.amount is None or own.entries or (own.doubt is Doubt.REDEFINED and not has_entries):
         return own
     largest = max([abs(weight) for _, weight in terms], default=0)
     counters = [term for term, weight in terms if not _is_low_register(term, weight, largest)]
-    has_jump = any(term.doubt in _JUMPS for term in counters) or any(
-        factor.amount or factor.doubt in _JUMPS for factor in factors
+    has_jump = (
+        has_entries
+        or any(term.doubt in _JUMPS for term in counters)
+        or any(factor.amount or factor.doubt in _JUMPS for factor in factors)
     )
     if not has_jump and (own.doubt not in _OWN_JUMPS or any(term.doubt for term, _ in terms)):
         return own

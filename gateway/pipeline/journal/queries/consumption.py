@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from itertools import groupby, pairwise, takewhile
+from itertools import chain, groupby, pairwise, takewhile
 from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
@@ -19,9 +19,11 @@ from gateway.core.changes.past_points import is_superseded, series_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.consumption import Consumption, Doubt, MeterPeriods
 from gateway.core.history import Bucket, HistoryQuery
-from gateway.core.point import Point
+from gateway.core.meter_entries import DatedEntry
+from gateway.core.point import Point, ValueType
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.parts import IndexedSegments, SegmentPart, parts_before, parts_spanning
+from gateway.pipeline.journal.queries.entered_replay import EnteredReplay, cuts_ns, needed_from_ns
 from gateway.pipeline.journal.queries.lane_scan import LaneScan
 from gateway.pipeline.journal.queries.meter_feed import MeterFeed
 from gateway.pipeline.journal.queries.meter_replay import MeterReplay
@@ -50,10 +52,15 @@ class ConsumptionPass:
         runs: Mapping[int, Run],
         boundaries_ns: Sequence[int],
         now_ns: int,
+        entries: Mapping[str, Sequence[DatedEntry]],
     ) -> None:
         """Each lane is given as a function that starts a scan, and its segments."""
         self._lanes: Final = lanes
         self._runs: Final = runs
+        self._entries: Final = entries
+        from_ns = min([needed_from_ns(item, boundaries_ns[0]) for item in entries.values()], default=now_ns)
+        self._skipped: Final = int(from_ns < min(boundaries_ns[0], now_ns))  # a period that only entries need
+        boundaries_ns = [from_ns, *boundaries_ns] if self._skipped else boundaries_ns
         self._requested_ns: Final = boundaries_ns
         elapsed = bisect_left(boundaries_ns, now_ns)
         self._boundaries_ns: Final = [*boundaries_ns[:elapsed], now_ns][: len(boundaries_ns)]
@@ -93,21 +100,26 @@ class ConsumptionPass:
         }
         yield from self._read_range(second, repeated)
         results = feed.replays | {name: second.replays.get(name, []) for name in repeated}
+        for name in self._entries.keys() - {name for name, replays in results.items() if replays}:
+            device, _, tag = name.partition("/")  # a meter that has only been read by hand
+            results[name] = [self._new_replay(Point(device=device, tag=tag, type=ValueType.FLOAT))]
         return [self._periods(replay) for replays in results.values() for replay in replays]
 
     def _periods(self, replay: MeterReplay) -> MeterPeriods:
         periods = replay.finish()
         count, requested_ns = len(periods), self._requested_ns
         periods[-1] = msgspec.structs.replace(periods[-1], end_ns=requested_ns[count])
-        return MeterPeriods(
-            replay.point, periods + [Consumption(*ends) for ends in pairwise(requested_ns[count:])]
-        )
+        periods += [Consumption(*ends) for ends in pairwise(requested_ns[count:])]
+        return MeterPeriods(replay.point, periods[self._skipped :])
 
     def _new_feed(self) -> MeterFeed:
-        return MeterFeed(self._boundaries_ns, self._new_replay)
+        cuts = cuts_ns(chain.from_iterable(self._entries.values()), self._boundaries_ns)
+        return MeterFeed(self._boundaries_ns, self._new_replay, cuts)
 
     def _new_replay(self, point: Point) -> MeterReplay:
         late = self._late.get((point.name, series_of(point)), ())
+        if (entries := self._entries.get(point.name)) and not is_superseded(point):
+            return EnteredReplay(point, self._boundaries_ns, self._runs, late, entries)
         return MeterReplay(point, self._boundaries_ns, self._runs, late)
 
     def _look_back(self, feed: MeterFeed, reaches: Mapping[str, float]) -> _Steps:

@@ -180,7 +180,11 @@ class Historian:
         needed = {name for item in inputs for name in (*dict(item.counters), *item.factors)}
         if not needed:
             return series
-        of_inputs = consumption_query(needed, boundaries_ns)
+        # The inputs are split wherever a calculated meter is.
+        calculated = [meter for meter, item in zip(series, inputs, strict=True) if item.counters]
+        parts = [part for meter in calculated for period in meter.periods for part in period.parts]
+        boundaries_ns = sorted({*boundaries_ns, *(part.start_ns for part in parts)})
+        of_inputs = msgspec.structs.replace(consumption_query(needed, boundaries_ns), entries=query.entries)
         results = by_tag((yield from self._replayed(of_inputs, now, needed, boundaries_ns)), of_inputs)
         self._query_caches.discard(of_inputs.wanted)
         return [
@@ -194,7 +198,9 @@ class Historian:
         segments_by_lane = yield from self._indexed_segments()
         lanes = [(partial(self._scan, lane, query), segments_by_lane[lane.name]) for lane in self._lanes]
         runs = _runs_until(now, segments_by_lane)
-        return (yield from ConsumptionPass(lanes, runs, boundaries_ns, now.wall_ns).run(names))
+        selected = set(names)
+        entries = {name: of_tag for name, of_tag in query.entries.items() if of_tag and name in selected}
+        return (yield from ConsumptionPass(lanes, runs, boundaries_ns, now.wall_ns, entries).run(selected))
 
     # Aggregates
 

@@ -28,14 +28,20 @@ from gateway.pipeline.journal.span_summary import to_number
 class MeterFeed:
     """The replays of some tags. It implements `MeterUse`."""
 
-    def __init__(self, boundaries_ns: Sequence[int], create: Callable[[Point], MeterReplay]) -> None:
+    def __init__(
+        self,
+        boundaries_ns: Sequence[int],
+        create: Callable[[Point], MeterReplay],
+        cuts_ns: Iterable[int] = (),
+    ) -> None:
+        """`cuts_ns` are further boundaries, which only some replays have."""
         self.replays: Final[
             dict[str, list[MeterReplay]]
         ] = {}  # by tag; the series of the last sample is last
         self.lane = 0  # the number of the lane that is being read
         self._names: AbstractSet[str] = frozenset()
         self._boundaries_ns: Final = boundaries_ns
-        self._off_hour_ns: Final = [at_ns for at_ns in boundaries_ns if at_ns % HOUR_NS]
+        self._off_hour_ns: Final = sorted(at_ns for at_ns in (*boundaries_ns, *cuts_ns) if at_ns % HOUR_NS)
         self._create: Final = create
         self._by_point: dict[int, tuple[Point, list[MeterReplay] | None]] = {}  # by id of the point
         self._lanes: Final[dict[str, set[int]]] = {}  # by tag

@@ -21,7 +21,7 @@ from gateway.core.aggregates.counter_steps import (
 )
 from gateway.core.aggregates.meter import Level, Meter, Step, advance, increase, is_exact, may_fall, rebase
 from gateway.core.changes.past_points import PastPoint, is_only_moved, is_redefined
-from gateway.core.consumption import Consumption, Doubt, MeterReading
+from gateway.core.consumption import Consumption, Doubt, MeterReading, ranked
 from gateway.core.point import Point
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED
 from gateway.core.samples import Sample
@@ -33,13 +33,7 @@ from gateway.pipeline.journal.span_summary import is_usable, to_number
 
 NEVER_NS: Final = 1 << 63
 _IDLE_MAX_NS: Final = 7 * 86_400_000_000_000  # a meter that stands still for longer after a reset was dead
-_AHEAD_MAX_NS: Final = 86_400_000_000_000  # a device's time that is further in the future is not used
-_IMPLIED: Final = {  # a reason makes these others redundant
-    Doubt.REDEFINED: (Doubt.JUMP,),
-    Doubt.JUMP: (Doubt.STUCK,),
-    Doubt.BOTH_ENDS: (Doubt.START, Doubt.END),
-}
-
+_AHEAD_MAX_NS: Final = 86_400_000_000_000  
 
 def _is_overtaken(last: Sample, sample: Sample) -> bool:
     """Return whether a sample is from another lane, and was recorded before the last reading."""
@@ -69,11 +63,7 @@ class _Period(msgspec.Struct, gc=False):
             return Consumption(start_ns, end_ns, amount, self.first, self.last, None)
         if isinstance(self.amount, float) and not doubts.isdisjoint({Doubt.JUMP, Doubt.REDEFINED}):
             amount = float(f"{amount:.10g}")  # the rounding of offsets depends on where the replay began
-        if {Doubt.START, Doubt.END} <= doubts:
-            doubts = doubts | {Doubt.BOTH_ENDS}
-        implied = {other for doubt in doubts for other in _IMPLIED.get(doubt, ())}
-        doubt, *further = [doubt for doubt in Doubt if doubt in doubts - implied]
-        return Consumption(start_ns, end_ns, amount, self.first, self.last, doubt, tuple(further))
+        return Consumption(start_ns, end_ns, amount, self.first, self.last, *ranked(doubts))
 
 
 class _Jump(NamedTuple):

@@ -1,0 +1,104 @@
+"""The replay of a meter that has entries. It cuts the periods into the pieces that `entered_steps` needs."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
+from typing import Any, Final
+
+import msgspec
+
+from gateway.core.aggregates.meter import may_fall
+from gateway.core.consumption import Consumption, MeterReading, joined
+from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
+from gateway.core.point import Point
+from gateway.core.samples import Sample
+from gateway.pipeline.journal.queries.entered_steps import corrected
+from gateway.pipeline.journal.queries.meter_replay import MeterReplay
+from gateway.pipeline.journal.segment_index import Run
+
+
+def cuts_ns(entries: Iterable[DatedEntry], boundaries_ns: Sequence[int]) -> set[int]:
+    """Return the starts and ends of entries within a range."""
+    start_ns, end_ns = boundaries_ns[0], boundaries_ns[-1]
+    return {at_ns for entry in entries for at_ns in entry[:2] if start_ns < at_ns < end_ns}
+
+
+def needed_from_ns(entries: Sequence[DatedEntry], start_ns: int) -> int:
+    """Return where a replay must start: another entry may count from the reading before a left-out range."""
+    for entry in reversed(entries):
+        if entry.kind == "leave-out" and entry.start_ns < start_ns <= entry.end_ns:
+            others = (other for other in entries if other.kind in {"same", "reading", "replaced"})
+            if any(other.start_ns <= entry.end_ns and entry.start_ns <= other.end_ns for other in others):
+                start_ns = entry.start_ns
+    return start_ns
+
+
+class EnteredReplay(MeterReplay):
+    """Like `MeterReplay`. A period in which the tenant may change also has `parts`."""
+
+    def __init__(
+        self,
+        point: Point,
+        boundaries_ns: Sequence[int],
+        runs: Mapping[int, Run],
+        late: Sequence[Sample],
+        entries: Sequence[DatedEntry],
+    ) -> None:
+        self._requested_ns: Final = boundaries_ns
+        # It grows while the base class uses it, but only after the period of the last reading.
+        self._cuts_ns: Final = sorted({*boundaries_ns, *cuts_ns(entries, boundaries_ns)})
+        self._moves_ns: Final = cuts_ns(
+            [item for item in entries if item.kind in TENANT_KINDS], boundaries_ns
+        )
+        self._entries: Final = [entry for entry in entries if entry.kind not in TENANT_KINDS]
+        self._open: Final = sorted(self._entries, key=lambda entry: -entry.end_ns)  # no reading follows yet
+        self._before: MeterReading | None = None  # the last reading before the range
+        super().__init__(point, self._cuts_ns, runs, late)
+
+    def add(self, sample: Sample, omitted: Sequence[Any] | None = None) -> None:
+        """Add the next sample, and end a piece after it if it is the first one since an entry."""
+        self._note_reading_before()
+        while self._open and self.last is not None and self._open[-1].end_ns <= self.last.time_ns:
+            self._open.pop()
+        ended = [entry for entry in self._open if entry.end_ns <= sample.time_ns]
+        if not ended:
+            super().add(sample, omitted)
+            return
+        cut_ns, index = sample.time_ns + 1, bisect_left(self._cuts_ns, sample.time_ns + 1)
+        if 0 < index < len(self._cuts_ns) and self._cuts_ns[index] != cut_ns:
+            self._cuts_ns.insert(index, cut_ns)
+        is_explained = any(entry.kind != "reading" for entry in ended)
+        is_spanning = self.last is not None and self._follows_outage(self.last, sample)
+        if is_explained:
+            self._forget_jumps()
+        super().add(sample, omitted)
+        if is_explained and is_spanning:
+            self._forget_jumps()
+
+    def finish(self) -> list[Consumption]:
+        """Return the result of each requested period."""
+        self._note_reading_before()
+        pieces = super().finish()
+        first = next((piece.first for piece in pieces if piece.first is not None), None)
+        before = first if first is not None and first.time_ns <= self._cuts_ns[0] else self._before
+        pieces = list(corrected(pieces, self._entries, before, may_fall=may_fall(self.point)))
+        index = {at_ns: number for number, at_ns in enumerate(self._cuts_ns)}
+        periods = []
+        for start_ns, end_ns in pairwise(self._requested_ns):
+            period = joined(pieces[index[start_ns] : index[end_ns]])
+            if moves_ns := sorted(at_ns for at_ns in self._moves_ns if start_ns < at_ns < end_ns):
+                ends = pairwise(index[at_ns] for at_ns in (start_ns, *moves_ns, end_ns))
+                period = msgspec.structs.replace(period, parts=tuple(joined(pieces[a:b]) for a, b in ends))
+            periods.append(period)
+        return periods
+
+    def _note_reading_before(self) -> None:
+        if self.meter is not None and self.last is not None and self.last.time_ns < self._cuts_ns[0]:
+            self._before = MeterReading(self.last.time_ns, self.meter.last)
+
+    def _forget_jumps(self) -> None:
+        """Let no later reading undo or confirm a step that an entry overrules."""
+        if self.meter is not None:
+            self.meter = self.meter._replace(levels=())

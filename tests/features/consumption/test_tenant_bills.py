@@ -1,0 +1,96 @@
+"""With the entries that a user would make, each tenant's bill is what that tenant consumed."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from tests.features.consumption.consumption_rig import ConsumptionRoutes
+from tests.features.consumption.tenant_model import PER_SHOWN_UNIT, TenantBuilding, tenant_config
+from tests.pipeline.journal.recorded_building import RecordedBuilding
+
+pytestmark = pytest.mark.slow
+
+DAYS = 40
+
+
+@pytest.fixture(
+    scope="module", params=[1, 2, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 13))]
+)
+def past(request):
+    return RecordedBuilding(TenantBuilding(request.param, "2025-03-10", DAYS), keep_days=15)
+
+
+@pytest.fixture
+def routes(past, tmp_path):
+    return ConsumptionRoutes(past, tmp_path, tenant_config())
+
+
+def enter(routes, entries):
+    for entry in entries:
+        routes.add(**entry)
+
+
+def days(building, first, end):
+    return {"from": building.date(first), "to": building.date(end - 1)}
+
+
+def bills(routes, **query):
+    return {
+        (row["meter"], row["tenant"]): float(row["consumption"] or 0)
+        for row in routes.csv_rows(tenants=True, **query)
+    }
+
+
+def true_bills(building, first=0, end=-1):
+    return {
+        (name, tenant): amount
+        for name in building.meters
+        for tenant, amount in building.tenancies(name, first, end).items()
+    }
+
+
+def test_each_tenant_is_billed_what_that_tenant_consumed(past, routes):
+    building, query = past.building, days(past.building, 0, DAYS)
+    enter(routes, [entry for entry in building.entries if entry["kind"] == "tenant"])
+    assert bills(routes, **query) != pytest.approx(true_bills(building), abs=0.006)
+    enter(routes, building.entries)
+    assert bills(routes, **query) == pytest.approx(true_bills(building), abs=0.006)
+
+
+def test_a_tenancy_is_the_same_if_it_is_queried_alone(past, routes):
+    building = past.building
+    enter(routes, building.entries)
+    for flat, moves in building.moves.items():
+        for first, end in zip([0, *moves], [*moves, DAYS], strict=True):
+            true = {
+                key: amount
+                for key, amount in true_bills(building, first, end).items()
+                if key[0].startswith(f"{flat}/")
+            }
+            assert bills(routes, tag=f"{flat}/*", **days(building, first, end)) == pytest.approx(
+                true, abs=0.006
+            )
+
+
+def day_figures(building, routes):
+    """Yield each meter's figure for each day, with the truth."""
+    for row in routes.table(steps=True, **days(building, 0, DAYS))["meters"]:
+        for day, figure in enumerate(row["steps"]):
+            true = building.consumed(row["tag"], *building.days_ns[day : day + 2])
+            yield row["tag"], day, figure, true / PER_SHOWN_UNIT.get(building.meters[row["tag"]].make.unit, 1)
+
+
+def test_with_entries_days_add_up_and_are_right_or_marked(past, routes):
+    building, sums, states = past.building, Counter(), Counter()
+    enter(routes, building.entries)
+    for name, day, figure, true in day_figures(building, routes):
+        sums[name] += figure["consumption"] or 0
+        states[figure["state"]] += 1
+        if figure["state"] == "exact":
+            assert figure["consumption"] == pytest.approx(true, abs=1e-6), (name, building.date(day))
+            assert not any(text.startswith(("Replaced", "Read by hand")) for text in figure["entries"])
+        assert "does not fit" not in figure["reason"], (name, building.date(day))
+    assert sums == pytest.approx({name: sum(building.tenancies(name).values()) for name in sums}, abs=0.02)
+    assert states["exact"] > states["estimate"] > 0
