@@ -60,6 +60,12 @@ OWNERS = (
     Owner("gateway/pipeline/delivery/server_event_log.py", "tallies"),
     Owner("gateway/pipeline/delivery/stored_consumers.py", "renamed-uplinks"),
     Owner("gateway/pipeline/delivery/stored_rules.py", "publish-rules"),
+    Owner(
+        "gateway/pipeline/status/entry_book.py",
+        "features/consumption/entries",
+        use.meter_entries,
+        raises=True,
+    ),
     Owner("gateway/pipeline/status/recorded_tags.py", "journal/history-tags"),
     Owner("gateway/runtime/change_planner.py", "outline"),
     Owner("gateway/runtime/clock_upgrade.py", "fleet/clock-grace", use.clock_grace, damage=""),

@@ -30,6 +30,7 @@ from gateway.cluster.membership.state_loss import StateLossCheck
 from gateway.core.contracts.pulses import PulseEnd
 from gateway.core.errors import StorageError
 from gateway.core.health.accounting import DropReason, ReceiverKind
+from gateway.core.meter_entries import MeterEntry
 from gateway.core.probation import Probation
 from gateway.core.role import Role
 from gateway.core.service import BacklogEntry
@@ -57,6 +58,7 @@ from gateway.pipeline.commands.interventions import InterventionFile
 from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.delivery.served.set_aside import Origin, Record, SetAsideEvents
 from gateway.pipeline.flow.calculated.counters import CounterFile
+from gateway.pipeline.status.entry_book import EntryBook
 from gateway.runtime.clock_upgrade import ClockUpgrade
 from gateway.runtime.orphaned_backlog import AbandonedBacklog
 from gateway.runtime.pulse_store import StoredPulses
@@ -125,6 +127,11 @@ async def releases(ports):
     pending = PendingReleases(ports)
     pending.by_id["1"] = Release("anna", "repaired")
     await pending.save()
+
+
+async def meter_entries(ports):
+    book = EntryBook(ports.filesystem, ports.state)
+    book.change({str(len(book.stored())): MeterEntry(meter="plc/a", kind="same", day="2026-01-15")})
 
 
 async def pair_totals(ports):

@@ -68,7 +68,7 @@ class _EntryResource:
         return json_response(EntryList(sorted(entries, key=lambda entry: (entry.day, entry.tag)), meters))
 
     async def add(self, request: Request) -> Response:
-        sent = request.json(NewEntry)
+        sent = request.fields(NewEntry) if request.listener is Listener.SOCKET else request.json(NewEntry)
         _check(sent, local_time(self._history.wall_ns(), load_zone(self._ports.site().time_zone)))
         meters = matching_meters("tag", sent.tag, site_meter_list(self._ports, self._history.removed_meters))
         if not meters or (len(meters) > 1 and sent.reading is not None):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 from urllib.parse import quote
 
 import click
@@ -38,14 +39,14 @@ def meter_entries(context: click.Context, state: Path | None) -> None:
 @click.option("--last-day", metavar="DAY", help="With leave-out: the last day of the range. Default: DAY.")
 @state_option()
 @json_option
-def add(state: Path | None, **fields: object) -> None:
+def add(state: Path | None, **fields: Any) -> None:
     """Add an entry for a DAY such as 2026-04-16. The request is audited.
 
     Readings are in the unit that `gateway consumption` shows.
 
     A move: gateway meter-entries add tenant 2026-04-16 'flat-2/*' --tenant 'Flat 2, Newcomer'
     """
-    _request("POST", "", state, msgspec.json.encode(fields))
+    _request("POST", "", state, {name: value for name, value in fields.items() if value is not None})
 
 
 @meter_entries.command(short_help="Withdraw entries.")
@@ -58,12 +59,12 @@ def withdraw(state: Path | None, ids: tuple[str, ...]) -> None:
         _request("DELETE", f"/{quote(key, safe='')}", state)
 
 
-def _request(method: str, path: str, state: Path | None, body: bytes | None = None) -> None:
+def _request(method: str, path: str, state: Path | None, fields: dict[str, Any] | None = None) -> None:
     from gateway.features.consumption.model import EntryList
     from gateway.terminal.control_client import call
 
     response = msgspec.json.decode(
-        call(method, f"/v1/consumption/entries{path}", state, {}, body=body), type=EntryList
+        call(method, f"/v1/consumption/entries{path}", state, fields or {}), type=EntryList
     )
     prefix = "withdrawn: " if method == "DELETE" else ""
     lines = [(prefix + entry.id, entry.tag, entry.text, entry.by) for entry in response.entries]

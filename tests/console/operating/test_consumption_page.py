@@ -80,7 +80,7 @@ def test_a_viewer_bills_two_meters(open_page, console, building):
     assert float(rows["total"]["consumption"]) == pytest.approx(sum(true.values()))
     totals = [part for name in PER_KWH for part in ("--total", name)]
     arguments = ["consumption", "--state", str(console.gateway.state), "--date", date, *totals]
-    printed = CliRunner().invoke(cli, [*arguments, "--csv"]).stdout_bytes
+    printed = CliRunner().invoke(cli, [*arguments, "--tenants", "--csv"]).stdout_bytes
     assert set(content.splitlines(keepends=True)) < set(printed.splitlines(keepends=True))  # it has all kinds
     assert "Total of 2 meters" in CliRunner().invoke(cli, arguments).stdout
 

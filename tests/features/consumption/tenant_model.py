@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from bisect import bisect_left
 from datetime import datetime
-from itertools import accumulate
+from itertools import accumulate, pairwise
 
 from tests.pipeline.journal.meter_model import Building, Make, Meter, S
 
@@ -57,6 +57,21 @@ class TenantBuilding(Building):
                     unit, 1
                 )
         return amounts
+
+    def looks_ordinary(self, name, day):
+        """Return whether a day's readings cannot show that they are wrong.
+
+        Either all of them are wrong alike, or the step to another meter could be a busy hour or day.
+        """
+        meter, scans = self.meters[name], range(self._scan(day) - 1, self._scan(day + 1))
+        if meter.wrong.issuperset(scans):
+            return True
+        read = [scan for scan in scans if meter.readings[scan] is not None]
+        for before, after in pairwise(read):
+            if any(before < scan <= after for scan in self.hidden.get(name, ())):
+                level, step = meter.readings[before], meter.readings[after] - meter.readings[before]
+                return -level / 1000 <= step <= max(level / 10, 24 * meter.make.pace * meter.make.per_count)
+        return False
 
     def _enter(self, kind, tag, day, **fields):
         self.entries.append({"kind": kind, "tag": [tag], "day": self.date(day), **fields})

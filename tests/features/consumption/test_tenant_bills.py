@@ -94,3 +94,12 @@ def test_with_entries_days_add_up_and_are_right_or_marked(past, routes):
         assert "does not fit" not in figure["reason"], (name, building.date(day))
     assert sums == pytest.approx({name: sum(building.tenancies(name).values()) for name in sums}, abs=0.02)
     assert states["exact"] > states["estimate"] > 0
+
+
+def test_without_entries_a_wrong_figure_is_exact_only_if_the_readings_cannot_show_it(past, routes):
+    building, wrong = past.building, 0
+    for name, day, figure, true in day_figures(building, routes):
+        if figure["consumption"] != pytest.approx(true, abs=1e-6):
+            wrong += 1
+            assert figure["state"] != "exact" or building.looks_ordinary(name, day), (name, building.date(day), figure)
+    assert wrong > 10

@@ -70,7 +70,7 @@ class _Walk:
                 for entry in entries
                 if entry.entry.reading is not None
             ],
-            key=lambda mark: mark.time_ns,
+            key=lambda mark: (mark.time_ns, mark.entry.kind == "replaced" if mark.entry else False),
         )
         self._seen_ns = _LONG_AGO_NS if before is None else before.time_ns  # of the last recorded reading
         self._mark = self._trusted(before)  # the last trusted reading
@@ -141,13 +141,12 @@ class _Walk:
         result.entries.extend([item for item, _ in crossed] or same)
         if crossed:
             result.doubts.add(Doubt.ENTERED)
-        parts = [amount]
-        for item, sign in crossed[:1] if len(crossed) == 1 else ():
-            if sign > 0:
-                parts = [item.old_reading - start.value, end.value - item.reading]
-                if _is_on_another_day(start, end, item):
-                    result.doubts.add(Doubt.MISFIT)
-        tolerance = _ROUNDING * max(abs(start.value), abs(end.value))
+        parts, tolerance = [amount], _ROUNDING * max(abs(start.value), abs(end.value))
+        if len(crossed) == 1 and crossed[0][1] > 0:
+            old, new = crossed[0][0].old_reading, crossed[0][0].reading
+            parts = [old - start.value, end.value - new]
+            if piece.doubt is None and abs(new - old) > abs(piece.amount or 0) + tolerance:
+                result.doubts.add(Doubt.MISFIT)  # the readings of that day show no such step
         if not self._may_fall and min(parts) < -tolerance:
             result.doubts.add(Doubt.MISFIT)
 
@@ -175,14 +174,3 @@ class _Walk:
                 ):
                     marks.append(last := mark)
         return marks
-
-
-def _is_on_another_day(start: _Mark, end: _Mark, replacement: DatedEntry) -> bool:
-    """Return whether the new meter was read as the day began, or the old one as it ended."""
-    old, new = replacement.old_reading, replacement.reading
-    return (start.time_ns == replacement.start_ns and 0 <= start.value - new < old - start.value) or (
-        end.time_ns == replacement.end_ns
-        and end.entry is None
-        and abs(old - end.value) < end.value - new
-        and new < old
-    )

@@ -1,0 +1,280 @@
+"""Entries, tenants and ranges in particular cases. `test_tenant_bills.py` checks their combinations."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from gateway.config.load import load
+from gateway.core.consumption import MeterFacts
+from gateway.core.history import RunningEpoch
+from gateway.core.point import Layout
+from gateway.core.quality import BAD, COMM_LOST, GOOD
+from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.journal.columnar.policy import HistoryLimits
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.status.entry_book import FILE, EntryBook
+from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags
+from tests.features.consumption.consumption_rig import ConsumptionRoutes
+from tests.pipeline.journal.columnar.compacting import HOUR_NS, CompactingJournal, SettableClock
+from tests.pipeline.journal.historian_model import complete_page
+
+DAY_NS = 24 * HOUR_NS
+START_NS = 1_767_225_600 * 10**9  # 2026-01-01 UTC
+METER = {"unit": "kWh", "meter": {"medium": "energy"}}
+READINGS = {  # at noon of each day, from 31 December as day 0 to 14 February
+    "main": lambda day: 300_000 + 100 * day,
+    "used": lambda day: 8000 + 10 * day if day < 15 else 38_000 + 10 * (day - 14),
+    "silent": lambda day: None if 28 <= day < 34 else 5000 + 10 * day,
+    "swapped": lambda day: (700 + 2 * day) * (65_536 if day < 4 else 1),
+    "unread": lambda _: None,
+    "export": lambda _: 3,
+    "vacant": lambda _: 1200,
+}
+JANUARY = {"date": "2026-01"}
+USED = {"kind": "replaced", "tag": ["d/used"], "day": "2026-01-15", "old_reading": 8145, "reading": 38_005}
+
+
+def config(description="Former", device="d"):
+    tags = {name: {"at": f"hr:{2 * n}", "type": "uint32", **METER} for n, name in enumerate(READINGS)}
+    tags["export"] |= {"meter": {"medium": "energy", "direction": "export"}}
+    tags["main"] |= {"description": "Mains"}
+    tags["rest"] = {"expr": "main - used", **METER}
+    uid = {} if device == "d" else {"uid": "d"}
+    return {
+        "version": 1,
+        "gateway": {"name": "gw", "time_zone": "UTC"},
+        "journal": {"history": {}},
+        "links": {"bus": {"driver": "modbus", "host": "127.0.0.1"}},
+        "devices": {device: {"link": "bus", "unit": 1, "description": description, "tags": tags, **uid}},
+    }
+
+
+@pytest.fixture(scope="module")
+def journal(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("site")
+    (folder / "gateway.yaml").write_text(json.dumps(config()))
+    points = [spec.point for spec in load(folder, kinds()).devices["d"].tags.values()]
+    limits = HistoryLimits(keep_ns=100 * DAY_NS, max_bytes=1 << 30)
+    site = CompactingJournal(None, limits=limits, clock=SettableClock(wall_ns=START_NS - DAY_NS))
+    layouts = [Layout(device="d", scan="normal", points=[point]) for point in points]
+    for day in range(46):
+        site.wait(START_NS + day * DAY_NS - 12 * HOUR_NS - site.clock.wall_ns())
+        now = {name: reading(day) for name, reading in READINGS.items()}
+        now["rest"] = now["main"] - now["used"]
+        for layout, point in zip(layouts, points, strict=True):
+            value = now[point.tag] if point.type.value == "int" else float(now[point.tag])
+            site.put(layout, [value], quality=BAD | COMM_LOST if value is None else GOOD)
+    site.journal.commit()
+    return site
+
+
+@pytest.fixture
+def edited(journal, tmp_path):
+    """Return the routes after some configurations, each given with its day of January."""
+
+    def apply(*edits):
+        file, book = RecordedTags(RealFileSystem(), tmp_path), EntryBook(RealFileSystem(), tmp_path)
+        for day, text in edits:
+            (tmp_path / "gateway.yaml").write_text(json.dumps(text))
+            compiled = compile_site(load(tmp_path, kinds()))
+            tags = ConfiguredTags(compiled.site, compiled.journal_layouts, compiled)
+            now_ns = START_NS + day * DAY_NS - 9 * HOUR_NS
+            names = tags.names(file.update(tags, now_ns, may_create=True, entries=book))
+        historian, epoch = journal.journal.historian(), RunningEpoch(journal.clock.wall_ns(), journal.journal.epoch)
+        historian.use_names(names)
+        past = SimpleNamespace(site=journal, names=names, page=lambda query: complete_page(historian.query(query, epoch)))
+        return ConsumptionRoutes(past, tmp_path, text, names.removed_meters())
+
+    return apply
+
+
+@pytest.fixture
+def routes(edited):
+    return edited((0, config()))
+
+
+def figure(routes, tag, **query):
+    [row] = routes.table(tag=tag, **(query or JANUARY))["meters"]
+    return row["current"]
+
+
+def split(routes, tag="d/main", **query):
+    rows = routes.table(tag=tag, tenants=True, **(query or JANUARY))["meters"]
+    return {row["description"]: row["current"]["consumption"] for row in rows}
+
+
+def listed(routes):
+    return json.loads(routes.get("/entries").body)["entries"]
+
+
+def test_a_replacement_counts_both_meters_and_can_be_withdrawn(routes):
+    before = figure(routes, "d/used")
+    key = routes.add(**USED, number="4711")
+    entered = figure(routes, "d/used")
+    text = "Replaced on 15 January 2026: the old meter ended at 8\u202f145.00 kWh, and meter 4711 began at 38\u202f005.00 kWh"
+    assert (entered["consumption"], entered["state"], entered["entries"]) == (310, "estimate", [text])
+    assert routes.csv_rows(tag="d/used", **JANUARY)[0]["reason"] == f"a reading was entered by hand; {text}"
+    assert figure(routes, "d/used", date="2026-01-16")["state"] == "exact"
+    assert (figure(routes, "d/rest")["consumption"], figure(routes, "d/rest")["state"]) == (2790, "estimate")
+    assert routes.change("DELETE", f"/{key}").code == 200
+    assert figure(routes, "d/used") == before != entered
+    assert routes.audited == [("anna", f"{verb} meter entry", f"d/used: {text}") for verb in ("add", "withdraw")]
+    assert routes.change("DELETE", f"/{key}").code == 404
+
+
+@pytest.mark.parametrize("mistake", [{"day": "2026-01-13"}, {"day": "2026-01-17"}, {"old_reading": 814}, {"reading": 380_050}])
+def test_a_replacement_that_contradicts_the_readings_says_so(routes, mistake):
+    routes.add(**USED | mistake)
+    assert "an entry does not fit the recorded readings" in figure(routes, "d/used")["reason"]
+
+
+def test_a_reading_by_hand_divides_an_outage_but_never_replaces_a_recorded_one(routes):
+    assert figure(routes, "d/silent")["consumption"] == 270
+    for tag in ("d/silent", "d/main"):
+        routes.add(kind="reading", tag=[tag], day="2026-02-01", reading=5310)
+    january, february = figure(routes, "d/silent"), figure(routes, "d/silent", date="2026-02")
+    assert (january["consumption"], january["last"], january["state"]) == (310, 5310, "estimate")
+    assert (february["consumption"], february["first"], february["entries"]) == (130, 5310, january["entries"])
+    assert (figure(routes, "d/main")["state"], figure(routes, "d/main")["entries"]) == ("exact", [])
+
+
+def test_a_meter_can_be_read_by_hand_alone(routes):
+    for day, reading in (("2026-01-01", 40), ("2026-02-01", 55.5)):
+        routes.add(kind="reading", tag=["d/unread"], day=day, reading=reading)
+    assert figure(routes, "d/unread")["consumption"] == 15.5
+
+
+def test_days_with_a_wrong_word_order_count_nothing_or_what_was_read_by_hand(routes):
+    routes.add(kind="leave-out", tag=["d/swapped"], day="2025-12-31", last_day="2026-01-04")
+    left_out = figure(routes, "d/swapped")
+    assert (left_out["consumption"], left_out["state"], left_out["first"]) == (54, "estimate", 708)
+    routes.add(kind="reading", tag=["d/swapped"], day="2026-01-01", reading=700)
+    assert figure(routes, "d/swapped")["consumption"] == 62
+
+
+def test_a_changed_description_applies_from_its_day(edited):
+    routes = edited((0, config()), (16, config("Newcomer")))
+    assert split(routes) == {"Former, Mains": 1500, "Newcomer, Mains": 1600}
+    assert split(routes, "d/rest", **{"from": "2026-01-15", "to": "2026-01-17"})["Newcomer"] == 180
+    assert split(routes, date="2026-01-15") == {"Former, Mains": 100}
+    [row] = routes.csv_rows(tag="d/main", **JANUARY)
+    assert (row["description"], row["consumption"]) == ("Former, Mains / Newcomer, Mains", "3100")
+    assert "tenant" not in row
+    table = routes.table(tag="d/main", total="d/main", tenants=True, date="2026-02")
+    assert (table["meters"][0]["previous"]["consumption"], table["totals"][0]["previous"]["consumption"]) == (1600, 3100)
+    steps = routes.csv_rows(tag="d/main", tenants=True, steps=True, **JANUARY)
+    assert [row["tenant"] for row in steps] == ["Former"] * 15 + ["Newcomer"] * 16
+
+
+@pytest.mark.parametrize(("day", "former"), [("2026-01-10", 900), ("2026-01-20", 1900)])
+def test_an_entry_corrects_the_day_of_a_move(edited, day, former):
+    routes = edited((0, config()), (16, config("Newcomer")))
+    routes.add(kind="tenant", tag=["d/*"], day=day, tenant="Newcomer")
+    assert split(routes) == {"Former, Mains": former, "Newcomer, Mains": 3100 - former}
+
+
+def test_a_corrected_spelling_can_apply_to_earlier_days(edited):
+    routes = edited((0, config()), (10, config("Newcmer")), (16, config("Newcomer")))
+    [key] = [entry["id"] for entry in listed(routes) if entry["text"].endswith("Newcmer, Mains")]
+    routes.change("DELETE", f"/{key}")
+    assert split(routes) == {"Former, Mains": 900, "Newcomer, Mains": 2200}
+
+
+def test_a_description_that_is_rolled_back_on_the_same_day_leaves_no_entry(edited):
+    assert listed(edited((0, config()), (16, config("Newcomer")), (16, config()))) == []
+
+
+def test_the_former_tenant_is_found_in_a_description_that_an_earlier_release_stored(routes):
+    new = MeterFacts(description="Flat 2, Newcomer, Mains", tenant="Flat 2, Newcomer")
+    old = replace(new, description="Flat 2, Former, Mains", tenant=None)
+    routes.book.note_descriptions({"d/main": old}, {"d/main": new}, START_NS + 15 * DAY_NS, None)
+    assert routes.table(tag="d/main", date="2026-01-03")["meters"][0]["tenant"] == "Flat 2, Former"
+
+
+def test_entries_follow_a_rename_and_a_removal(edited):
+    edited((0, config())).add(**USED)
+    assert figure(edited((40, config(device="flat"))), "flat/used")["consumption"] == 310
+    removed = config(device="flat")
+    del removed["devices"]["flat"]["tags"]["used"], removed["devices"]["flat"]["tags"]["rest"]
+    assert figure(edited((44, removed)), "flat/used")["consumption"] == 310
+
+
+def test_a_damaged_file_gives_no_figures_without_the_entries(edited, tmp_path):
+    edited((0, config())).add(**USED)
+    (tmp_path / FILE).write_text("{")
+    response = edited((1, config("Newcomer"))).get(**JANUARY)
+    assert (response.code, (tmp_path / FILE).read_text()) == (503, "{")
+    assert f"{FILE}: is corrupt" in response.body.decode()
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({"tag": ["d/*"]}, "tag: found 8 meters, expected one"),
+        ({"tag": ["d/none"]}, "expected the name of a meter"),
+        ({"tag": []}, "tag: found 0 meters"),
+        ({"day": "15.01.2026"}, "expected a day such as"),
+        ({"day": "20260115"}, "expected a day such as"),
+        ({"day": "2026-02-15"}, "expected 2026-02-14 12:00 or earlier"),
+        ({"reading": None}, "reading: found nothing"),
+        ({"reading": 1e300}, "expected a meter's reading"),
+        ({"tenant": "Anna"}, "expected none for an entry of the kind replaced"),
+        ({"number": "47\n11"}, "expected one line of text"),
+        ({"kind": "reading", "old_reading": None, "time": "24:00"}, "expected a time of day"),
+        ({"kind": "leave-out", "old_reading": None, "reading": None, "last_day": "2026-01-14"}, "last_day: found"),
+    ],
+)
+def test_a_wrong_entry_is_rejected_with_its_cause(routes, change, message):
+    response = routes.change("POST", **USED | change)
+    assert response.code in {400, 404}
+    assert message in json.loads(response.body)["detail"]
+    assert listed(routes) == routes.audited == []
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "previous", "step", "amount"),
+    [
+        ("2026-01-10", "2026-01-14", "2026-01-05..2026-01-09", "day", 500),
+        ("2026-01-01", "2026-12-31", "2025-01-01..2025-12-31", "month", 4400),
+        ("2026-02-10", "", "2026-02-05..2026-02-09", "day", 400),
+    ],
+)
+def test_a_range_includes_both_days(routes, first, last, previous, step, amount):
+    table = routes.table(tag="d/main", steps=True, **{"from": first, "to": last})
+    assert (table["period"], table["previous_date"], table["step"]) == ("range", previous, step)
+    [row] = table["meters"]
+    assert sum(item["consumption"] for item in row["steps"]) == row["current"]["consumption"]
+    assert row["current"]["consumption"] == amount
+    assert routes.table(tag="d/main", steps=True, date=table["date"]) == table
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        {"to": "2026-01-05"},
+        {"from": "2026-01-05", "to": "2026-01-04"},
+        {"from": "2026-03-01", "to": "2026-03-02"},
+        {"from": "1980-01-01"},
+        {"from": "2026-01-01", "to": "9999-12-31"},
+        {"from": "2026-01-01", "date": "2026"},
+        {"from": "2026-01-01", "period": "day"},
+    ],
+)
+def test_a_wrong_range_is_rejected(routes, query):
+    assert routes.get(**query).code == 400
+
+
+def test_registers_that_never_moved_can_be_hidden_but_not_a_vacant_flat(routes):
+    table = routes.table(moved=True, **JANUARY)
+    assert {row["tag"] for row in routes.table(**JANUARY)["meters"]} - {row["tag"] for row in table["meters"]} == {"d/export"}
+    assert [kind["meters"] for kind in table["kinds"]] == [7, 0]
+
+
+def test_the_csv_files_of_a_period_have_different_names(routes):
+    names = [dict(routes.get("/table.csv", steps=steps, **JANUARY).headers)["Content-Disposition"] for steps in (False, True)]
+    assert names == [f'attachment; filename="consumption-2026-01{end}.csv"' for end in ("", "-by-day")]
