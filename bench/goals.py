@@ -249,7 +249,7 @@ GOALS: Final = (
     Goal("trend of 8 tags over a day, CPU vs VictoriaMetrics", "history", "day x", 5.0),
     Goal("trend of 8 tags over 30 days, CPU vs VictoriaMetrics", "history", "month x", inf),
     Goal("the same in spans of whole hours", "history", "month in hours x", 3.0),
-    Goal("a year's consumption of 100 meters, s", "consumption", "year s", 1.0),
+    Goal("a year's consumption of 100 meters with 300 entries, s", "consumption", "year s", 1.0),
     Goal("export of aggregates, 96,000 rows vs 12,000", "history pages", "CPU x", 10.0),
     Goal("first live value with a backlog", "start-up", "first live s", 2.0, "s"),
     Goal("start with 100,000 tags written out, CPU vs a calibration loop", "large sites", "written x", 4.0),

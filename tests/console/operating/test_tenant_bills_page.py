@@ -59,14 +59,19 @@ def fill_in(page, entry):
     page.click("#add-entry")
     page.select_option("[name=kind]", entry["kind"])
     [tag] = entry["tag"]
-    page.select_option("[name=tag]", **{"label": f"All 2 registers of Tenant 0 of {tag[:-2]}"} if "*" in tag else {"value": tag})
+    page.select_option(
+        "[name=tag]",
+        **{"label": f"All 2 registers of Tenant 0 of {tag[:-2]}"} if "*" in tag else {"value": tag},
+    )
     for name in entry.keys() - {"kind", "tag"}:
         page.fill(f"#entry-dialog [name={name}]", str(entry[name]))
 
 
 def test_an_engineer_bills_a_year(open_page, console, building):
     require("axe-core")
-    page = open_page("anna", "consumption", viewport={"width": 1280, "height": 900}, locale="en-GB", bypass_csp=True)
+    page = open_page(
+        "anna", "consumption", viewport={"width": 1280, "height": 900}, locale="en-GB", bypass_csp=True
+    )
     page.click(".usage-lengths a:text-is('Range')")
     page.fill("[name=from]", START.isoformat())
     page.fill("[name=to]", (END - timedelta(days=1)).isoformat())
@@ -92,21 +97,38 @@ def test_an_engineer_bills_a_year(open_page, console, building):
     page.wait_for_function("window.printed")
     page.add_script_tag(path=SCRIPT)
     assert page.evaluate(FIND, None) == []
-    true = {(name, tenant): amount for name in building.meters for tenant, amount in building.tenancies(name).items()}
+    true = {
+        (name, tenant): amount
+        for name in building.meters
+        for tenant, amount in building.tenancies(name).items()
+    }
     with page.expect_download() as download:
         page.click("[data-csv] >> nth=0")
     content = download.value.path().read_bytes()
     rows = list(csv.DictReader(io.StringIO(content.decode("utf-8-sig"))))
-    assert {(row["meter"], row["tenant"]): float(row["consumption"]) for row in rows} == pytest.approx(true, abs=0.006)
-    arguments = ["consumption", "--from", START.isoformat(), "--to", str(END - timedelta(days=1)), "--tenants"]
+    assert {(row["meter"], row["tenant"]): float(row["consumption"]) for row in rows} == pytest.approx(
+        true, abs=0.006
+    )
+    arguments = [
+        "consumption",
+        "--from",
+        START.isoformat(),
+        "--to",
+        str(END - timedelta(days=1)),
+        "--tenants",
+    ]
     assert command(console, *arguments, "--csv").stdout_bytes == content
     assert "Replaced on" in command(console, *arguments).stdout
 
     page.set_viewport_size({"width": 360, "height": 700})
     assert page.evaluate("document.documentElement.scrollWidth") <= 360
     page.emulate_media(media="print")
-    sheets = [re.findall(r"Tenant \d of flat-\d+", text) for text in page.locator(".usage-sheet").all_inner_texts()]
-    assert [{*names} for names in sheets] == [{f"Tenant {n} of flat-{flat}"} for n in (0, 1) for flat in (1, 2, 10)]
+    sheets = [
+        re.findall(r"Tenant \d of flat-\d+", text) for text in page.locator(".usage-sheet").all_inner_texts()
+    ]
+    assert [{*names} for names in sheets] == [
+        {f"Tenant {n} of flat-{flat}"} for n in (0, 1) for flat in (1, 2, 10)
+    ]
     assert len(re.findall(rb"/Type /Page\b(?!s)", page.pdf(format="A4"))) == len(sheets)
 
 
@@ -122,5 +144,7 @@ def test_a_command_adds_an_entry_that_an_engineer_withdraws_and_both_are_audited
     with page.expect_navigation():
         page.click("#withdraw-dialog .main")
     assert key not in command(console, "meter-entries").stdout
-    audit = "".join(path.read_text() for path in (console.gateway.state / "audit").rglob("access*") if path.is_file())
+    audit = "".join(
+        path.read_text() for path in (console.gateway.state / "audit").rglob("access*") if path.is_file()
+    )
     assert len(re.findall("(?:add|withdraw) meter entry.*flat-1/water: Left out", audit)) == 2

@@ -17,6 +17,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.presentation import with_current_uids
 from gateway.pipeline.status.entry_book import FILE, EntryBook
 from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags
 from tests.features.consumption.consumption_rig import ConsumptionRoutes
@@ -82,12 +83,18 @@ def edited(journal, tmp_path):
         for day, text in edits:
             (tmp_path / "gateway.yaml").write_text(json.dumps(text))
             compiled = compile_site(load(tmp_path, kinds()))
-            tags = ConfiguredTags(compiled.site, compiled.journal_layouts, compiled)
+            layouts = [with_current_uids(layout, compiled.site) for layout in compiled.journal_layouts]
+            tags = ConfiguredTags(compiled.site, layouts, compiled)
             now_ns = START_NS + day * DAY_NS - 9 * HOUR_NS
             names = tags.names(file.update(tags, now_ns, may_create=True, entries=book))
-        historian, epoch = journal.journal.historian(), RunningEpoch(journal.clock.wall_ns(), journal.journal.epoch)
+        historian, epoch = (
+            journal.journal.historian(),
+            RunningEpoch(journal.clock.wall_ns(), journal.journal.epoch),
+        )
         historian.use_names(names)
-        past = SimpleNamespace(site=journal, names=names, page=lambda query: complete_page(historian.query(query, epoch)))
+        past = SimpleNamespace(
+            site=journal, names=names, page=lambda query: complete_page(historian.query(query, epoch))
+        )
         return ConsumptionRoutes(past, tmp_path, text, names.removed_meters())
 
     return apply
@@ -123,11 +130,15 @@ def test_a_replacement_counts_both_meters_and_can_be_withdrawn(routes):
     assert (figure(routes, "d/rest")["consumption"], figure(routes, "d/rest")["state"]) == (2790, "estimate")
     assert routes.change("DELETE", f"/{key}").code == 200
     assert figure(routes, "d/used") == before != entered
-    assert routes.audited == [("anna", f"{verb} meter entry", f"d/used: {text}") for verb in ("add", "withdraw")]
+    assert routes.audited == [
+        ("anna", f"{verb} meter entry", f"d/used: {text}") for verb in ("add", "withdraw")
+    ]
     assert routes.change("DELETE", f"/{key}").code == 404
 
 
-@pytest.mark.parametrize("mistake", [{"day": "2026-01-13"}, {"day": "2026-01-17"}, {"old_reading": 814}, {"reading": 380_050}])
+@pytest.mark.parametrize(
+    "mistake", [{"day": "2026-01-13"}, {"day": "2026-01-17"}, {"old_reading": 814}, {"reading": 380_050}]
+)
 def test_a_replacement_that_contradicts_the_readings_says_so(routes, mistake):
     routes.add(**USED | mistake)
     assert "an entry does not fit the recorded readings" in figure(routes, "d/used")["reason"]
@@ -139,7 +150,11 @@ def test_a_reading_by_hand_divides_an_outage_but_never_replaces_a_recorded_one(r
         routes.add(kind="reading", tag=[tag], day="2026-02-01", reading=5310)
     january, february = figure(routes, "d/silent"), figure(routes, "d/silent", date="2026-02")
     assert (january["consumption"], january["last"], january["state"]) == (310, 5310, "estimate")
-    assert (february["consumption"], february["first"], february["entries"]) == (130, 5310, january["entries"])
+    assert (february["consumption"], february["first"], february["entries"]) == (
+        130,
+        5310,
+        january["entries"],
+    )
     assert (figure(routes, "d/main")["state"], figure(routes, "d/main")["entries"]) == ("exact", [])
 
 
@@ -166,7 +181,10 @@ def test_a_changed_description_applies_from_its_day(edited):
     assert (row["description"], row["consumption"]) == ("Former, Mains / Newcomer, Mains", "3100")
     assert "tenant" not in row
     table = routes.table(tag="d/main", total="d/main", tenants=True, date="2026-02")
-    assert (table["meters"][0]["previous"]["consumption"], table["totals"][0]["previous"]["consumption"]) == (1600, 3100)
+    assert (table["meters"][0]["previous"]["consumption"], table["totals"][0]["previous"]["consumption"]) == (
+        1600,
+        3100,
+    )
     steps = routes.csv_rows(tag="d/main", tenants=True, steps=True, **JANUARY)
     assert [row["tenant"] for row in steps] == ["Former"] * 15 + ["Newcomer"] * 16
 
@@ -226,7 +244,10 @@ def test_a_damaged_file_gives_no_figures_without_the_entries(edited, tmp_path):
         ({"tenant": "Anna"}, "expected none for an entry of the kind replaced"),
         ({"number": "47\n11"}, "expected one line of text"),
         ({"kind": "reading", "old_reading": None, "time": "24:00"}, "expected a time of day"),
-        ({"kind": "leave-out", "old_reading": None, "reading": None, "last_day": "2026-01-14"}, "last_day: found"),
+        (
+            {"kind": "leave-out", "old_reading": None, "reading": None, "last_day": "2026-01-14"},
+            "last_day: found",
+        ),
     ],
 )
 def test_a_wrong_entry_is_rejected_with_its_cause(routes, change, message):
@@ -271,10 +292,15 @@ def test_a_wrong_range_is_rejected(routes, query):
 
 def test_registers_that_never_moved_can_be_hidden_but_not_a_vacant_flat(routes):
     table = routes.table(moved=True, **JANUARY)
-    assert {row["tag"] for row in routes.table(**JANUARY)["meters"]} - {row["tag"] for row in table["meters"]} == {"d/export"}
+    assert {row["tag"] for row in routes.table(**JANUARY)["meters"]} - {
+        row["tag"] for row in table["meters"]
+    } == {"d/export"}
     assert [kind["meters"] for kind in table["kinds"]] == [7, 0]
 
 
 def test_the_csv_files_of_a_period_have_different_names(routes):
-    names = [dict(routes.get("/table.csv", steps=steps, **JANUARY).headers)["Content-Disposition"] for steps in (False, True)]
+    names = [
+        dict(routes.get("/table.csv", steps=steps, **JANUARY).headers)["Content-Disposition"]
+        for steps in (False, True)
+    ]
     assert names == [f'attachment; filename="consumption-2026-01{end}.csv"' for end in ("", "-by-day")]

@@ -101,5 +101,9 @@ def test_without_entries_a_wrong_figure_is_exact_only_if_the_readings_cannot_sho
     for name, day, figure, true in day_figures(building, routes):
         if figure["consumption"] != pytest.approx(true, abs=1e-6):
             wrong += 1
-            assert figure["state"] != "exact" or building.looks_ordinary(name, day), (name, building.date(day), figure)
+            assert figure["state"] != "exact" or building.looks_ordinary(name, day), (
+                name,
+                building.date(day),
+                figure,
+            )
     assert wrong > 10

@@ -86,7 +86,11 @@ class RecordedBuilding:
         tags = {}
         for p in self.points.values():
             tags.setdefault(p.device, {})[p.tag] = TagOutline("", "hr:0", p.type, p.unit)
-        return HistoryNames(dict.fromkeys(tags, NO_UIDS), tags.__getitem__, Lineage(redefinitions=replaced | moved, link_moves=moved))
+        return HistoryNames(
+            dict.fromkeys(tags, NO_UIDS),
+            tags.__getitem__,
+            Lineage(redefinitions=replaced | moved, link_moves=moved),
+        )
 
     def page(self, query):
         now = RunningEpoch(self.site.clock.wall_ns(), self.site.journal.epoch)

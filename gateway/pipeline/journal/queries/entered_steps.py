@@ -109,7 +109,9 @@ class _Walk:
             result.entries.extend(used)
             result.doubts.add(Doubt.ENTERED)
         start, end = (MeterReading(*mark[:2]) for mark in (marks[0], marks[-1]))
-        result.doubts.update(edge_doubts([piece], start, end), {Doubt.CLOCK, Doubt.UNSYNCHRONISED} & {*piece.doubts})
+        result.doubts.update(
+            edge_doubts([piece], start, end), {Doubt.CLOCK, Doubt.UNSYNCHRONISED} & {*piece.doubts}
+        )
         doubt, others = ranked(result.doubts)
         amount, entries = math.fsum(result.amounts), tuple(dict.fromkeys(result.entries))
         return Consumption(piece.start_ns, piece.end_ns, amount, start, end, doubt, others, entries)

@@ -33,7 +33,8 @@ from gateway.pipeline.journal.span_summary import is_usable, to_number
 
 NEVER_NS: Final = 1 << 63
 _IDLE_MAX_NS: Final = 7 * 86_400_000_000_000  # a meter that stands still for longer after a reset was dead
-_AHEAD_MAX_NS: Final = 86_400_000_000_000  
+_AHEAD_MAX_NS: Final = 86_400_000_000_000
+
 
 def _is_overtaken(last: Sample, sample: Sample) -> bool:
     """Return whether a sample is from another lane, and was recorded before the last reading."""
