@@ -76,7 +76,8 @@ queries:
     when: "The history can count the reset of an input as consumption of a calculated meter if that input is not recorded, if the calculated tag has been removed or no longer uses it, or with `gateway history --state`."
     remedy: "Record the inputs, and check their rows on the Consumption page."
   every removed meter is listed: {status: todo, kind: defect, why: "one that an earlier release removed, or that was removed before a rollback, is only in `gateway history`; the menu hides the page once no meter is configured"}
-  the table has the readings at a meter's exchange, and free periods: {status: todo, kind: defect, why: "a row has only the first and last reading of a day, month or year, and the current description"}
+  with entries, each tenant's bill is what that tenant consumed: {status: done, proof: [tests/features/consumption/test_tenant_bills.py, tests/console/operating/test_tenant_bills_page.py]}
+  the entries of meters apply to `gateway history --state`: {status: todo, kind: defect, why: "it reads only the journal; query the running gateway instead"}
   the unit check judges every constant factor: {status: todo, kind: not-planned, why: "`* 0.5` on Wh in a sum of kWh may be a share or a conversion with a transformer ratio of 500"}
   delta recognises a dropout of over half a year that covers the whole range:
     status: todo

@@ -123,7 +123,8 @@ def test_a_replacement_counts_both_meters_and_can_be_withdrawn(routes):
     before = figure(routes, "d/used")
     key = routes.add(**USED, number="4711")
     entered = figure(routes, "d/used")
-    text = "Replaced on 15 January 2026: the old meter ended at 8\u202f145.00 kWh, and meter 4711 began at 38\u202f005.00 kWh"
+    text = "Replaced on 15 January 2026: the old meter ended at 8\u202f145.00 kWh, "
+    text += "and meter 4711 began at 38\u202f005.00 kWh"
     assert (entered["consumption"], entered["state"], entered["entries"]) == (310, "estimate", [text])
     assert routes.csv_rows(tag="d/used", **JANUARY)[0]["reason"] == f"a reading was entered by hand; {text}"
     assert figure(routes, "d/used", date="2026-01-16")["state"] == "exact"
