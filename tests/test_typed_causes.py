@@ -53,6 +53,7 @@ FOREIGN_PEER = [
 ]
 # Released versions send or store only the text, so these texts must not change.
 OLDER_RELEASE = [
+    "str(error).startswith(UNSUPPORTED)",
     "LOST_STATE_REASON in reason",
     "NUMBER_IN_USE in reason",
     "UNKNOWN_REQUEST in error",

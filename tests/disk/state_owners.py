@@ -65,6 +65,7 @@ OWNERS = (
         "features/consumption/entries",
         use.meter_entries,
         raises=True,
+        also_retries=True,
     ),
     Owner("gateway/pipeline/status/recorded_tags.py", "journal/history-tags"),
     Owner("gateway/runtime/change_planner.py", "outline"),

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from datetime import UTC
 from types import SimpleNamespace
 
 import msgspec
@@ -27,6 +28,7 @@ from gateway.cluster.commanding.overrides import Release
 from gateway.cluster.commanding.pending_releases import PendingReleases
 from gateway.cluster.embedded.member_record import MemberRecord, member_record_file, read_member_record
 from gateway.cluster.membership.state_loss import StateLossCheck
+from gateway.core.consumption import MeterFacts
 from gateway.core.contracts.pulses import PulseEnd
 from gateway.core.errors import StorageError
 from gateway.core.health.accounting import DropReason, ReceiverKind
@@ -131,6 +133,8 @@ async def releases(ports):
 
 async def meter_entries(ports):
     book = EntryBook(ports.filesystem, ports.state)
+    book.stored()
+    book.note_descriptions({"plc/a": MeterFacts()}, {"plc/a": MeterFacts(description="Shop")}, 0, UTC)
     book.change({str(len(book.stored())): MeterEntry(meter="plc/a", kind="same", day="2026-01-15")})
 
 

@@ -11,9 +11,11 @@ from msgspec.structs import replace
 from gateway.config.load import load
 from gateway.core.consumption import MeterFacts
 from gateway.core.history import RunningEpoch
+from gateway.core.meter_entries import MeterEntry
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, GOOD
 from gateway.disk.filesystem import RealFileSystem
+from gateway.features.consumption.entries_api import ENTRIES_MAX
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
@@ -23,6 +25,7 @@ from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags
 from tests.features.consumption.consumption_rig import ConsumptionRoutes
 from tests.pipeline.journal.columnar.compacting import HOUR_NS, CompactingJournal, SettableClock
 from tests.pipeline.journal.historian_model import complete_page
+from tests.support.declared_limits import reaches
 
 DAY_NS = 24 * HOUR_NS
 START_NS = 1_767_225_600 * 10**9  # 2026-01-01 UTC
@@ -275,6 +278,16 @@ def test_a_range_includes_both_days(routes, first, last, previous, step, amount)
     assert routes.table(tag="d/main", steps=True, date=table["date"]) == table
 
 
+@reaches("gateway.features.consumption.entries_api.ENTRIES_MAX")
+def test_a_full_list_accepts_only_corrections(routes):
+    routes.add(**USED)
+    other = MeterEntry(meter="gone/energy", kind="same", day="2026-01-01")
+    routes.book.change(dict.fromkeys(map(str, range(ENTRIES_MAX - 1)), other))
+    assert routes.change("POST", **USED | {"day": "2026-01-16"}).code == 409
+    routes.add(**USED, number="4711")
+
+
+@reaches("gateway.features.consumption.periods.RANGE_DAYS_MAX")
 @pytest.mark.parametrize(
     "query",
     [
