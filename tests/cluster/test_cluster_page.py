@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from gateway.pipeline.views.source import ClusterView, MemberView
+from gateway.pipeline.views.source import ClusterView, ExternalStoreView, MemberView
 from tests.console import console_in_memory as in_memory
 from tests.support.virtual_time import run
 
@@ -43,3 +43,41 @@ def test_page_shows_versions_and_what_another_failure_would_cost(
     assert [notice for notice in NOTICES if notice in html] == notices
     assert "<td>9.8.7</td>" in html
     assert "gateway cluster remove 7" in html
+
+
+def test_pages_name_the_stores_that_programs_use(tmp_path):
+    trouble = "etcd has lost redundancy: not serving: 10.0.0.23:2379"
+    external = (
+        ExternalStoreView(name="etcd", holds="keys", survives=0, trouble=trouble),
+        ExternalStoreView(name="S3", holds="objects", move="still to move: 3 chunks on member 1"),
+    )
+    view = ClusterView(name="plant", member=1, state="leader", leader=1, survives=1, external=external)
+    omission = "the backup omits the content of objects: back up the S3 bucket separately"
+    job = {
+        "id": "1",
+        "what": "backup",
+        "by": "anna",
+        "state": "done",
+        "begun_ms": 1,
+        "size": 1,
+        "result": "a",
+    }
+    body = {"cluster": msgspec.to_builtins(view), "jobs": [{**job, "lines": [f"warning: {omission}"]}]}
+
+    async def render(path: str) -> str:
+        app = in_memory.console(tmp_path)
+        in_memory.Gateway(lambda _: (200, body)).connect_console(app)
+        return (
+            await in_memory.send_request(app, "GET", path, cookie="gateway-session=of-anna")
+        ).body.decode()
+
+    html = run(render("/system/cluster"))
+    for text in (
+        "their keys in etcd (failures tolerated: 0)",
+        "only the gateways' own store",
+        trouble,
+        "3 chunks",
+    ):
+        assert text in html
+    backup = run(render("/system/backup"))
+    assert omission in backup
