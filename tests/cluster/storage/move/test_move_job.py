@@ -19,6 +19,7 @@ from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.engines.s3_store import seaweedfs, storage_section
 from tests.cluster.storage.move.moving_site import MovingSite, engine_section
+from tests.kit.simulate.simulator import gateway as say
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import until
@@ -82,6 +83,10 @@ def content(client: eg.Client, key: str, folder: Path, revision: int | None = No
     return (folder / "download").read_bytes()
 
 
+def cached(cache: Gateway, key: str) -> Any:
+    return say("cluster", "get", key, "--state", str(cache.state))
+
+
 def share_plan(sender: Gateway, receiver: Gateway, number: int) -> None:
     """Check that a document is shared through the embedded store."""
     sent, received = (gateway.state / "shared" / "plans" / f"{number}.json" for gateway in (sender, receiver))
@@ -117,6 +122,7 @@ def test_a_program_continues_after_the_move(
     first_version = client.upload("drawing", picture(1))
     client.upload("drawing", picture(2), labels={"part": "lid"}, lock_for=timedelta(days=1))
     old_revisions = {client.write("recipe", "1"), client.write("counter", "0")}
+    until(lambda: cached(cache, "recipe").stdout == "1\n", "the recipe in the cache")
     program = Program(client)
     stack.callback(program.stopped.set)
     program.start()
@@ -171,6 +177,10 @@ def test_a_program_continues_after_the_move(
     for revision in old_revisions:
         with pytest.raises(eg.Changed):
             client.write("recipe", "2", if_revision=revision)
+    client.write("recipe", "2")
+    stale = cached(cache, "recipe")
+    assert (stale.returncode, stale.stdout) == (1, "")
+    assert keys["engine"] in stale.stderr.lower()
     with pytest.raises(eg.Compacted), client.watch("recipe", from_revision=max(old_revisions)) as changes:
         next(changes)
     with site.program("retired", revoked) as locked_out, pytest.raises(eg.EdgeGatewayError, match="secret"):
