@@ -155,12 +155,12 @@ class Site:
         assignments = [Assignment(device=DEVICE, tag=tag, value=value) for tag, value in values]
         return await commands.command_all(assignments, issuer="conformance")
 
-    async def override(self, action: OverrideAction, tag: str) -> None:
-        """Inhibit or release a tag as an operator, and return once that is in effect."""
+    async def override(self, action: OverrideAction, tag: str, *, value: str | None = None) -> None:
+        """Inhibit, substitute or release a tag as an operator, and return once that is in effect."""
         done: asyncio.Future[object] = asyncio.get_running_loop().create_future()
         overrides = self._gateway._core.overrides  # noqa: SLF001 - the gateway exposes them only to its services
         overrides.execute(
-            OverrideRequest(action=action, tag=f"{DEVICE}/{tag}", by="operator"),
+            OverrideRequest(action=action, tag=f"{DEVICE}/{tag}", by="operator", value=value),
             done=done.set_result,
             refused=lambda _status, reason: done.set_exception(AssertionError(reason)),
         )

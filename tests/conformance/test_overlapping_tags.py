@@ -270,6 +270,19 @@ def test_a_bit_is_checked_against_a_fresh_reading_of_its_word():
     check(ModbusDevice, DRIVE, scenario)
 
 
+def test_a_substitute_does_not_count_as_the_word_in_the_device():
+    async def scenario(device, site, _inputs):
+        device.store(40, b"\0\1")
+        await site.override("substitute", "mode", value="0")
+        await asyncio.sleep(6)
+        await expect_rejected(site, "rev", True, "to a value that is unknown or invalid")
+        await site.override("release", "mode")
+        await asyncio.sleep(6)
+        await expect_rejected(site, "rev", True, "3 is above 2")
+
+    check(ModbusDevice, DRIVE, scenario)
+
+
 def test_a_logix_bit_is_checked_against_a_fresh_reading_of_its_word():
     async def scenario(device, site, _inputs):
         device.controller.set("Control", 1)

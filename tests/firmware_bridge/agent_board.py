@@ -57,6 +57,18 @@ def built() -> Path:
     return program
 
 
+def built_with_group(folder: Path, group: int) -> Path:
+    """Build the boiler example with another SMP group, which the gateway cannot find by its name."""
+    program, answers = folder / "board", folder / "answers.c"
+    answers.write_text((AGENT / answers.name).read_text().replace('"name", "edge-gateway"', '"name", ""'))
+    sources = [answers if source.name == answers.name else source for source in SOURCES]
+    options = [*STRICT, f"-I{AGENT}", f"-DEDGE_GROUP={group}", "-o", program]
+    subprocess.run(
+        [require("gcc"), *options, *sources, POSIX / "port.c", POSIX / "board.c", "-lpthread"], check=True
+    )
+    return program
+
+
 def boiler_board(folder, key=KEY):
     """Run the agent's boiler example with `running_board`."""
     return running_board(built(), folder, *([key] if key else []))
@@ -78,4 +90,4 @@ def running_board(program, folder, *arguments):
         board.wait(scaled_timeout(10))
 
 
-__all__ = ["KEY", "LOOPBACK", "boiler_board", "built", "running_board"]
+__all__ = ["KEY", "LOOPBACK", "boiler_board", "built", "built_with_group", "running_board"]

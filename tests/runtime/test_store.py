@@ -149,6 +149,20 @@ def test_low_memory_spills_immediately(tmp_path: Path, caplog: pytest.LogCapture
     assert run.on_disk() == [1, 2, 3]
 
 
+@pytest.mark.parametrize(("more", "is_written"), [("", False), ("journal: {spill_memory: 1MB}\n", True)])
+def test_values_beyond_spill_memory_go_to_disk(tmp_path: Path, more: str, is_written: bool) -> None:
+    run = Run(tmp_path, more)
+    store, stream = run.store, stream_name(run.site.publish[0])
+    with closing(store):
+        for seq in range(4, 2000):  # about 1.3 MB
+            batch = Batch(layout=run.layouts[0], values=(seq,), received_ns=seq, epoch=store.epoch, seq=seq)
+            store.append([(batch, stream)], lane=Priority.SPILLED)
+        assert store.spool is not None
+        for seq in range(1, 2000):  # the receiver has them all, so the stop writes no more
+            store.spool.on_acknowledged((store.epoch, seq))
+    assert run.on_disk()[:1500] == (list(range(1, 1501)) if is_written else [])
+
+
 def test_state_directory_is_locked_even_if_the_journal_is_elsewhere(run: Run) -> None:
     folder = run.state.parent
     elsewhere = f"journal: {{directory: {folder / 'elsewhere'}}}\n"

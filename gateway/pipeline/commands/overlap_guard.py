@@ -2,6 +2,8 @@
 
 Repeating such a tag's known, current value is not a change. The end of a pulse is never rejected, so each
 command is also checked with the ends that would follow it.
+
+The tests need real drivers, so they are in `tests/conformance/test_overlapping_tags.py`.
 """
 
 from __future__ import annotations

@@ -128,5 +128,5 @@ counters:
   a window and the history judge the same delta alike:
     status: todo
     kind: defect
-    proof: [tests/pipeline/windows/test_same_aggregates.py::test_windows_history_and_opc_ua_agree]
+    proof: [tests/pipeline/windows/test_same_aggregates.py::test_a_window_and_the_history_agree_on_an_outage_of_an_idle_meter]
     why: "around an outage or a dropout, one of them can be marked or unknown where the other is exact, and their estimates can differ, mostly because only the history sees the later readings"

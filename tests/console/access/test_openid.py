@@ -10,6 +10,8 @@ import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -32,12 +34,9 @@ def provider() -> Iterator[str]:
         yield f"http://localhost:{server.server_port}"
 
 
-@pytest.fixture(scope="module")
-def console(
-    plant: CountingUnits, provider: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Console]:
+@contextmanager
+def running_console(folder: Path, plant: CountingUnits, provider: str, **keys: str) -> Iterator[Console]:
     port = free_port()
-    folder = tmp_path_factory.mktemp("site")
     (folder / "secret").write_text("of the client\n")
 
     def change(config: dict[str, Any]) -> None:
@@ -50,13 +49,24 @@ def console(
                 "url": f"http://localhost:{port}",
                 "label": "the plant",
                 "groups": {"shift": "operator", "ot": "engineer"},
+                **keys,
             },
         }
 
     site = start_site(folder, plant, change)
-    yield site
-    site.kill()
-    site.gateway.kill()
+    try:
+        yield site
+    finally:
+        site.kill()
+        site.gateway.kill()
+
+
+@pytest.fixture(scope="module")
+def console(
+    plant: CountingUnits, provider: str, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Console]:
+    with running_console(tmp_path_factory.mktemp("site"), plant, provider) as site:
+        yield site
 
 
 class Browser:
@@ -84,8 +94,8 @@ class Browser:
         return self.load(provider_url, {"sub": name})[1]
 
 
-def admit(provider: str, name: str, groups: list[str]) -> None:
-    claims = {"preferred_username": name, "groups": groups}
+def admit(provider: str, name: str, groups: list[str], **more: object) -> None:
+    claims = {"preferred_username": name, "groups": groups, **more}
     body = json.dumps(claims).encode()
     request = urllib.request.Request(
         f"{provider}/users/{name}", body, {"Content-Type": "application/json"}, method="PUT"
@@ -132,3 +142,18 @@ def test_other_logins_are_rejected_with_reason(console: Console, provider: str) 
     other_browser = Browser(console)
     _, page = other_browser.load(f"{other_browser.url}/openid-return?code=1&state=2")
     assert "started in another browser" in page
+
+
+def test_name_and_role_come_from_the_configured_claims(
+    tmp_path: Path, plant: CountingUnits, provider: str
+) -> None:
+    admit(provider, "u4711", ["ot"], upn="ulla", roles=["shift"])
+    admit(provider, "u4712", ["ot"], upn="timo")
+    admit(provider, "u4713", ["ot"], roles=["shift"])
+    with running_console(tmp_path, plant, provider, name_claim="upn", groups_claim="roles") as console:
+        browser = Browser(console)
+        assert "Welcome, ulla" in browser.log_in("u4711")
+        session = json.loads(browser.load(f"{browser.url}/api/v1/session")[1])
+        assert (session["name"], session["role"]) == ("ulla", "operator")
+        assert "timo is not in any group that may log in" in Browser(console).log_in("u4712")
+        assert "did not provide the claim upn" in Browser(console).log_in("u4713")

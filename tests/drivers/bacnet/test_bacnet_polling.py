@@ -310,6 +310,17 @@ async def test_the_registration_is_repeated_after_the_bbmd_forgets_it(site):
 
 
 @in_virtual_time
+async def test_a_short_registration_is_renewed_before_it_ends(site):
+    network = site.network(device_with(1))
+    site.start({"ahu": {"instance": 1001, "tags": ONE}}, bbmd=where(network), bbmd_ttl="10s")
+    for _ in range(60):
+        await sleep(1)
+        (end_ns,) = network.foreign_devices.values()
+        assert 0 < (end_ns - network._now_ns()) / 1e9 - 30 <= 10  # a BBMD adds 30 s (J.5.2.3)
+    assert site["t"] == 1.0
+
+
+@in_virtual_time
 async def test_the_port_is_free_after_a_reload(site):
     network, listen = site.network(device_with(1)), f"127.0.0.1:{free_port()}"
     for _ in range(2):

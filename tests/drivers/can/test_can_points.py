@@ -41,6 +41,19 @@ devices: {{door: {{link: bus, {keys} tags: {{one: {{{tag}}}}}}}}}
     return published
 
 
+def test_labels_are_read_in_the_code_page_of_the_link(tmp_path):
+    (tmp_path / "door.dbc").write_text(DATABASE.replace("closed", "关闭"), encoding="gbk")
+    (tmp_path / "gateway.yaml").write_text("""version: 1
+gateway: {name: gw}
+links: {bus: {driver: can, channel: can0, database: door.dbc, database_encoding: gbk}}
+devices: {door: {link: bus, tags: {state: {at: Door.State, type: int}}}}
+""")
+    site = load(tmp_path / "gateway.yaml", kinds())
+    parts = compile_link(site.links["bus"], site.devices_of("bus"), site.scans)
+    assert not parts.problems
+    assert parts.layouts[0].points[0].labels == ((0, "关闭"), (1, "open"))
+
+
 @pytest.mark.parametrize(
     ("tag", "unit", "labels"),
     [

@@ -197,6 +197,13 @@ def test_search_matches_and_pages(site) -> None:
     assert site.get("/studies?PatientID=search&limit=1&offset=2").headers["Warning"] is None
 
 
+def test_responses_refer_to_the_public_url(tmp_path) -> None:
+    with WebSite(tmp_path, public_url="https://pacs.example:8443/ward/").running() as proxied:
+        assert proxied.store(image(1)).status == 200
+        found = proxied.get("/studies").json()
+    assert values(found, "00081190") == ["https://pacs.example:8443/ward/studies/1.2.1"]
+
+
 def test_reads_and_searches_are_audited_before_the_response(site) -> None:
     site.store(image(7))
     before = len(site.gateway.audit("traffic"))

@@ -138,10 +138,15 @@ def test_wireshark_decodes_our_frames(tmp_path):
             writer.write = lambda sent: (lines.append(f"O 0000 {sent.hex(' ')}"), write(sent))
             await relay.serve(reader, writer)
 
+        link = {
+            "password_file": "password",
+            "remote": {"ae_qualifier": 300, "psel": "0000a1", "ssel": "00a2", "tsel": "00a3"},
+            "local": {"ae_qualifier": 33, "psel": "b1", "ssel": "0000b2", "tsel": "00b3"},
+        }
         keys = {"reports": [{"at": REPORTS["reports"][0], "create_data_set": True}], "instance": 3}
         async with AsyncExitStack() as stack:
             port = await listen(stack, record)
-            async with running(tmp_path, port, link={"password_file": "password"}, **keys) as site:
+            async with running(tmp_path, port, link=link, **keys) as site:
                 assert (await site.command("breaker", 2)).outcome is Outcome.SENT
                 await Directory(site.driver.client).blocks()
 
@@ -165,3 +170,16 @@ def test_wireshark_decodes_our_frames(tmp_path):
         "$Oper",
     ):
         assert text in decoded
+    addresses = {
+        "acse.aso_qualifier_form2": "300,33",  # called, calling
+        "pres.called_presentation_selector": "0000a1",
+        "ses.called_session_selector": "00a2",
+        "cotp.dst-tsap-bytes": "00a3",
+        "pres.calling_presentation_selector": "b1",
+        "ses.calling_session_selector": "0000b2",
+        "cotp.src-tsap-bytes": "00b3",
+    }
+    command = [tshark, "-r", "frames.pcap", "-Y", "tcp.dstport == 102", "-T", "fields"]
+    rows = subprocess.run([*command, *(f"-e{name}" for name in addresses)], check=True, **options).stdout
+    columns = zip(*(row.split("\t") for row in rows.splitlines()), strict=True)
+    assert dict(zip(addresses, map("".join, columns), strict=True)) == addresses

@@ -4,7 +4,7 @@ import pytest
 
 from tests.drivers.rtos.agent_site import site
 from tests.drivers.rtos.commands import TOKEN, write
-from tests.firmware_bridge.agent_board import KEY, boiler_board
+from tests.firmware_bridge.agent_board import KEY, boiler_board, built_with_group, running_board
 from tests.system.conftest import make_gateway  # noqa: F401 - a fixture
 from tests.system.waiting import until
 
@@ -73,3 +73,13 @@ def test_application_points_are_read_and_written(tmp_path, make_gateway):  # noq
             "rejected",
             "rejected by the board: the firmware currently rejects this value",
         )
+
+
+def test_an_agent_in_another_group_is_read_and_written(tmp_path, make_gateway):  # noqa: F811 - as above
+    with running_board(built_with_group(tmp_path, 300), tmp_path, KEY) as port:
+        gateway = make_gateway(site(port, key_file="board.key", agent_group=300))
+        (gateway.config_dir / "board.key").write_text(f"{KEY}\n")
+        (gateway.config_dir / "hmi.token").write_text(TOKEN)
+        gateway.start()
+        until(lambda: gateway.points()["boiler/setpoint"]["value"] == 60, "the board is read")
+        assert write(gateway, 72.5) == ("verified", "")

@@ -238,6 +238,19 @@ def test_an_emptied_broker_gets_a_shelved_alarm_but_a_flapping_line_only_a_few_c
     play(tmp_path, story)
 
 
+def test_an_emptied_broker_gets_the_unchanged_list_on_the_next_connection(tmp_path: Path) -> None:
+    async def story(site: TankGateway) -> None:
+        await site.start()
+        await asyncio.sleep(30)  # nothing is undecided any more
+        before = site.first.retained.pop("g/active")
+        site.machine.network.reset(FIRST)
+        await asyncio.sleep(5)
+        assert site.first.listed() == {HIGH: "active"}
+        assert site.first.retained["g/active"] | {"time": before["time"]} == before
+
+    play(tmp_path, story)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("level", "state"), [(50, "normal"), (95, "active")])
 def test_after_an_empty_start_an_alarm_ends_only_once_it_can_be_judged(

@@ -86,19 +86,18 @@ def test_opc_ua_delta_is_the_last_raw_value_minus_the_first() -> None:
     assert (result.value.value, result.status & SEVERITY_MASK) == (-4_996, 0)
 
 
-@seeds(3, of=12)
-def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int, request: pytest.FixtureRequest) -> None:
-    if seed in {3, 5, 6, 7}:
-        reason = "a defect in gateway/pipeline/windows/quality.yaml"
-        request.applymarker(pytest.mark.xfail(strict=True, raises=AssertionError, reason=reason))
+def play(
+    folder: Path, series: list[tuple[int, Any, int]], limit: int
+) -> tuple[WindowsRig, HistoryModel, list[Any]]:
+    """Give the readings to windows and to a history. Return both, and the history's rows."""
     tags = [
         f'{name}{suffix}: {{expr: "{name}(rtu/u{", 80" * bool(call.argument)})", every: {EVERY_S}s{late}}}'
         for name, call in CALLS.items()
         for suffix, late in (("", ""), ("-late", ", late: 1m"))
     ]
-    site, past = WindowsRig(tmp_path, *tags), HistoryModel()
+    site, past = WindowsRig(folder, *tags), HistoryModel()
     start_ns = past.clock.wall_ns()
-    for seconds, value, quality in readings(seed):
+    for seconds, value, quality in series:
         site.put_events(("u", value, site.now_ns), quality=quality)
         past.put(PUMP, (value, 0.0), quality=quality)
         past.wait(seconds * SECOND)
@@ -111,10 +110,37 @@ def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int, request: py
         "every_ns": EVERY_S * SECOND,
         "functions": tuple(CALLS.values()),
     }
-    buckets = past.query(
-        **query, limit=(1, 5, 1000)[seed % 3]
-    )  # each page continues from the preceding values
-    rows = build_response(HistoryQuery(**query), HistoryPage(rows=buckets, after="")).rows
+    buckets = past.query(**query, limit=limit)  # each page continues from the preceding values
+    return site, past, list(build_response(HistoryQuery(**query), HistoryPage(rows=buckets, after="")).rows)
+
+
+def differing_deltas(site: WindowsRig, rows: list[Any]) -> list[int]:
+    """Return the spans whose `delta` has another value or mark in the history than in the window."""
+    return [
+        index
+        for index, (row, (value, quality, _)) in enumerate(
+            zip(rows, site.published["hall/delta"], strict=False)
+        )
+        if row.more["delta"] != value or (row.reason is msgspec.UNSET) == bool(quality)
+    ]
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="only the history sees the later readings")
+def test_a_window_and_the_history_agree_on_an_outage_of_an_idle_meter(tmp_path: Path) -> None:
+    """The window marks the spans of the outage. The history sees that the meter has not moved."""
+    series = [(2, 100, 0), (1, 500, 0), (45, None, BAD | COMM_LOST), (EVERY_S * SPANS, 500, 0)]
+    site, _, rows = play(tmp_path, series, limit=1000)
+    assert differing_deltas(site, rows) == []
+
+
+KNOWN_DIFFERENCES = {3: [6, 7], 5: [0, 1, 2], 6: [0], 7: [0, 1, 2, 3, 7]}
+"""By seed, the spans around an outage or dropout that have the defect above. All else agrees there too."""
+
+
+@seeds(3, of=12)
+def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int) -> None:
+    site, past, rows = play(tmp_path, readings(seed), limit=(1, 5, 1000)[seed % 3])
+    assert differing_deltas(site, rows) == KNOWN_DIFFERENCES.get(seed, [])
     opc_ua = asyncio.run(opc_ua_results(past))
     assert len(rows) == SPANS
     for index, row in enumerate(rows):
@@ -124,9 +150,8 @@ def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int, request: py
             value, quality, _ = site.published[f"hall/{name}"][index]
             expected = None if value is None else pytest.approx(value, rel=1e-5, abs=1e-3)
             assert site.published[f"hall/{name}-late"][index][:2] == (expected, quality), (index, name)
-            assert row.more[str(call)] == expected, (index, name)
-            if name == "delta":
-                assert (row.reason is msgspec.UNSET) == (not quality), index
+            if name != "delta":
+                assert row.more[str(call)] == expected, (index, name)
             if name in {"mean", "min", "max", "first", "last"}:
                 assert getattr(row, name) == expected, (index, name)
             if name in OPC_UA and value is not None:
