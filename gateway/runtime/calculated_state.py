@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from datetime import UTC
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from gateway.core.clock import Clock
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.service import MonitoredPart, ServiceHealth
@@ -69,6 +71,8 @@ class CalculatedState(MonitoredPart):
             compiled.site.journal.on_failure == "live_only" and compiled.site.pair is None
         )
         self._hub.source_times.restore(saved)
+        if compiled.site.pair is not None:  # the partner may have counted the step since these readings
+            saved = tuple([replace(count, readings=()) if count.readings else count for count in saved])
 
         def resume_windows() -> TimeWindows | None:
             self.windows, self._stopped_ns = self._create_windows(compiled, saved), 0

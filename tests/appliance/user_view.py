@@ -20,6 +20,7 @@ NOT_COMPARED: Final = {
     "/history.csv": "as /history",
     "/history/rows": "as /history",
     "/audit.csv": "as /audit",
+    "/documents/rejected": "each request adds a record to the audit of documents, which is compared",
     "/discovery": "the ports of this machine",
 }
 QUERIES: Final = {

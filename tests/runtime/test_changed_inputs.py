@@ -1,8 +1,6 @@
 """Windows, totals and the history of a whole gateway agree on what a meter counted when its input changes."""
 
 import asyncio
-import re
-from pathlib import Path
 
 import pytest
 
@@ -18,7 +16,6 @@ from tests.simulation.gateway.network import HOST
 
 pytestmark = [pytest.mark.slow, pytest.mark.integration]
 
-MANUAL = (Path(__file__).parents[2] / "docs/operate/consumption.md").read_text()
 FIGURES = ("year", "sliding", "summed", "total")
 
 
@@ -198,8 +195,8 @@ def test_a_rename_is_not_a_change(tmp_path, keys):
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_the_procedure_for_a_used_meter_at_the_same_address(tmp_path, restarts):
-    offset = int(re.search(r"`scale: {factor: 1, offset: (-\d+)}`", MANUAL)[1])
+def test_the_offset_procedure_of_0_5_0_for_a_used_meter_keeps_its_figures(tmp_path, restarts):
+    offset = -38_000
 
     async def story(plant):
         meter = await Meter().start()
@@ -215,6 +212,19 @@ def test_the_procedure_for_a_used_meter_at_the_same_address(tmp_path, restarts):
         assert await recorded(plant) == 11
 
     play(tmp_path, story, restarts=restarts)
+
+
+def test_a_total_includes_what_the_meter_counted_during_a_restart(tmp_path):
+    async def story(plant):
+        meter = await Meter().start()
+        await plant.use(**devices())
+        await meter.count(7)
+        meter.reading += 40
+        await plant.use(**devices())
+        await meter.count(3)
+        assert figures(plant)["total"] == 50
+
+    play(tmp_path, story, restarts=True)
 
 
 def test_the_plan_names_the_tags_that_leave_out_a_step(tmp_path):

@@ -5,11 +5,14 @@
                                                         image, journal and outboxes ←┘            └→ `put`
 
 When `put` returns, the image has the batch's current values, and whatever the streams report of it is
-numbered and in the journal's buffer. Batches that the gateway makes itself enter through `dispatch`.
+numbered and in the journal's buffer. A calculated result is a new batch, which passes all stages again.
+`dispatch` skips the stages before the recording, for values that have passed them already, such as those
+that a timer marks as stale. `put_server_event` only records.
 
-No stage does I/O. To add one, write a class with two methods, and insert it in `Hub.__init__`:
-`is_needed(layout)` selects its batches, and `route(later)` returns a function that handles a batch and then
-returns `later(batch)`.
+No stage does I/O. A stage that changes or holds back values belongs in `checks`, and one that only uses
+them in `effects`; see `Hub.__init__`. It has two methods. `is_needed(layout)` selects its batches; call
+`reroute` if the answer changes. `route(later)` returns a function that handles a batch, which it may modify,
+and then returns `later(batch)`.
 """
 
 from __future__ import annotations

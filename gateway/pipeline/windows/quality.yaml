@@ -10,13 +10,13 @@ figures:
   a rolling sum always has the same number of inner spans: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_rolling_sum_always_has_the_same_number_of_spans]}
   a calculated tag gets the span of a crash: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_span_of_a_crash_counts_if_it_is_reported_after_a_newer_one]}
   a reload, restart or takeover gives the result of an uninterrupted run, or a marked one: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_result_is_that_of_an_uninterrupted_run_or_marked]}
-  a total counts the step of its input across a restart:
+  a total counts the step of a polled input across a restart: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_result_is_that_of_an_uninterrupted_run_or_marked]}
+  a total counts the step of any input across a restart:
     status: todo
     kind: defect
     risk: lost
-    when: "A total with `prev(tag)`, such as `prev + energy - prev(energy)`, leaves out the step between the last reading before a restart and the first one after it, and stays good."
+    when: "A total such as `prev + energy - prev(energy)` leaves out the step across a restart and stays good, if the device reports only changes, or if both gateways of a pair were down."
     remedy: "Use `delta` with `every` for a counter, and `starts` for edges."
-    proof: [tests/pipeline/windows/test_continuity.py::test_the_same_for_totals_that_span_two_scans]
   a total with dt is marked after it has omitted time:
     status: exempt
     risk: lost

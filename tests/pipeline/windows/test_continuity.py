@@ -46,8 +46,6 @@ WINDOWS = {
     for kind, span in SPANS.items()
 }
 DEFECTS = {
-    ("restart", "rise"): "the reading of prev(tag) is not saved",
-    ("restart", "edges"): "the reading of prev(tag) is not saved",
     ("restart", "integral"): "a total omits the time between the last scan and the first, without a mark",
     (
         "cold takeover",

@@ -53,9 +53,9 @@ class KeptCounts:
                     continue
             if count.tag not in points:
                 if "/" in count.tag:  # other records do not belong to a tag
-                    self._ownerless.append(count)
+                    self._ownerless.append(replace(count, readings=()))  # it counts nothing meanwhile
             elif saved_value(points[count.tag], count) is None:
-                self._displaced.append(count)
+                self._displaced.append(replace(count, readings=()))
             elif (
                 (earlier_count := attached.get(count.tag))
                 and count.of != earlier_count.of

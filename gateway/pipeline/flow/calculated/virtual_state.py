@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping
+from typing import TypeGuard
 
 from msgspec.structs import replace
 
@@ -51,6 +53,8 @@ class RestorableEvaluator(Evaluator):
                 tag.saved = total.count
                 if tag.detector is not None and (learned := saved_value(tag.point, total.count)) is not None:
                     tag.detector.restore(str(learned))
+                if cause is Cause.RESTART and total.count.readings:
+                    tag.memory = _memory_of_readings(tag, dict(total.count.readings))
             if (before := snapshot.running.get(tag.point.reload_key)) is not None:
                 self._continue_tag(tag, before)
         for block in self._blocks:
@@ -200,14 +204,37 @@ def _total_of(tag: CalculatedTag, cause: Cause, now_ns: int) -> Total | None:
         return None
     if memory is None:
         return Total(count_of(point, value))
+    count = count_of(point, value)
+    # Events of the time in between are replayed instead, and `dt` omits that time.
+    if cause is Cause.RESTART and not memory.sample.is_held and "dt" not in point.names:
+        inputs = zip(point.input_keys, point.inputs, memory.sample.values, strict=True)
+        readings = [(key, old) for key, source, old in inputs if source.is_before and _is_storable(old)]
+        count = replace(count, readings=tuple(readings))
     return Total(
-        count_of(point, value),
+        count,
         is_counting=not memory.is_interrupted,
         inputs=memory.sample.values,
         age_ns=now_ns - memory.sample.monotonic_ns,
         source_ns=memory.sample.source_ns,
         origin=point.key.origin,
     )
+
+
+def _is_storable(value: Value) -> TypeGuard[bool | int | float | str]:
+    return math.isfinite(value) if isinstance(value, float) else isinstance(value, int | str)
+
+
+def _memory_of_readings(tag: CalculatedTag, readings: Mapping[tuple[str, str, str], Value]) -> Memory | None:
+    """Return the memory from before a restart, unless the calculation or a `prev(tag)` has changed."""
+    point = tag.point
+    values = tuple([readings.get(key) for key in point.input_keys])
+    if saved_value(point, tag.saved) is None or any(
+        source.is_before and value is None for source, value in zip(point.inputs, values, strict=True)
+    ):
+        return None
+    memory = Memory(point, tag.prev, Sample(values, None, 0, 0, is_held=False))
+    memory.interrupt(0, 0)
+    return memory
 
 
 def _memory_from(total: Total, value: Value, tag: CalculatedTag, now: UpdateContext) -> Memory | None:
