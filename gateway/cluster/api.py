@@ -298,7 +298,7 @@ def without_old_copy(
     def check(result: KeyView | KeysView | Applied | ChangesView) -> None:
         if (programs := source.programs_store()) is None:
             done(result)
-        elif programs.has_moved and not isinstance(result, Applied):
+        elif programs.has_moved and not isinstance(result, Applied) and not _has_only_shadows(result):
             refused(
                 MOVED,
                 f"the store has moved, or is being moved, to {programs.engine}: read its keys with a storage "
@@ -309,6 +309,16 @@ def without_old_copy(
             done(msgspec.structs.replace(result, notice=notice))
 
     call(done=check, refused=refused)
+
+
+def _has_only_shadows(result: KeyView | KeysView | ChangesView) -> bool:
+    """Return whether a read has found only shadows, which a move leaves in the embedded store."""
+    from gateway.cluster.keyvalue.shadow_keys import is_shadow_state  # only needed after a move
+
+    views = (
+        () if isinstance(result, ChangesView) else result.keys if isinstance(result, KeysView) else (result,)
+    )
+    return bool(views) and all(is_shadow_state((view.value or "").encode()) for view in views)
 
 
 def _unmatched_request_error(server: ClusterServer, request: Request) -> ApiError:

@@ -32,7 +32,15 @@ def blocks(language: str) -> list[str]:
 
 def test_example_configurations_load(tmp_path: Path) -> None:
     _tutorial, first, commands, cache, pbft = blocks("yaml")  # test_tutorials.py runs the tutorial
-    names = ("ca.pem", "gw1.pem", "gw1.key", "own.secret", "members.public", "station-4.pem", "station-4.key")
+    names = (
+        "ca.pem",
+        "member-1.pem",
+        "member-1.key",
+        "own.secret",
+        "members.public",
+        "station-4.pem",
+        "station-4.key",
+    )
     for name in names:
         (tmp_path / name).write_text("x")
         (tmp_path / name).chmod(0o600)
@@ -53,7 +61,7 @@ def test_example_configurations_load(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE + first + of_member)
     inside = load(tmp_path, kinds()).section(CacheSection)
     assert inside is not None
-    assert (inside.cluster, sorted(inside.members), inside.cert) == ("plant-north", [1, 2, 3], "gw1.pem")
+    assert (inside.cluster, sorted(inside.members), inside.cert) == ("plant-north", [1, 2, 3], "member-1.pem")
 
 
 def test_example_programs_run(tmp_path: Path, certificates: Certificates) -> None:

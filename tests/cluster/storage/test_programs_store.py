@@ -178,6 +178,9 @@ def test_nothing_shows_the_old_copy_after_a_move(tmp_path: Path) -> None:
         assert run(member, "get", "drawing", "--output", str(saved))[0] == 0
         assert saved.read_bytes() == b"new drawing"
         assert "drawing" in run(member, "objects")[1]
+        shadow = json.dumps({"from": "gw1", "has": {}, "everything": True, "operations": []})
+        assert run(member, "put", "line/gw1", shadow)[0] == 0
+        assert run(member, "get", "line/gw1")[:2] == (0, f"{shadow}\n")
         await_warning(cache, "use etcd, so this cache does not get what they write")
         for gateway, *command in (
             (cache, "get", "recipe"),
