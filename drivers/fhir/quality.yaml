@@ -240,12 +240,7 @@ client: # destinations and `gateway probe fhir`
     remedy: "Copy `ORC-2` and `ORC-3` to `OBR` with an [edit](../hospitals/editing.md) before the first message."
   "a final result with one order number, another value, and OBR-7 at least 30 minutes from the preliminary one": {status: done, how: "dead-lettered within 7 days, unless its sample was taken after the preliminary result was sent", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   such a final report that lacks some of the preliminary results: {status: done, how: "dead-lettered, because it may also be a reused sample number", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
-  duplicate orders and invented visits from earlier releases are removed:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "Duplicate orders and invented visits that earlier releases created stay on the server."
-    remedy: "[End them on the server](../operate/upgrading-earlier.md#earlier-fhir-resources)."
+  duplicate orders and invented visits from earlier releases are removed: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0 or earlier; see docs/operate/upgrading-earlier.md"}
   linking and unlinking patients (A24, A37): {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   undoing a merge:
     status: exempt
@@ -319,12 +314,7 @@ client: # destinations and `gateway probe fhir`
     risk: wrong
     when: "A new order with `OBR-18` updates an open one that has the same numbers and service but no `OBR-18`, even if it was meant as a second procedure."
     remedy: "Have the sender give each procedure its own filler number."
-  every correction of a result that 0.2.0 sent finds its original:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "The correction of a result that release 0.2.0 sent can leave a duplicate, or withdraw another result."
-    remedy: "Check [these corrections](../operate/upgrading-earlier.md#earlier-fhir-resources) on the server."
+  every correction of a result that 0.2.0 sent finds its original: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0; see docs/operate/upgrading-earlier.md"}
 
 server: # sources
   access requires TLS and a token from the issuer whose scopes name the resource types: {status: done, proof: &server [tests/drivers/fhir/server/test_fhir_server.py]}

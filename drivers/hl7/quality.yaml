@@ -30,13 +30,7 @@ messages:
   maps associate a segment only with its own patient and order: {status: done, proof: *groups}
   missing segments and fields, as warnings: {status: done, how: "uses the hl7apy package, which cannot parse all messages", proof: [tests/drivers/hl7/test_hl7_structure.py]}
   human-readable listing of segments and fields with their names: {status: done, proof: [tests/drivers/hl7/wire/test_hl7_field_names.py, tests/features/documents/test_readable.py]}
-  the status counts segments that a map reads only in other types of message:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "`hl7-to-fhir` leaves out `TXA` outside MDM messages, and appointment segments outside SIU messages. The status does not count them."
-    remedy: "Check your messages with `gateway maps hl7-to-fhir FILE`. Have the sender use MDM and SIU for these."
-    why: "the status counts only segments that a map never reads"
+  the status counts segments that a map reads only in other types of message: {status: done, proof: [tests/system/documents/test_omitted_segments.py::test_a_segment_that_only_other_messages_carry_is_counted]}
   a diagnosis that several orders repeat with different details:
     status: todo
     kind: defect
@@ -159,20 +153,8 @@ stored documents:
     risk: wrong
     when: "A dead letter that you delete on a full disk returns if the gateway restarts before there is space. A retry would then send it. The command says that the deletion is not saved yet."
     remedy: "Free some space before you restart, or delete the dead letter again."
-  a dead letter that 0.3.0 rewrote after its replay was queued is cleared:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A dead letter that release 0.3.0 rewrote while its replay was queued stays listed after the delivery. A retry can send it again."
-    remedy: "After the upgrade, delete the dead letters that the receiver already has."
-    why: "its record is newer than that of the replay"
-  an upgrade keeps a dead letter without a control ID if an equal message followed it:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "The upgrade from 0.3.0 clears a dead letter without a control ID if an identical message was delivered after it."
-    remedy: "Retry such dead letters before you upgrade."
-    why: "records of 0.3.0 do not show that it counted as another message"
+  a dead letter that 0.3.0 rewrote after its replay was queued is cleared: {status: todo, kind: defect, why: "only after an upgrade from 0.3.0; see docs/operate/upgrading-earlier.md"}
+  an upgrade keeps a dead letter without a control ID if an equal message followed it: {status: todo, kind: defect, why: "only after an upgrade from 0.3.0; see docs/operate/upgrading-earlier.md"}
   the search index is not read again at each start: {status: todo, kind: defect, why: "it is while a stored name has bytes that are invalid in its declared character set"}
   every duplicate is detected:
     status: todo

@@ -19,12 +19,7 @@ reading:
   a silent topic turns bad: {status: done, proof: *driver}
   availability topics and last wills: {status: done, proof: *driver}
   wildcards discover devices, without losing their first messages: {status: done, proof: [tests/system/reloads/test_discovered_devices.py, tests/drivers/mqtt/test_mqtt_discovery.py]}
-  overlapping `where` in a duplicated device:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "When you duplicate a device, a `where` value that is also in another device's list is accepted. Both devices then read the same messages."
-    remedy: "Check that the `where` conditions of devices on one topic do not overlap."
+  overlapping `where` in a duplicated device: {status: done, proof: [tests/config/editing/test_device_copies.py::test_no_copy_takes_a_value_from_the_list_of_another_device]}
   a recipe continues past an unchanged value of a device that reports only changes: {status: todo, kind: defect, why: "no report arrives, so the read-back ends as `unknown`; `verify: none` avoids that"}
   discovering devices by a field of a shared topic: {status: todo, kind: not-planned, why: "not implemented: a discovered device needs a topic of its own"}
   less CPU time per message than Telegraf: {status: todo, kind: defect, why: "see docs/development/figures.md. Each message passes the journal, and no single function dominates the profile"}

@@ -110,12 +110,7 @@ client:
   scale and invalid for members of a structure: {status: todo, kind: not-planned, why: "the configuration is refused; give the member its own tag"}
   rounding a scaled write of a float tag to an integer node: {status: todo, kind: defect, why: "a value between two integers is rejected; the tag needs the type int"}
   encoding for a String that is not UTF-8: {status: todo, kind: not-planned, why: "the key applies only to a ByteString"}
-  a quality for NaN in a field of an event:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A field of an event whose value is NaN becomes null, and the event stays good."
-    remedy: "Have the receiver treat a null field as unknown."
+  a quality for NaN in a field of an event: {status: done, proof: [tests/drivers/opcua/client/datatypes/test_opcua_client_values.py::test_an_event_with_an_unreadable_field_is_uncertain_and_keeps_the_others]}
   addresses, configuration errors, and the node in `gateway explain`: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_link.py]}
   tags selected by a path with wildcards: {status: done, how: "discovered on the first connection and remembered afterwards; tested against asyncua's server", proof: [tests/system/reloads/test_discovered_tags.py, tests/config/resolve/test_discovered_tags.py, tests/runtime/discovery/test_discovered_tags.py]}
   renumbered nodes, and queued values at a reload: {status: done, proof: [tests/conformance/test_opcua_changes.py]}

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.disk.atomic_file import replace_files
+from gateway.disk.atomic_file import UNFINISHED, replace_files
 from gateway.disk.filesystem import RealFileSystem
 
 if TYPE_CHECKING:
@@ -67,6 +67,7 @@ def prepare(
     directory: Path, names: Iterable[str], *, warn: Callable[[str], None] = _log.warning
 ) -> CertificateInfo:
     """Return the certificate to present to clients, generating or renewing it if necessary."""
+    _finish_install(directory)
     if (directory / OWN).exists() and (directory / OWN_KEY).exists():
         try:
             return _info(directory, OWN, OWN_KEY)
@@ -116,6 +117,26 @@ def install(directory: Path, certificate: bytes, key: bytes) -> CertificateInfo:
     return _info(directory, OWN, OWN_KEY)
 
 
+def _finish_install(directory: Path) -> None:
+    """Put the new certificate in place if a power cut came after its key had replaced the old one."""
+    waiting = directory / (OWN + UNFINISHED)
+    is_key_waiting = (directory / (OWN_KEY + UNFINISHED)).exists()  # the certificate may be half written
+    if not is_key_waiting and _has_key(waiting, directory / OWN_KEY):
+        filesystem = RealFileSystem()
+        filesystem.rename(waiting, directory / OWN)
+        filesystem.sync_directory(directory)
+
+
+def _has_key(certificate: Path, key: Path) -> bool:
+    """Return whether both files are readable, and belong together."""
+    from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+    try:
+        return _read(certificate).public_key() == load_pem_private_key(key.read_bytes(), None).public_key()
+    except (OSError, ValueError):
+        return False
+
+
 def remove_custom_certificate(directory: Path) -> None:
     """Remove the site's own certificate, so that a generated one is used again."""
     (directory / OWN).unlink(missing_ok=True)
@@ -149,15 +170,9 @@ def _is_current(
     directory: Path, names: tuple[str, ...], *, margin: datetime.timedelta = RENEW_BEFORE
 ) -> bool:
     """Return whether the generated certificate has its key, covers the names, and outlasts `margin`."""
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key
-
-    try:
-        certificate = _read(directory / GENERATED)
-        key = load_pem_private_key((directory / GENERATED_KEY).read_bytes(), None)
-    except (OSError, ValueError):
+    if not _has_key(directory / GENERATED, directory / GENERATED_KEY):
         return False
-    if key.public_key() != certificate.public_key():
-        return False
+    certificate = _read(directory / GENERATED)
     remaining = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
     return remaining > margin and set(names) <= set(_subject_alt_names(certificate))
 

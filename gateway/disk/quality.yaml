@@ -6,13 +6,7 @@ stack: {status: done, how: "custom; see gateway/disk/state_file.py"}
 failed writes:
   owners handle a full disk, a read-only disk, a damaged file and a newer version: {status: done, proof: [tests/disk/test_state_owners.py::test_an_owner_survives_its_disk]}
   a failed append or deletion of the unread OPC UA history is retried: {status: done, proof: [tests/disk/test_failed_updates.py]}
-  a certificate and its key survive a power cut between their two renames:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "A power cut while you install the console's certificate can leave it without its matching key."
-    remedy: "Keep a copy of both, and install them again."
-    why: "a generated web certificate is created again, but the site's own must be installed again"
+  a certificate and its key survive a power cut between their two renames: {status: done, proof: [tests/api/test_certificates.py]}
   the fleet service retries creating its directories: {status: todo, kind: defect, why: "health reports that the service is not running"}
   health names unsaved data losses and last uses of tokens: {status: done, proof: [tests/disk/test_state_owners.py, tests/disk/test_failed_updates.py]}
   the triggers of records are retried every second: {status: todo, kind: defect, why: "the file is deleted, and the record reports the failure until its next change is saved"}

@@ -87,8 +87,10 @@ use. A protocol without a section has no known case of its own.
 A *defect* could be corrected in the gateway. A *limit* follows from the protocol, the other system or the
 design. An *untested* case may work correctly. Duplicates count as wrong data.
 
-Other pages list [sizes and timeouts](limits.md), [unsupported features](../start/unsupported.md) and
-[the peers that were tested](protocols.md).
+Other pages list [sizes and timeouts](limits.md), [unsupported features](../start/unsupported.md),
+[the peers that were tested](protocols.md) and
+[the defects of upgrades from 0.3.0 or
+earlier](../operate/upgrading-earlier.md#known-limits-of-these-upgrades).
 """
 
 

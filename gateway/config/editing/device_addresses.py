@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+import math
 from collections.abc import Container
 from typing import Final, NamedTuple, TypeVar
 
@@ -16,6 +18,7 @@ from gateway.config.resolve.identities import driver_of
 
 PEER_KEYS: Final = ("host", "url", "port", "channel")
 WHERE: Final = "where"
+_COMBINATIONS_MAX: Final = 1000  # a `where` whose lists give more is compared as a whole
 _ModelT = TypeVar("_ModelT", bound=Model)
 
 
@@ -46,6 +49,17 @@ class DeviceAddresses:
             station = link.field_address_of(name, device)
         return DeviceAddress(self._peer(written_link), station)
 
+    def all_of(self, name: str, settings: Settings, link_changes: Settings) -> list[DeviceAddress]:
+        """Return an address for each message that a device selects: two for `where: {id: [1, 2]}`."""
+        where = written if isinstance(written := settings.get(WHERE), dict) else {}
+        choices = [values if isinstance(values, list) else [values] for values in where.values()]
+        if not 1 < math.prod(map(len, choices)) <= _COMBINATIONS_MAX:
+            return [self.of(name, settings, link_changes)]
+        return [
+            self.of(name, settings | {WHERE: dict(zip(where, values, strict=True))}, link_changes)
+            for values in itertools.product(*choices)
+        ]
+
     def owners(self, peers: Container[str]) -> dict[DeviceAddress, str]:
         """Return the names of the devices at these peers, by address."""
         workspace, owners = self._workspace, dict[DeviceAddress, str]()
@@ -55,7 +69,8 @@ class DeviceAddresses:
                 models == self._models
                 and self._peer(self._link(self._settings(name, ["link", "host"]))) in peers
             ):
-                owners.setdefault(self.of(name, self._settings(name, self._keys), {}), name)
+                for address in self.all_of(name, self._settings(name, self._keys), {}):
+                    owners.setdefault(address, name)
         return owners
 
     def _settings(self, name: str, keys: list[str]) -> Settings:

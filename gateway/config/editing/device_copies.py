@@ -203,10 +203,16 @@ class Original:
         addresses = DeviceAddresses(self._workspace, self._models)
         own = addresses.of(self._name, self._settings, {})
         changed = [self._settings | self._changed_keys(copy) for copy in copies]
-        new = [addresses.of(copy.name, keys, copy.link) for copy, keys in zip(copies, changed, strict=True)]
-        peers = {address.peer for address in new}
-        owners = addresses.owners(peers) | {own: self._name}
-        for copy, address in zip(copies, new, strict=True):
+        new = [
+            (copy, address)
+            for copy, keys in zip(copies, changed, strict=True)
+            for address in addresses.all_of(copy.name, keys, copy.link)
+        ]
+        peers = {address.peer for _, address in new}
+        owners = addresses.owners(peers) | dict.fromkeys(
+            addresses.all_of(self._name, self._settings, {}), self._name
+        )
+        for copy, address in new:
             if (owner := owners.setdefault(address, copy.name)) != copy.name:
                 advice = "enter another" if any(self.address_fields()) else "add a new device instead"
                 raise EditError(f"the copy {copy.name} would have the address of {owner}: {advice}")

@@ -211,6 +211,7 @@ def on_link(link, device):
         ("devices:\n  m1: {host: 127.0.0.1, unit: 1}\n", {"device": {"host": "127.0.0.1:502"}}, "m1"),
         (on_link(BROKER, "topic: all, where: {id: 1}"), {}, "m1"),
         (on_link(BROKER, "topic: all, where: {id: 1}"), {"device": {"where.id": "0"}, "count": 2}, "m1"),
+        (on_link(BROKER, "topic: all, where: {id: [1, 2]}"), {"device": {"where.id": "2"}}, "m1"),
         (on_link("driver: http, listen: '127.0.0.1:1'", "where: {id: 1}"), {}, "m1"),
         (on_link("driver: can, channel: can0", "tags: {a: {at: Pump.Speed}}"), {}, "m1"),
         (on_link("driver: s7, host: 127.0.0.1", "tags: {a: {at: DB1.DBW0}}"), {}, "m1"),
@@ -233,6 +234,15 @@ def test_no_copy_has_the_field_points_of_another_device(site, series, owner):
 )
 def test_a_new_name_can_be_enough(site):
     assert "m3" in edit(site, copy(count=2))
+
+
+def test_no_copy_takes_a_value_from_the_list_of_another_device():
+    site = on_link(BROKER, "topic: all, where: {id: 1, kind: [up, join]}")
+    site += "  spare: {link: bus, topic: all, where: {id: [3, 4], kind: up}}\n"
+    assert "m2" in edit(site, copy(device={"where.id": "2"}))
+    with pytest.raises(EditError, match="the copy m3 would have the address of spare"):
+        edit(site, copy(device={"where.id": "2"}, count=2))
+    assert "m3" in edit(site.replace("kind: up}", "kind: down}"), copy(device={"where.id": "2"}, count=2))
 
 
 def test_a_condition_of_where_counts_up(tmp_path):

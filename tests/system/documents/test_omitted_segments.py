@@ -54,6 +54,10 @@ def test_the_grouping_segment_of_an_appointment_is_not_counted() -> None:
     [
         (["hl7-to-fhir"], "SIU^S12", "OBX", 1),
         (["hl7-to-fhir"], "VXU^V04", "OBX", 0),
+        (["hl7-to-fhir"], "ORU^R01", "TXA", 1),
+        (["hl7-to-fhir"], "MDM^T02", "TXA", 0),
+        (["hl7-to-fhir"], "ADT^A01", "AIS", 1),
+        (["hl7-to-fhir"], "SIU^S12", "AIS", 0),
         (["adt-to-fhir", "orm-to-fhir"], "ADT^A01", "DG1", 2),  # also with the name of the map that has it
         (["adt-to-fhir", "lists-to-fhir"], "ADT^A01", "DG1", 1),
         (["orm-to-fhir"], "ORM^O01", "DG1", 0),

@@ -149,10 +149,13 @@ def event_value(fields: Iterable[tuple[str, Variant]], types: Types) -> TagValue
     """Return an event's fields by name. An unreadable field is null and makes the event uncertain."""
     event, reason = dict[str, Value](), ""
     for name, variant in fields:
+        dropped: list[float] = []
         try:
-            event[name] = to_python_value(BuiltInType.VARIANT, variant, types)
+            event[name] = to_python_value(BuiltInType.VARIANT, variant, types, dropped)
         except (ValueConversionError, RemoteProtocolError) as error:
             event[name], reason = None, f"{name}: {error}"
+        if dropped and not reason:
+            reason = f"{name}: found {dropped[0]}, expected a finite number"
     if not reason and _has_lost_characters(event):
         reason = _NOT_UTF8
     return TagValue(event, _UNCERTAIN_INVALID if reason else q.GOOD, reason)

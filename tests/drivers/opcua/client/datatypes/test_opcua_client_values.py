@@ -103,7 +103,13 @@ def test_the_value_after_an_inconsistent_matrix_is_read():
 
 
 @pytest.mark.parametrize(
-    ("field", "value"), [(Variant(B.STRING, GARBLED), GARBLED), (Variant(B.DATE_TIME, 10**21 // 2), None)]
+    ("field", "value"),
+    [
+        (Variant(B.STRING, GARBLED), GARBLED),
+        (Variant(B.DATE_TIME, 10**21 // 2), None),
+        (Variant(B.DOUBLE, float("nan")), None),
+        (Variant(B.FLOAT, [1.5, float("inf")]), [1.5, None]),
+    ],
 )
 def test_an_event_with_an_unreadable_field_is_uncertain_and_keeps_the_others(field, value):
     event, quality, reason = event_value([("A", field), ("B", Variant(B.BYTE, 1))], NO_TYPES)
