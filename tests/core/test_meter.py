@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import json
 import random
+from itertools import accumulate
 
 import pytest
 
+from gateway.core.aggregates.delta import _state_of, rise_state
+from gateway.core.aggregates.delta_state import CounterRule
 from gateway.core.aggregates.meter import (
     Meter,
     Step,
@@ -122,3 +125,13 @@ def test_an_exact_increase_is_what_was_consumed(seed):
     for (start, before), (end, after) in zip(states, states[10:], strict=False):
         assert increase(start, end) == after - before
         assert is_exact(start, end) == (end.last - start.last == after - before)
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_ascending_readings_from_zero_have_the_state_that_each_step_gives(seed):
+    rng, scale = random.Random(seed), (1, 0.001)[seed % 2]
+    steps = [rng.choice([0, 1, 1, 2]) for _ in range(300)]
+    if seed % 3:
+        steps[rng.choice([0, 5, 63, 64, 65, 299])] = rng.choice([50, 5000, 90_000_000])
+    readings = [count * scale for count in accumulate(steps, initial=0)]
+    assert rise_state(readings, None, None) == _state_of(readings, CounterRule.RISING)

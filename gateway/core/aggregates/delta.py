@@ -41,6 +41,7 @@ from gateway.core.aggregates.delta_state import (
 from gateway.core.aggregates.meter import SUDDEN_COLLAPSE, Meter, Step, advance, increase, pass_over, shift
 
 CHANGES_MAX: Final = 32  # later changes of a period cannot undo a jump of an earlier one
+_YOUNG_STEPS: Final = 64  # equal steps from 0 are steep 25 times, and uneven ones for longer
 
 
 # States of readings
@@ -56,7 +57,22 @@ def rise_state(values: Sequence[Any], _times: object, _recorded: object) -> Pack
             index = 1 if values[1] != first else values.count(first)
             bursts = _bursts(values, index)
             return first, last, last - first, False, values[index], None, True, bursts, None, None
+        if (state := _young_state(values)) is not None:
+            return state
     return _state_of(values, CounterRule.RISING)
+
+
+def _young_state(values: Sequence[Any]) -> Packed | None:
+    """Return the state of ascending readings if only the first ones rise steeply, as they do from 0."""
+    if len(values) <= 2 * _YOUNG_STEPS or has_odd_rise(values[_YOUNG_STEPS:]):
+        return None
+    delta = Delta(values[0], Meter(values[0]), CounterRule.RISING)
+    _add_changes(delta, pairwise(values[: _YOUNG_STEPS + 1]))
+    if delta.meter.jumps:
+        return None
+    _add_changes(delta, _bursts(values, _YOUNG_STEPS))
+    delta.meter = pass_over(delta.meter, values[-1])
+    return pack(delta)
 
 
 def signed_state(values: Sequence[Any], _times: object, _recorded: object) -> Packed:
