@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.core.consumption import Consumption, MeterReading
+from gateway.core.consumption import Consumption, Doubt, MeterReading
 from gateway.core.history import HistoryPage
 from tests.features.consumption.consumption_rig import ConsumptionRoutes
 
@@ -153,3 +153,37 @@ def test_the_csv_file_is_safe_for_spreadsheets(routes):
 def test_the_date_gives_the_length_of_the_period(routes, date):
     assert routes.table(date=date)["date"] == date
     assert routes.table(date=date, period="year")["date"] == "2026"
+
+
+@pytest.mark.parametrize(
+    ("readings", "text"),
+    [
+        ((12345.6, 12375.7, 0.0, 20.2), "50.3"),
+        ((412.123, 412.456, 0.0, 0.007), "0.34"),
+        ((123456.7, 123460.1, 100000.0, 100000.2), "3.6"),
+        ((0.5, 0.5005, 0.0, 0.0002), "0.0007"),
+    ],
+)
+def test_the_csv_file_rounds_a_sum_of_steps_to_the_digits_of_the_register(
+    routes, monkeypatch, readings, text
+):
+    """A float32 meter is replaced between its second and third reading."""
+    first, old, new, last = struct.unpack("4f", struct.pack("4f", *readings))
+
+    def page(_history, query):
+        periods = [
+            Consumption(
+                start,
+                end,
+                old - first + last - new,
+                MeterReading(start, first),
+                MeterReading(end, last),
+                Doubt.JUMP,
+            )
+            for start, end in pairwise(query.boundaries_ns)
+        ]
+        return HistoryPage(rows=(), after="", consumption=dict.fromkeys(query.meters, periods))
+
+    monkeypatch.setattr(SteadyHistory, "page", page)
+    [row] = routes.csv_rows(date="2026-10", tag="flat/energy-import")
+    assert (row["consumption"], row["state"]) == (text, "estimate")

@@ -36,5 +36,6 @@ def run_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:
     skipped_ns = run.last_ns - sample.received_ns - (run.last_monotonic_ns - sample.monotonic_ns)
     # A device's timestamp belongs to whichever setting of the gateway's clock is nearer to it.
     if skipped_ns > max(STEP_NS, 2 * (sample.time_ns - sample.received_ns)):
+        # A sample made from a slab's rises has a monotonic time that may be up to `STEP_NS` too late.
         return max(run.last_ns - skipped_ns, sample.received_ns)
     return run.last_ns
