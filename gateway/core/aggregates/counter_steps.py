@@ -18,7 +18,7 @@ LEAP_FACTOR: Final = 1000  # a rise by more than this multiple of the previous v
 LEAP_MIN: Final = 1 << 24  # ...if it is also larger than this: a young counter multiplies quickly
 BURST_FACTOR: Final = 9  # a step back to the level before a drop is this much larger than the rise since
 FEW_COUNTS: Final = 100  # a counter may count this many in one step, whatever it did before
-_PACE_FACTOR: Final = 5  # a meter may keep up this multiple of its average pace...
+PACE_FACTOR: Final = 5  # a meter may keep up this multiple of its average pace...
 _BURST_HOURS: Final = 96  # ...and count the average of this many hours at once
 _LIFE_HOURS: Final = 87_600  # a meter has needed at most about ten years for its reading
 WORD: Final = 1 << 16  # the error of a torn read, whose two registers are from different moments
@@ -77,7 +77,7 @@ def is_too_fast(rise: Any, hours: float, *, level: Any, counted: Any, counted_ho
     if not counted and (not level or in_counts(rise, level, level + rise) <= FEW_COUNTS):
         return False
     pace = max(counted / max(counted_hours, 1), abs(level) / _LIFE_HOURS)
-    return bool(rise > pace * (_BURST_HOURS + _PACE_FACTOR * max(hours, 0)))
+    return bool(rise > pace * (_BURST_HOURS + PACE_FACTOR * max(hours, 0)))
 
 
 def in_counts(amount: Any, *readings: Any) -> Any:

@@ -77,12 +77,7 @@ queries:
     remedy: "Record the inputs, and check their rows on the Consumption page."
   every removed meter is listed: {status: todo, kind: defect, why: "one that an earlier release removed, or that was removed before a rollback, is only in `gateway history`; the menu hides the page once no meter is configured"}
   with entries, each tenant's bill is what that tenant consumed: {status: done, proof: [tests/features/consumption/test_tenant_bills.py, tests/console/operating/test_tenant_bills_page.py]}
-  a used meter is marked although the same query has days of far too high readings:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a meter's readings were many times too high for some hours or days, the step to a used meter in the same query can count as exact consumption."
-    remedy: "Add an [entry](../operate/consumption.md#entries) for each replaced meter."
+  a used meter is marked although the same query has days of far too high readings: {status: done, proof: [tests/features/consumption/test_tenant_bills.py, tests/pipeline/journal/queries/test_meter_pace.py]}
   the entries of meters apply to `gateway history --state`: {status: todo, kind: defect, why: "it reads only the journal; query the running gateway instead"}
   the unit check judges every constant factor: {status: todo, kind: not-planned, why: "`* 0.5` on Wh in a sum of kWh may be a share or a conversion with a transformer ratio of 500"}
   delta recognises a dropout of over half a year that covers the whole range:

@@ -46,7 +46,7 @@ counters:
     risk: wrong
     when: "If the very first reading of a meter is a wrong 0, its step to the real reading counts as consumption, which a window gives as exact. So does a wrong reading of a meter that still shows 0, or a second one within a dropout to 0, as an estimate."
     remedy: "Set `invalid: [0]` on a counter that is never really 0."
-    why: "a new counter that starts with a burst has the same readings"
+    why: "a new counter that starts with a burst has the same readings, and so has one that counts a batch in one step and is then reset"
   a wrong reading at the end of a period is recognised:
     status: exempt
     risk: wrong

@@ -13,7 +13,6 @@ from tests.pipeline.journal.recorded_building import RecordedBuilding
 pytestmark = pytest.mark.slow
 
 DAYS = 40
-HIDDEN_BY_WRONG_DAYS = {4, 6, 9, 11, 12}  # seeds
 
 
 @pytest.fixture(
@@ -97,10 +96,7 @@ def test_with_entries_days_add_up_and_are_right_or_marked(past, routes):
     assert states["exact"] > states["estimate"] > 0
 
 
-def test_without_entries_a_wrong_figure_is_exact_only_if_the_readings_cannot_show_it(past, routes, request):
-    if request.node.callspec.params["past"] in HIDDEN_BY_WRONG_DAYS:
-        reason = "days of far too high readings raise the pace by which another step is judged"
-        request.applymarker(pytest.mark.xfail(strict=True, reason=reason))
+def test_without_entries_a_wrong_figure_is_exact_only_if_the_readings_cannot_show_it(past, routes):
     building, wrong = past.building, 0
     for name, day, figure, true in day_figures(building, routes):
         if figure["consumption"] != pytest.approx(true, abs=1e-6):

@@ -1,37 +1,94 @@
-"""Judges a meter's large steps by the pace that its other readings show."""
+"""Judges a meter's large steps by the pace that its other readings show.
+
+If the readings are 40 times too high for some days, they also rise 40 times too fast. So the readings are
+divided into stretches at each jump, and a stretch that is far faster than another does not set its pace.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
 
-from gateway.core.aggregates.counter_steps import is_too_fast
+from gateway.core.aggregates.counter_steps import PACE_FACTOR, is_too_fast
 from gateway.pipeline.journal.span_grid import HOUR_NS
+
+_TYPICAL_NS: Final = 24 * HOUR_NS  # a shorter stretch may be slow only because it is night
 
 
 class LargeStep(NamedTuple):
-    """A step that has been counted, and is steep or follows an outage, a reset or a new link address."""
+    """A jump, or a counted step that is steep or follows an outage or a new link address."""
 
     period: int
     level: Any  # the reading before it
-    amount: Any
+    amount: Any  # what it has counted
     since_ns: int  # the time of that reading
     at_ns: int
+    counted: Any  # by the meter since its first reading, including this step
     is_moved: bool = False
     is_reset: bool = False
+    is_rescaled: bool = False  # a leap or a changed input, after which the readings may have any scale
 
 
-def too_fast(steps: Iterable[LargeStep], counted: Any, duration_ns: int) -> list[LargeStep]:
-    """Return the implausible steps of a meter that has `counted` in `duration_ns`, including the steps.
+class _Stretch(NamedTuple):
+    """The readings up to and including a jump."""
 
-    The largest is judged first. If it is implausible, it says nothing about the pace for the others.
-    """
-    implausible = []
+    steps: list[LargeStep]  # the plausible ones
+    counted: Any  # without any large step
+    duration_ns: int  # likewise
+    follows_reset: bool
+
+    @property
+    def pace(self) -> float:
+        return float(self.counted / max(self.duration_ns, 1))
+
+
+def too_fast(steps: Sequence[LargeStep], counted: Any, first_ns: int, last_ns: int) -> set[LargeStep]:
+    """Return the implausible steps of a meter that has `counted` between two times, including the steps."""
+    implausible = _too_fast_among(steps, counted, last_ns - first_ns)
+    while stretches := _without_fast(list(_stretches(steps, implausible, counted, first_ns, last_ns))):
+        rest = [step for stretch in stretches for step in stretch.steps]
+        amount = sum(stretch.counted for stretch in stretches) + sum(abs(step.amount) for step in rest)
+        duration_ns = sum(stretch.duration_ns for stretch in stretches)
+        duration_ns += sum(step.at_ns - step.since_ns for step in rest)
+        if not (found := _too_fast_among(rest, amount, duration_ns)):
+            break
+        implausible |= found
+    return implausible
+
+
+def _too_fast_among(steps: Iterable[LargeStep], counted: Any, duration_ns: int) -> set[LargeStep]:
+    """Judge the largest step first. If it is implausible, it says nothing about the pace for the others."""
+    implausible = set()
     for step in sorted(steps, key=lambda step: -abs(step.amount)):
         size, rest_ns = abs(step.amount), duration_ns - (step.at_ns - step.since_ns)
         rest = counted - size if counted > size * (1 + 1e-9) else 0
         hours, rest_hours = (step.at_ns - step.since_ns) / HOUR_NS, rest_ns / HOUR_NS
         if is_too_fast(size, hours, level=step.level, counted=rest, counted_hours=rest_hours):
-            implausible.append(step)
+            implausible.add(step)
             counted, duration_ns = rest, rest_ns
     return implausible
+
+
+def _stretches(
+    steps: Iterable[LargeStep], implausible: set[LargeStep], counted: Any, first_ns: int, last_ns: int
+) -> Iterator[_Stretch]:
+    plausible: list[LargeStep] = []
+    start, start_ns, follows_reset = 0, first_ns, False  # the starts advance by each large step
+    for step in steps:
+        start, start_ns = start + abs(step.amount), start_ns + step.at_ns - step.since_ns
+        if step not in implausible:
+            plausible.append(step)
+        if step.is_reset or step.is_rescaled or step in implausible:
+            yield _Stretch(plausible, step.counted - start, step.at_ns - start_ns, follows_reset)
+            plausible, start, start_ns, follows_reset = [], step.counted, step.at_ns, step.is_reset
+    yield _Stretch(plausible, counted - start, last_ns - start_ns, follows_reset)
+
+
+def _without_fast(stretches: Sequence[_Stretch]) -> list[_Stretch]:
+    """Return the stretches whose readings do not seem too high, or none if that is true of all."""
+    paces = [item.pace for item in stretches if item.duration_ns >= _TYPICAL_NS and item.counted > 0]
+    if not paces:
+        return []
+    limit = PACE_FACTOR * min(paces)
+    kept = [item for item in stretches if item.follows_reset or item.pace <= limit]
+    return kept if len(kept) < len(stretches) else []

@@ -122,12 +122,11 @@ class MeterReplay:
         jumps = [self._jumped_in.get(_key(level)) for level in self.meter.levels]
         return is_in_gap or any(jump is not None and jump.period < count for jump in jumps)
 
-    def too_fast_steps(self) -> list[LargeStep]:
+    def too_fast_steps(self) -> set[LargeStep]:
         """Return the steps so far that the meter cannot plausibly have counted."""
         if not self._large or self.meter is None or self.last is None:
-            return []
-        counted = self.meter.total - self.earliest + 2 * self._fallen
-        return too_fast(self._large, counted, self.last.time_ns - self._earliest_ns)
+            return set()
+        return too_fast(self._large, self._counted(), self._earliest_ns, self.last.time_ns)
 
     def interrupt(self, at_ns: int) -> None:
         """Record that the reading is unknown from a time until the next sample."""
@@ -238,6 +237,11 @@ class MeterReplay:
             else:
                 period.doubts.add(Doubt.TOO_FAST)
 
+    def _counted(self) -> Any:
+        """Return what the meter has counted since its first reading, in either direction."""
+        assert self.meter is not None
+        return self.meter.total - self.earliest + 2 * self._fallen
+
     def _follows_outage(self, last: Sample, sample: Sample) -> bool:
         return self._gap_ns is not None or last.key[0] != sample.key[0]
 
@@ -306,19 +310,22 @@ class MeterReplay:
         moved, step = advance(Meter(meter.last, meter.offset, meter.jumps), value, may_fall=self._may_fall)
         if step is Step.PLAIN and is_only_moved(point, last.received_ns, sample.received_ns):
             self._note_step(meter, value)
-            self._add_large(last, sample, meter, value - meter.last, is_moved=True)
             self.meter = moved._replace(levels=())
+            self._add_large(last, sample, meter, value - meter.last, is_moved=True)
         else:
             self.meter = rebase(meter, value)
+            self._add_large(last, sample, meter, 0, is_rescaled=True)
             if self._index in self._periods:
                 self._periods[self._index].doubts.add(Doubt.REDEFINED)
 
     def _advance(self, last: Sample, sample: Sample, value: Any) -> None:
-        before = self.meter
+        before, fallen = self.meter, self._fallen
         assert before is not None
         self._note_step(before, value)
         self.meter, step = advance(before, value, may_fall=self._may_fall)
         levels, rise = self.meter.levels, value - before.last
+        if step is not Step.PLAIN:
+            self._fallen = fallen
         if step is Step.PLAIN:
             is_gap = self._follows_outage(last, sample) and abs(rise) > NOISE * abs(before.last)
             if is_gap or (not self._may_fall and is_steep(before.last, value)):
@@ -327,6 +334,12 @@ class MeterReplay:
             self._add_large(last, sample, before, counted, is_reset=True)
         elif step is not Step.LEAP and not (levels and levels[-1].before == before.last):
             self._undo_jump(next(level for level in before.levels if level not in levels))
+        elif step in {Step.RESET, Step.LEAP}:
+            self._add_large(
+                last, sample, before, 0, is_reset=step is Step.RESET, is_rescaled=step is Step.LEAP
+            )
+        if step is Step.RESET and value == 0:
+            self._mark_rise_from_zero(before)
         if levels or self._jumped_in:
             jumped_in = {
                 _key(level): self._jumped_in.get(_key(level))
@@ -339,8 +352,16 @@ class MeterReplay:
             self._jumped_in.update(jumped_in)
 
     def _add_large(self, last: Sample, sample: Sample, before: Meter, amount: Any, **kind: bool) -> None:
-        self._large.append(LargeStep(self._index, before.last, amount, last.time_ns, sample.time_ns, **kind))
+        times_ns = last.time_ns, sample.time_ns
+        self._large.append(LargeStep(self._index, before.last, amount, *times_ns, self._counted(), **kind))
         self.reach = max(self.reach, abs(amount) / (BURST_FACTOR - 1) - abs(before.last - self.origin))
+
+    def _mark_rise_from_zero(self, meter: Meter) -> None:
+        """Mark the period of a single rise between two zeros: it is a batch, or a wrong reading."""
+        if meter.levels and (level := meter.levels[-1]).before == 0 and level.after == meter.last:
+            jump = self._jumped_in.get(_key(level))
+            if jump is not None and jump.period in self._periods:
+                self._periods[jump.period].doubts.add(Doubt.JUMP)
 
     def _undo_jump(self, level: Level) -> None:
         """Take back what a wrong reading has counted, and give later boundaries the last true one."""

@@ -1,0 +1,48 @@
+"""Wrong readings elsewhere in a query do not make the step to a used meter plausible."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.core.consumption import Doubt
+from gateway.core.history import RunningEpoch, consumption_query
+from gateway.core.point import Layout, Point, ValueType
+from tests.pipeline.journal.columnar.compacting import HOUR_NS, CompactingJournal
+from tests.pipeline.journal.historian_model import complete_page
+
+
+def days_of(readings):
+    """Record hourly readings, and return the result of each day."""
+    site, point = CompactingJournal(), Point(device="flat", tag="water", type=ValueType.INT, unit="L")
+    layout, start_ns = Layout(device="flat", scan="normal", points=[point]), site.clock.wall_ns()
+    for reading in readings:
+        site.put(layout, [reading])
+        site.wait(HOUR_NS)
+    site.journal.commit()
+    query = consumption_query(
+        [point.name], [start_ns + 1 + hour * HOUR_NS for hour in range(0, len(readings), 24)]
+    )
+    now = RunningEpoch(site.clock.wall_ns(), site.journal.epoch)
+    return complete_page(site.journal.historian().query(query, now)).consumption[point.name]
+
+
+@pytest.mark.parametrize("factor", [40, 65_536])
+@pytest.mark.parametrize("wrong", [range(110), range(50, 160), range(350, 460), range(400, 600)], ids=str)
+def test_a_used_meter_is_marked_although_other_days_are_far_too_high(wrong, factor):
+    true = [35_000 + 10 * hour + (5000 if hour >= 250 else 0) for hour in range(600)]
+    days = days_of([reading * (factor if hour in wrong else 1) for hour, reading in enumerate(true)])
+    assert [(day.amount, day.doubt) for day in days[9:12]] == [
+        (240, None),
+        (5240, Doubt.TOO_FAST),
+        (240, None),
+    ]
+
+
+def test_one_reading_between_two_zeros_is_no_exact_consumption():
+    days = days_of([8123 if hour == 48 else 0 for hour in range(100)])
+    assert [day.doubt for day in days] == [None, Doubt.JUMP, Doubt.JUMP, Doubt.STUCK]
+
+
+def test_a_rise_from_zero_that_persists_counts():
+    days = days_of([8123 if hour >= 48 else 0 for hour in range(100)])
+    assert [(day.amount, day.doubt) for day in days] == [(0, None), (8123, None), (0, None), (0, None)]
