@@ -45,7 +45,8 @@ class Backlog:
         `age_ns` is 0 for an event without a time, and None for a report that cannot count as current.
         """
         route, seen = active.route, active.seen
-        if quality & _UNREACHABLE or route.kind is TargetKind.SET_POINT or not route.has_true_events:
+        can_be_past = route.has_true_events or route.has_buffered_inputs
+        if quality & _UNREACHABLE or route.kind is TargetKind.SET_POINT or not can_be_past:
             return False
         # The previous process may have executed an event from before the start. The age of an event from
         # the future is unknown, because one of the clocks is wrong.

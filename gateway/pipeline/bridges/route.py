@@ -62,6 +62,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     has_feedback: bool = False  # the source may react to what is written
     repeats: bool = False  # unchanged values are written too, for `heartbeat` or `on: scan`
     has_true_events: bool = True  # false if the source also sends its state as an event when it connects
+    has_buffered_inputs: bool = False  # the source is calculated from a tag that has true events
     sends_backlog_first: bool = False  # as in `Tag`
     takes_equal_events: bool = True  # an event that repeats the previous value is written
     pauses: frozenset[Quality] = frozenset()  # such an event is also written if it ends one of these

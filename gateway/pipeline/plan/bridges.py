@@ -14,6 +14,7 @@ from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.resolve.write_meanings import write_meaning
 from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposedPoint, Site
 from gateway.config.tag import Tag
+from gateway.config.tags.virtual import VirtualTag
 from gateway.core import quality as q
 from gateway.core.driver import CompiledLink
 from gateway.core.errors import Problem
@@ -96,7 +97,7 @@ def route_of(
     model, source, target = _model(rule), _tag(site, point.source.name), _tag(site, point.target.name)
     origin = source.source if isinstance(source, CalculatedTag) else point.source.name
     traits = _tag(site, origin).traits(), target.traits()
-    link = links.get(site.devices[origin.partition("/")[0]].link)
+    inputs = _device_inputs(origin, virtual) if isinstance(_tag(site, origin), VirtualTag) else set()
     repeats = model.report.heartbeat_ns > 0 or model.report.on == "scan"
     quality = None
     if point.quality is not None and site.devices[point.quality.device].is_enabled:
@@ -131,8 +132,8 @@ def route_of(
         within_ns=model.within_ns,
         has_feedback=model.feedback,
         repeats=repeats and kind.is_repeatable,
-        # see `CurrentValueLink`
-        has_true_events=link is not None and not getattr(link, "reports_current_values", False),
+        has_true_events=_has_true_events(site, links, origin),
+        has_buffered_inputs=any(_has_true_events(site, links, name) for name in inputs),
         sends_backlog_first=_tag(site, origin).sends_backlog_first,
         takes_equal_events=events == "every",
         pauses=_pauses(model, source),
@@ -140,6 +141,22 @@ def route_of(
         is_call=is_call,
         restore=Restore.NEVER if is_call else Restore(model.restore),
     )
+
+
+def _has_true_events(site: Site, links: Mapping[str, CompiledLink], name: str) -> bool:
+    device = site.devices.get(name.partition("/")[0])
+    link = None if device is None else links.get(device.link)
+    return link is not None and not getattr(link, "reports_current_values", False)  # see `CurrentValueLink`
+
+
+def _device_inputs(name: str, virtual: VirtualPlan) -> set[str]:
+    """Return the tags from which a tag is calculated, also through other calculated tags."""
+    names = {name}
+    for point in reversed(virtual.points):
+        if point.shown.point.name in names:
+            names.remove(point.shown.point.name)
+            names.update(source.tag for source in point.inputs)
+    return names
 
 
 def _pauses(model: DeviceBridge, source: Tag) -> frozenset[q.Quality]:

@@ -16,6 +16,7 @@ from gateway.pipeline.bridges.active_route import EDGES_MAX
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.bridges.comparison import TRIES_MAX
 from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.times.source_times import TimePolicy
 from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.bridges import compile_bridges
 from gateway.pipeline.plan.compiled import compile_site
@@ -50,6 +51,7 @@ devices:
   a: {link: station, common_address: 1, use: t}
   b: {link: station, common_address: 2, use: t}
   o: {link: outstation, remote: 10, tags: {input: {at: "bi:0"}}}
+  c: {tags: {alone: {expr: not not a/switch, result: bool}, group: {expr: "any(a/switch, o/input)"}}}
   m: {link: broker, topic: m, tags: {field: {type: bool}}}
   u:
     link: server
@@ -71,7 +73,7 @@ class BridgedDevices:
 
     def __init__(self, compiled, tasks):
         self.clock, self.index = LoopClock(), LayoutIndex(compiled.layouts)
-        self.layouts = compiled.layouts
+        self.layouts, self.virtual = compiled.layouts, compiled.virtual
         self.written, self.offline, self.outcome, self.is_shown = [], "", Outcome.SENT, True
         self.hub = Hub(clock=self.clock, journal=self, epoch=1, image=Image([]), set_alarm=lambda _ns: None)
         self.bridges = Bridges(
@@ -340,6 +342,24 @@ def test_buffered_events_are_not_replayed(bridged, source, age_s, target, writte
         assert await plant.after(source, False, True, source_time_ns=old()) == []
         await asyncio.sleep(10)
         assert await plant.after(source, False, True, source_time_ns=old()) == [False, True], "a slow clock"
+
+
+@pytest.mark.parametrize("source", ["c/alone", "c/group"])
+@pytest.mark.parametrize(("buffered", "written"), [((True, False), []), ((True, False, True), [True])])
+def test_buffered_events_are_not_replayed_through_a_calculated_tag(bridged, source, buffered, written):
+    @bridged(source, "switch")
+    async def _(plant):
+        policies = dict.fromkeys(plant.virtual.read, TimePolicy(link="station", replays_events=True))
+        plant.hub.source_times.configure(policies, plant.hub.image)
+        plant.hub._calculate(plant.virtual)
+        plant.put("o/input", False, cause=BatchCause.INTERROGATION)
+        await plant.after("a/switch", False, source_time_ns=plant.clock.wall_ns())
+        await plant.after("a/switch", None)
+        await plant.wait(40)
+        for number, value in enumerate(buffered):
+            plant.put("a/switch", value, source_time_ns=plant.clock.wall_ns() - (30 - number) * 10**9)
+        assert await plant.wait(12) == written
+        assert await plant.after("a/switch", not value, source_time_ns=plant.clock.wall_ns()) == [not value]
 
 
 def test_an_event_that_arrives_twice_is_one_pulse(bridged):

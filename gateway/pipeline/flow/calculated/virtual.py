@@ -11,7 +11,7 @@ from typing import Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart, columns_of
 from gateway.core.point import Layout
-from gateway.core.quality import BAD, STALE, UNCERTAIN, of_value, worst
+from gateway.core.quality import BAD, COMM_LOST, PARTIAL, STALE, UNCERTAIN, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.virtual_evaluation import NEVER_READ
 from gateway.pipeline.flow.calculated.virtual_parts import (
@@ -164,6 +164,30 @@ class VirtualTags(RestorableEvaluator):
         return batches + [
             b for block in self._blocks if (b := self._batch(block, changed, context)) is not None
         ]
+
+    def mark_partial(self, names: Collection[str], received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+        """Make the totals among these tags `uncertain/partial` until they next change."""
+        changed: set[int] = set()
+        for tag in self._tags:
+            if tag.point.shown.point.name in names and tag.point.is_total and tag.memory is not None:
+                tag.memory.is_partial = True
+                shown = self._values[tag.index], self._quality[tag.index]
+                value, quality = self._calculated.get(tag.index, shown)
+                if not quality & BAD:
+                    self._store(tag, value, worst(quality, UNCERTAIN | PARTIAL), changed)
+        context = UpdateContext(received_ns, monotonic_ns, BatchCause.EVENT, BatchKind.EVENT)
+        self._recalculate(
+            [tag for tag in self._tags if tag.is_stateless and not tag.is_new], changed, context
+        )
+        for block in self._blocks:
+            if (batch := self._batch(block, changed, context)) is not None:
+                batch.source_time_ns, batch.time_quality = None, 0
+                yield batch
+
+    def forget_inputs(self, names: Iterable[str]) -> None:
+        """Treat these inputs as lost until their next values, which then count as changes."""
+        for slot in map(self._slot_of.__getitem__, names):
+            self._values[slot], self._quality[slot] = None, BAD | COMM_LOST
 
     def _tags_with_memory(self) -> list[CalculatedTag]:
         """Return the tags without a scan class that depend on earlier values, also through other tags."""

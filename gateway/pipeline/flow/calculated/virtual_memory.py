@@ -12,7 +12,7 @@ import msgspec
 
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
-from gateway.core.quality import BAD, NOT_YET_READ, STALE, Quality, worst
+from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, STALE, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
 
@@ -32,13 +32,22 @@ class Sample(msgspec.Struct, gc=False):
 class Memory:
     """The last result of one tag that was not bad, and the sample that `prev(tag)` and `dt` refer to."""
 
-    __slots__ = ("_accumulates", "_is_interrupted", "_point", "_spans_outages", "result", "sample")
+    __slots__ = (
+        "_accumulates",
+        "_is_interrupted",
+        "_point",
+        "_spans_outages",
+        "is_partial",
+        "result",
+        "sample",
+    )
 
     def __init__(self, point: VirtualPoint, result: Value, sample: Sample) -> None:
         self._point = point
         self._accumulates = "prev" in point.names and "dt" in point.names
         self._spans_outages = not is_time_a_factor(point.shown.expression.tree)
         self._is_interrupted = False  # an input was unknown at some time since `sample`
+        self.is_partial = False  # `result` may lack replayed edges, or have too many
         self.result = result
         self.sample = sample
 
@@ -59,7 +68,7 @@ class Memory:
             is_held=self.sample.is_held and all(key in values for key in point.input_keys),
         )
         memory = Memory(point, self.result, sample)
-        memory._is_interrupted = self._is_interrupted
+        memory._is_interrupted, memory.is_partial = self._is_interrupted, self.is_partial
         return memory
 
     def interrupt(self, received_ns: int, monotonic_ns: int) -> None:
@@ -85,7 +94,10 @@ class Memory:
             seconds = 0.0 if self._accumulate_previous(sample) else seconds
         value, result_quality = self._evaluate(sample, sample.values, seconds, quality)
         if not result_quality & BAD:
-            self.result = value
+            if self.is_partial and value == self.result:
+                result_quality = worst(result_quality, UNCERTAIN | PARTIAL)
+            else:
+                self.result, self.is_partial = value, False
         elif not self._accumulates:
             return value, result_quality
         self.sample, self._is_interrupted = sample, bool(quality & STALE)

@@ -61,10 +61,10 @@ def compiled(text):
 
 
 class ReplayRig:
-    def __init__(self, text=SITE, **policy):
+    def __init__(self, text=SITE, *, now_ns=56 * 365 * 86_400 * S, **policy):
         self.site, self.policy, self.rig = compiled(text), policy, Rig(layouts=())
         self.hub = self.rig.hub
-        self.rig.clock.now_ns = 56 * 365 * 86_400 * S
+        self.rig.clock.now_ns = now_ns
         self.configure()
 
     def configure(self):

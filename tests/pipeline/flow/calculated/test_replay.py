@@ -82,6 +82,7 @@ def test_after_a_start_the_response_tells_the_state_of_an_input_without_events()
     rig.respond(X)
     rig.wait(4000)
     assert rig.late("own") == [(on, True, 0), (off, False, 0)]
+    assert rig.current("trips") == (1, 0)
 
 
 def test_a_reload_loses_no_event_that_waits_for_the_end_of_the_replay():
@@ -90,6 +91,38 @@ def test_a_reload_loses_no_event_that_waits_for_the_end_of_the_replay():
     rig.configure()
     rig.wait(4000)
     assert rig.late("own") == [(on, True, 0), (off, False, 0)]
+
+
+@pytest.mark.parametrize("reloads", [False, True])
+def test_a_replayed_trip_becomes_the_live_result_without_a_response(reloads):
+    rig = started()
+    rig.lose(["x/a"])
+    rig.wait(8000)
+    rig.put([("x/a", True, at := rig.now - 5 * S)])
+    assert rig.current("own") == (None, LOST)
+    if reloads:
+        rig.configure()
+    rig.wait(3000)
+    assert (rig.late("own"), rig.current("own"), rig.current("trips")) == ([(at, True, 0)], (True, 0), (1, 0))
+
+
+def test_a_slow_clock_delays_results_only_just_after_a_return():
+    rig = started()
+    rig.lose(["x/a"])
+    for number in range(23):
+        rig.wait(500)
+        rig.put([("x/a", number % 2 == 0, rig.now - 3600 * S)])
+    assert rig.current("own") == (True, 0)
+
+
+def test_a_count_that_may_lack_a_trip_is_marked_until_the_next_one():
+    rig = started(SITE + "      n: {expr: prev + (1 if mixed and not prev(mixed) else 0), start: 0}\n")
+    replay(rig, PULSES)  # the polled input may have joined the two trips
+    rig.wait(4000)
+    rig.scan(on=False)
+    assert rig.current("n") == (1, q.UNCERTAIN | q.PARTIAL)
+    rig.scan(on=True)
+    assert rig.current("n") == (2, 0)
 
 
 def test_a_long_replay_is_complete():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from gateway.core.point import Layout, Value
+from gateway.core.point import Layout, Value, ValueType
 from gateway.pipeline.flow.calculated.replay.formulas import Formula, Known
 from gateway.pipeline.flow.calculated.replay.tracks import InputTrack, Origin, ResultTrack
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan, VirtualPoint
@@ -28,7 +28,7 @@ class Leaf(Node):
         super().__init__(name, layout, column, order)
         self.track = InputTrack(origin)
         self.users: Final[list[Result]] = []  # direct and indirect
-        self.feeds_memory = False
+        self.feeds_memory = False  # other than through a group signal
 
     def is_countable(self, value: Value) -> bool:
         """Return whether a late value may reach tags with a memory. A number would corrupt a sum or rate."""
@@ -52,6 +52,12 @@ class Result(Node):
         self.has_memory: Final[bool] = point.is_stateful or any(node.has_memory for node in below)
         self.formula: Final = Formula(point)  # of no use if it has a memory
         self.track = ResultTrack()
+        self.counters: Final[list[Result]] = []  # of a group signal: its direct users with a memory
+
+    @property
+    def is_combined(self) -> bool:
+        """Whether its late results need the events of several inputs, and nothing else."""
+        return len(self.leaves) > 1 and not self.has_memory
 
 
 class Graph:
@@ -89,9 +95,16 @@ class Graph:
         layout, column = self._places[name]
         result = Result(point, layout, column, len(self.nodes), inputs)
         self.nodes[name] = self.results.setdefault(layout, {})[column] = result
+        for node in inputs if result.has_memory else ():
+            if isinstance(node, Leaf):
+                node.feeds_memory = True
+            elif node.is_combined and node.point.shown.point.type is ValueType.BOOL:
+                node.counters.append(result)
+            elif not node.has_memory:
+                for leaf in node.leaves:
+                    leaf.feeds_memory = True
         for leaf in result.leaves:
             leaf.users.append(result)
-            leaf.feeds_memory |= result.has_memory
 
     def _add_leaf(self, name: str) -> Leaf:
         layout, column = self._places[name]

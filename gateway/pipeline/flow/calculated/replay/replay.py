@@ -3,6 +3,9 @@
 A device may replay its events point by point, before or after its current values, and another device may
 return later. So the events are recorded, and combined in the order of their times once the devices are quiet.
 Only the results that the live calculation has not published become late results.
+
+A past event must not be combined with the current state of other inputs, or a bridge would write the result.
+So it is withheld from the live calculation, even if it is its tag's current value for the moment.
 """
 
 from __future__ import annotations
@@ -14,18 +17,22 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence, columns_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
+from gateway.pipeline.flow.calculated.replay.counting import take_uncounted
 from gateway.pipeline.flow.calculated.replay.dating import date_results
 from gateway.pipeline.flow.calculated.replay.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of
 from gateway.pipeline.flow.calculated.replay.review import Moment, Review
 from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, Change, change_at
 from gateway.pipeline.flow.calculated.virtual import VirtualTags
+from gateway.pipeline.flow.calculated.virtual_evaluation import IN_TRANSIT_NS
 from gateway.pipeline.flow.calculated.virtual_parts import PastStates, UpdateContext
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
 from gateway.pipeline.flow.values.image import Image
 
 QUIET_NS: Final = 3 * NS_PER_S // 2  # without a replayed event: the replay has ended
 WAIT_NS_MAX: Final = 60 * NS_PER_S  # for devices that never become quiet
+_WITHHOLD_NS_MAX: Final = 10 * NS_PER_S  # after a return; later, an old event means a slow clock
 _CHANGES_KEPT_ALONE: Final = 10  # of a tag that is combined with no other
 
 
@@ -39,6 +46,8 @@ class Replay:
         self._due: Final[dict[Result, tuple[int, int]]] = {}  # the oldest new event, and when waiting began
         self._open: Final[dict[Result, int]] = {}  # the oldest event that lacks an input which is still out
         self._replayed: Final[set[int]] = set()  # the times of the new events
+        self._withheld: Final[set[Leaf]] = set()  # the live calculation lacks their current values
+        self._uncounted: Final[set[Result]] = set()  # group signals whose counters may lack late results
 
     # Configuration
 
@@ -69,13 +78,21 @@ class Replay:
             if isinstance(node, Leaf) and isinstance(old, Leaf) and node.layout is old.layout:
                 node.track.origin.busy_ns = old.track.origin.busy_ns
                 old.track.origin, node.track = node.track.origin, old.track
+                if old in before._withheld:
+                    self._withheld.add(node)
             elif isinstance(node, Result) and isinstance(old, Result) and _is_same(node, old):
                 node.track = old.track
                 if old in before._due:
                     self._due[node] = before._due[old]
                 if old in before._open:
                     self._open[node] = before._open[old]
+                if old in before._uncounted:
+                    self._uncounted.add(node)
         self._replayed.update(before._replayed)
+
+    def withheld(self) -> list[str]:
+        """Return the inputs whose current values the live calculation must not have yet."""
+        return [leaf.name for leaf in self._withheld]
 
     def follows(self, layout: Layout) -> bool:
         """Return whether `after` must see the batches of a layout."""
@@ -98,25 +115,48 @@ class Replay:
         """As `VirtualTags.after`, but a result has the time of the event that changed it."""
         self._record_results(batch)
         for step in self._steps(batch):
-            events, is_replay = dict[Leaf, Change](), False
+            events, past, is_replay = dict[Leaf, Change](), dict[int, tuple[Leaf, Change]](), False
             for row, leaf in self._leaves_of(step):
                 track, was_out = leaf.track, leaf.track.is_out
                 event = track.add_current(step, row, leaf.column)
+                self._withheld.discard(leaf)
                 if was_out and not track.is_out:
                     self._on_return(leaf, step.monotonic_ns)
                 if event is not None:
-                    if not event.time_quality:
-                        events[leaf] = event
                     if track.origin.replays and (was_out or event.time_ns < track.returned_ns):
                         self._await_review(leaf, event, step.monotonic_ns)
                         is_replay = True
+                        if _is_past(step, leaf, event):
+                            past[row] = leaf, event
+                    elif track.origin.replays:
+                        self._await_return(leaf, event)
+                    if not event.time_quality and row not in past:
+                        events[leaf] = event
                 if len(track.changes) > 2 * _CHANGES_KEPT_ALONE:
                     self._trim(leaf)
-            for result in self._calculated.after(step):
+            if past:
+                self._withheld.update(leaf for leaf, _ in past.values())
+                yield from self._publish_alone(past.values(), step, is_message=False)
+                if len(past) == len(step.values):
+                    continue
+            live = select_rows(step, [n for n in range(len(step.values)) if n not in past]) if past else step
+            for result in self._calculated.after(live):
                 if events:
                     aware = self._calculated.plan.quality_aware
                     date_results(result, events, self.graph, aware, is_replay=is_replay)
                 yield result
+
+    def _release(self, leaves: Iterable[Leaf], wall_ns: int, now_ns: int) -> Iterator[Batch]:
+        """Pass withheld values to the live calculation, like a response that the device did not send."""
+        columns: dict[Layout, list[int]] = {}
+        for leaf in sorted(leaves, key=lambda leaf: leaf.order):
+            self._withheld.remove(leaf)
+            columns.setdefault(leaf.layout, []).append(leaf.column)
+        for layout, released in columns.items():
+            for batch in self._image.snapshot(layout).current_batches(sorted(released)):
+                batch.kind, batch.cause, batch.time_quality = BatchKind.EVENT, BatchCause.INTEGRITY, q.GOOD
+                batch.source_time_ns, batch.received_ns, batch.monotonic_ns = None, wall_ns, now_ns
+                yield from self._calculated.after(batch)
 
     def _steps(self, batch: Batch) -> Iterable[Batch]:
         """Divide events where a point repeats, as the calculation does, and replayed ones by their times."""
@@ -174,6 +214,17 @@ class Replay:
         for user in leaf.users:
             self._make_due(user, event.time_ns, now_ns)
 
+    def _await_return(self, leaf: Leaf, event: Change) -> None:
+        """Keep a live event for the results that are bad until another device has replayed its events."""
+        for user in leaf.users:
+            if user.track.live and user.track.live.state[1] & q.BAD and user.is_combined:
+                if user in self._due:
+                    self._make_due(user, event.time_ns, 0)
+                elif user not in self._open and any(
+                    other.track.is_out and other.track.origin.replays for other in user.leaves
+                ):
+                    self._open[user] = event.time_ns
+
     def _make_due(self, result: Result, time_ns: int, now_ns: int) -> None:
         oldest_ns, began_ns = self._due.get(result, (time_ns, now_ns))
         self._due[result] = min(oldest_ns, time_ns), began_ns
@@ -191,19 +242,27 @@ class Replay:
 
         With `is_message`, that includes the tags whose inputs are all in the batch, for the message's record.
         """
-        groups: list[dict[Leaf, Change]] = []
+        events = []
         for row, leaf in self._leaves_of(late):
             event = change_at(late, row, leaf.column)
             if event.is_event:
                 leaf.track.origin.replays = True
                 leaf.track.add_event(event, late.received_ns)
             self._await_review(leaf, event, late.monotonic_ns)
+            events.append((leaf, event))
+        yield from self._publish_alone(events, late, is_message=is_message)
+
+    def _publish_alone(
+        self, events: Iterable[tuple[Leaf, Change]], batch: Batch, *, is_message: bool
+    ) -> Iterator[Batch]:
+        groups: list[dict[Leaf, Change]] = []
+        for leaf, event in events:
             is_same_time = groups and next(iter(groups[-1].values())).time_ns == event.time_ns
             if not groups or leaf in groups[-1] or not (is_same_time or is_message):
                 groups.append({})
             groups[-1][leaf] = event
-        moments = (self._moment_of(events, is_message=is_message) for events in groups)
-        yield from self._publish(moments, late.received_ns, late.monotonic_ns, counts_events=True)
+        moments = (self._moment_of(group, is_message=is_message) for group in groups)
+        yield from self._publish(moments, batch.received_ns, batch.monotonic_ns, counts_events=True)
 
     def _moment_of(self, events: Mapping[Leaf, Change], *, is_message: bool) -> Moment:
         newest = max(events.values(), key=lambda event: event.time_ns)
@@ -234,7 +293,15 @@ class Replay:
             if now_ns - began_ns >= WAIT_NS_MAX
             or all(now_ns - leaf.track.origin.busy_ns >= QUIET_NS for leaf in result.leaves)
         }
-        combined = {r: at_ns for r, at_ns in ready.items() if len(r.leaves) > 1 and not r.has_memory}
+        ended = [
+            leaf
+            for leaf in self._withheld
+            if now_ns - leaf.track.origin.busy_ns >= QUIET_NS
+            or not 0 <= wall_ns - leaf.track.returned_ns < _WITHHOLD_NS_MAX
+            or not ready.keys().isdisjoint(leaf.users)
+        ]
+        yield from self._release(ended, wall_ns, now_ns)
+        combined = {result: at_ns for result, at_ns in ready.items() if result.is_combined}
         if combined:
             review = Review(self.graph, combined, self._replayed, self._calculated.plan.quality_aware)
             yield from self._publish(review.moments(), wall_ns, now_ns, counts_events=False)
@@ -242,6 +309,13 @@ class Replay:
             del self._due[result]
             if result in combined and any(leaf.track.is_out for leaf in result.leaves):
                 self._open[result] = min(oldest_ns, self._open.get(result, oldest_ns))
+            if result.counters:
+                result.track.uncounted_ns = min(oldest_ns, result.track.uncounted_ns or oldest_ns)
+                self._uncounted.add(result)
+        # While a group signal is bad, so are its counters, and its late results are provisional.
+        complete = [r for r in self._uncounted if r.track.live and not r.track.live.state[1] & q.BAD]
+        yield from self._count([result for result in complete if result not in self._due], wall_ns, now_ns)
+        for result in ready:
             yield from self._repeat_current(result, wall_ns, now_ns)
             self._trim(result)
         for leaf in {leaf for result in ready for leaf in result.leaves}:
@@ -259,12 +333,28 @@ class Replay:
                 leaf.track.lose(wall_ns)
         self._due.update({result: (at_ns, now_ns - WAIT_NS_MAX) for result, (at_ns, _) in self._due.items()})
         yield from self.due(wall_ns, now_ns)
+        yield from self._count(self._uncounted, wall_ns, now_ns)
+
+    def _count(self, groups: Iterable[Result], wall_ns: int, now_ns: int) -> Iterator[Batch]:
+        """Pass the pulses of group signals that the live calculation has missed to the tags with a memory."""
+        for group in sorted(groups, key=lambda group: group.order):
+            self._uncounted.remove(group)
+            since_ns, group.track.uncounted_ns = group.track.uncounted_ns, None
+            assert since_ns is not None
+            changes, is_exact = take_uncounted(self.graph, group, since_ns)
+            past = [
+                self._past_states(each.time_ns, each.time_quality, {group.name: each.state}, group.counters)
+                for each in changes
+            ]
+            yield from self._recall(past, wall_ns, now_ns)
+            if not is_exact:
+                names = {counter.name for counter in group.counters}
+                yield from self._calculated.mark_partial(names, wall_ns, now_ns)
 
     def _publish(
         self, moments: Iterable[Moment], wall_ns: int, now_ns: int, *, counts_events: bool
     ) -> Iterator[Batch]:
         """Yield the results of each moment as older events, then the lasting changes, such as a count."""
-        context = UpdateContext(wall_ns, now_ns, BatchCause.HISTORY, BatchKind.EVENT)
         past: list[PastStates] = []
         for moment in moments:
             by_layout: dict[Layout, list[Result]] = {}
@@ -288,6 +378,10 @@ class Replay:
                 yield batch
             if states := self._for_memories(moment, counts_events=counts_events):
                 past.append(states)
+        yield from self._recall(past, wall_ns, now_ns)
+
+    def _recall(self, past: list[PastStates], wall_ns: int, now_ns: int) -> Iterator[Batch]:
+        context = UpdateContext(wall_ns, now_ns, BatchCause.HISTORY, BatchKind.EVENT)
         for batch in self._calculated.recall(past, context) if past else ():
             if batch.is_late:
                 self._record_results(batch)
@@ -301,25 +395,35 @@ class Replay:
         changed = {
             result.name: state
             for result, state in moment.results.items()
-            if result.leaves.isdisjoint(skipped) and not state[1] & q.BAD
+            if result.leaves.isdisjoint(skipped) and not state[1] & q.BAD and not result.counters
         }
         if counts_events:
             changed |= {
                 leaf.name: event.state for leaf, event in moment.events.items() if leaf not in skipped
             }
         users = [user for user in users_of(moment.events) if user.has_memory]
+        return self._past_states(moment.time_ns, moment.time_quality, changed, users) if changed else None
+
+    def _past_states(
+        self,
+        time_ns: int | None,
+        time_quality: q.Quality,
+        changed: Mapping[str, ValueAndQuality],
+        users: Collection[Result],
+    ) -> PastStates:
+        """Add the states that the other inputs of these tags with a memory had at the time."""
         # An input whose edges are counted keeps its current state: going back and forth would add edges.
         edges = {source.tag for user in users for source in user.point.inputs if source.is_before}
         others = {}
-        for node in {node for user in users for node in user.inputs} if moment.time_ns and changed else ():
-            if node.name not in changed and node.name not in edges and moment.time_ns:
+        for node in {node for user in users for node in user.inputs}:
+            if node.name not in changed and node.name not in edges and time_ns:
                 leaves = node.leaves if isinstance(node, Result) else (node,)
                 then: dict[Node, Known] = {
-                    leaf: leaf.track.state_after(leaf.track.index_at(moment.time_ns)) for leaf in leaves
+                    leaf: leaf.track.state_after(leaf.track.index_at(time_ns)) for leaf in leaves
                 }
                 if (state := self.graph.state_of(node, then)) is not None:
                     others[node.name] = state
-        return PastStates(moment.time_ns, moment.time_quality, changed, others) if changed else None
+        return PastStates(time_ns, time_quality, changed, others)
 
     def _repeat_current(self, result: Result, wall_ns: int, now_ns: int) -> Iterator[Batch]:
         """Repeat the current result if receivers or the history would otherwise end with a late one."""
@@ -331,6 +435,17 @@ class Replay:
             if track.changes[-1].state != track.live.state:
                 batch.source_time_ns, batch.received_ns, batch.monotonic_ns = None, wall_ns, now_ns
             yield batch
+
+
+def _is_past(batch: Batch, leaf: Leaf, event: Change) -> bool:
+    """Return whether a replayed event is too old to be combined with the current state of other inputs."""
+    return (
+        batch.received_ns - event.time_ns > IN_TRANSIT_NS
+        and 0 <= batch.received_ns - leaf.track.returned_ns < _WITHHOLD_NS_MAX
+        and not (batch.is_message or batch.part)
+        and leaf.is_countable(event.state[0])
+        and any(len(user.leaves) > 1 for user in leaf.users)
+    )
 
 
 def _is_same(new: Result, old: Result) -> bool:

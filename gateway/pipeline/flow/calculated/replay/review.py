@@ -34,7 +34,7 @@ class Review:
     """One pass over the changes. The caller publishes each moment before it takes the next."""
 
     def __init__(
-        self, graph: Graph, since_ns: Mapping[Result, int], replayed: Collection[int], aware: Collection[str]
+        self, graph: Graph, since_ns: Mapping[Result, int], replayed: set[int], aware: Collection[str]
     ) -> None:
         """`replayed` has the times of the new events, and `aware` is `VirtualPlan.quality_aware`."""
         self._graph: Final = graph
@@ -79,9 +79,8 @@ class Review:
                     if new is not None and new in sent.get(user, ()):
                         sent[user].remove(new)
                     elif new is None:
-                        shown = user.track.at(time_ns)
-                        if shown is not None and shown.is_late and not shown.state[1] & BAD:
-                            results[user] = UNKNOWN  # the previous late result must not seem to last
+                        if self._would_seem_to_last(user.track.at(time_ns), time_ns):
+                            results[user] = UNKNOWN
                     elif new != old if rounds > 1 else self._is_missing(user, time_ns, old, new):
                         results[user] = new
             if results:
@@ -90,6 +89,12 @@ class Review:
         if any(states[leaf] != state for leaf, state in following.items()):
             states.update(following)
             self._graph.evaluate(users, states)
+
+    def _would_seem_to_last(self, shown: Change | None, time_ns: int) -> bool:
+        """Return whether the result of an earlier replayed event needs an end."""
+        if shown is None or shown.state[1] & BAD:
+            return False
+        return shown.is_late or (shown.time_ns < time_ns and {shown.time_ns, time_ns} <= self._replayed)
 
     def _is_missing(self, result: Result, time_ns: int, old: Known, new: ValueAndQuality) -> bool:
         track, shown = result.track, result.track.at(time_ns)

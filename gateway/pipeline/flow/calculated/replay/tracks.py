@@ -90,6 +90,8 @@ class ResultTrack(Track):
         self.live: Change | None = None  # the last live change
         self.sent: ValueAndQuality | None = None  # the last result, live or late
         self.first_state: Change | None = None  # after a start; servers send it with the gateway's time
+        self.counted: Final = Track()  # the states that tags with a memory have seen
+        self.uncounted_ns: int | None = None  # they may lack late results from this time on
 
     def was_out_at(self, time_ns: int) -> bool:
         """Return whether the live result was that of an outage at a time."""
@@ -105,6 +107,18 @@ class ResultTrack(Track):
             self.sent = change.state
             if not change.is_late:
                 self.live = change
+                self.count(change)
+
+    def count(self, change: Change) -> None:
+        """Record that tags with a memory have seen a state last."""
+        seen = self.counted.changes
+        if isinstance(change.state[0], bool) and (not seen or seen[-1].state[0] != change.state[0]):
+            seen.append(change._replace(time_ns=max(change.time_ns, seen[-1].time_ns)) if seen else change)
+
+    def trim(self, count: int) -> None:
+        """Forget all but the last changes."""
+        super().trim(count)
+        self.counted.trim(count)
 
 
 class InputTrack(Track):
