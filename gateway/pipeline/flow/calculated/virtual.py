@@ -126,10 +126,13 @@ class VirtualTags(RestorableEvaluator):
             result.kind, result.part = BatchKind.SCAN, part
             yield result
 
-    def recall(self, past: Sequence[PastStates], context: UpdateContext) -> list[Batch]:
+    def recall(
+        self, past: Sequence[PastStates], context: UpdateContext, partial: Collection[str] = ()
+    ) -> list[Batch]:
         """Pass late events and then the current values to the tags with a memory, such as a count of starts.
 
-        Return the late results, followed by the lasting changes.
+        Return the late results, followed by the lasting changes. The totals among the tags `partial` become
+        `uncertain/partial` until they next change.
         """
         values, qualities, times, doubts = self._values, self._quality, self._source_ns, self._time_quality
         tags = self._tags_with_memory()
@@ -157,6 +160,8 @@ class VirtualTags(RestorableEvaluator):
             values[slot], qualities[slot], times[slot], doubts[slot] = value, quality, None, 0
         context = UpdateContext(context.received_ns, context.monotonic_ns, BatchCause.EVENT, BatchKind.EVENT)
         self._recalculate_users(tags, touched, context)
+        if partial:
+            self._mark_partial(tags, partial, context)
         for slot, (_, _, time_ns, doubt) in current.items():
             times[slot], doubts[slot] = time_ns, doubt
         pairs = zip(tags, before, strict=True)
@@ -165,24 +170,19 @@ class VirtualTags(RestorableEvaluator):
             b for block in self._blocks if (b := self._batch(block, changed, context)) is not None
         ]
 
-    def mark_partial(self, names: Collection[str], received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """Make the totals among these tags `uncertain/partial` until they next change."""
+    def _mark_partial(
+        self, tags: Sequence[CalculatedTag], names: Collection[str], context: UpdateContext
+    ) -> None:
         changed: set[int] = set()
-        for tag in self._tags:
+        for tag in tags:
             if tag.point.shown.point.name in names and tag.point.is_total and tag.memory is not None:
                 tag.memory.is_partial = True
                 shown = self._values[tag.index], self._quality[tag.index]
                 value, quality = self._calculated.get(tag.index, shown)
                 if not quality & BAD:
                     self._store(tag, value, worst(quality, UNCERTAIN | PARTIAL), changed)
-        context = UpdateContext(received_ns, monotonic_ns, BatchCause.EVENT, BatchKind.EVENT)
-        self._recalculate(
-            [tag for tag in self._tags if tag.is_stateless and not tag.is_new], changed, context
-        )
-        for block in self._blocks:
-            if (batch := self._batch(block, changed, context)) is not None:
-                batch.source_time_ns, batch.time_quality = None, 0
-                yield batch
+                    self._source_ns[tag.index], self._time_quality[tag.index] = None, 0
+        self._recalculate_users([tag for tag in tags if tag.is_stateless], changed, context)
 
     def forget_inputs(self, names: Iterable[str]) -> None:
         """Treat these inputs as lost until their next values, which then count as changes."""

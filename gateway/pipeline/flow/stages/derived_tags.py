@@ -86,8 +86,8 @@ class DerivedTags:
                 self._start_replay().adopt(replay)
         self._hub.reroute()
         self.resume(replace(before, totals={**before.totals, **by_identity(map(Total, counts))}), cause)
-        if self.calculated is not None and self._replay is not None:
-            self.calculated.forget_inputs(self._replay.withheld())
+        if self.calculated is not None and replay is not None:
+            self.calculated.forget_inputs(self._start_replay().withheld())
 
     def _start_replay(self) -> Replay:
         if self._replay is None:

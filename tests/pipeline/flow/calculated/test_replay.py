@@ -121,6 +121,7 @@ def test_a_count_that_may_lack_a_trip_is_marked_until_the_next_one():
     rig.wait(4000)
     rig.scan(on=False)
     assert rig.current("n") == (1, q.UNCERTAIN | q.PARTIAL)
+    assert (1, 0, BatchCause.EVENT) not in [record[1:4] for record in rig.records("n")]
     rig.scan(on=True)
     assert rig.current("n") == (2, 0)
 
@@ -238,3 +239,12 @@ def test_the_trip_of_a_group_is_stored_together_with_its_event():
     rig = started()
     on, _ = replay(rig, [True, False])
     assert (on, True, 0) in rig.late("own")
+
+
+@pytest.mark.xfail(strict=True, reason="the first event only initialises `prev(x/a)`")
+def test_a_counter_of_one_input_counts_a_trip_that_precedes_the_first_response():
+    rig = ReplayRig(SITE + "      n: {expr: prev + (1 if x/a and not prev(x/a) else 0), start: 0}\n")
+    rig.put([("x/a", True, rig.now - 20 * S), ("x/a", False, rig.now - 10 * S)])
+    rig.respond(X)
+    rig.wait(4000)
+    assert rig.current("n") == (1, 0)

@@ -21,12 +21,12 @@ from gateway.pipeline.flow.calculated.replay.counting import take_uncounted
 from gateway.pipeline.flow.calculated.replay.dating import date_results
 from gateway.pipeline.flow.calculated.replay.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of
+from gateway.pipeline.flow.calculated.replay.memories import for_memories, past_states
 from gateway.pipeline.flow.calculated.replay.review import Moment, Review
 from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, Change, change_at
 from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_evaluation import IN_TRANSIT_NS
 from gateway.pipeline.flow.calculated.virtual_parts import PastStates, UpdateContext
-from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
 from gateway.pipeline.flow.values.image import Image
 
@@ -343,13 +343,13 @@ class Replay:
             assert since_ns is not None
             changes, is_exact = take_uncounted(self.graph, group, since_ns)
             past = [
-                self._past_states(each.time_ns, each.time_quality, {group.name: each.state}, group.counters)
+                past_states(
+                    self.graph, each.time_ns, each.time_quality, {group.name: each.state}, group.counters
+                )
                 for each in changes
             ]
-            yield from self._recall(past, wall_ns, now_ns)
-            if not is_exact:
-                names = {counter.name for counter in group.counters}
-                yield from self._calculated.mark_partial(names, wall_ns, now_ns)
+            partial = () if is_exact else {counter.name for counter in group.counters}
+            yield from self._recall(past, wall_ns, now_ns, partial)
 
     def _publish(
         self, moments: Iterable[Moment], wall_ns: int, now_ns: int, *, counts_events: bool
@@ -376,54 +376,18 @@ class Replay:
                 )
                 self._record_results(batch)
                 yield batch
-            if states := self._for_memories(moment, counts_events=counts_events):
+            if states := for_memories(self.graph, moment, counts_events=counts_events):
                 past.append(states)
         yield from self._recall(past, wall_ns, now_ns)
 
-    def _recall(self, past: list[PastStates], wall_ns: int, now_ns: int) -> Iterator[Batch]:
+    def _recall(
+        self, past: list[PastStates], wall_ns: int, now_ns: int, partial: Collection[str] = ()
+    ) -> Iterator[Batch]:
         context = UpdateContext(wall_ns, now_ns, BatchCause.HISTORY, BatchKind.EVENT)
-        for batch in self._calculated.recall(past, context) if past else ():
+        for batch in self._calculated.recall(past, context, partial) if past or partial else ():
             if batch.is_late:
                 self._record_results(batch)
             yield batch
-
-    def _for_memories(self, moment: Moment, *, counts_events: bool) -> PastStates | None:
-        """Return what the tags with a memory get of a moment, if anything."""
-        if not any(leaf.feeds_memory for leaf in moment.events):
-            return None
-        skipped = {leaf for leaf, event in moment.events.items() if not leaf.is_countable(event.state[0])}
-        changed = {
-            result.name: state
-            for result, state in moment.results.items()
-            if result.leaves.isdisjoint(skipped) and not state[1] & q.BAD and not result.counters
-        }
-        if counts_events:
-            changed |= {
-                leaf.name: event.state for leaf, event in moment.events.items() if leaf not in skipped
-            }
-        users = [user for user in users_of(moment.events) if user.has_memory]
-        return self._past_states(moment.time_ns, moment.time_quality, changed, users) if changed else None
-
-    def _past_states(
-        self,
-        time_ns: int | None,
-        time_quality: q.Quality,
-        changed: Mapping[str, ValueAndQuality],
-        users: Collection[Result],
-    ) -> PastStates:
-        """Add the states that the other inputs of these tags with a memory had at the time."""
-        # An input whose edges are counted keeps its current state: going back and forth would add edges.
-        edges = {source.tag for user in users for source in user.point.inputs if source.is_before}
-        others = {}
-        for node in {node for user in users for node in user.inputs}:
-            if node.name not in changed and node.name not in edges and time_ns:
-                leaves = node.leaves if isinstance(node, Result) else (node,)
-                then: dict[Node, Known] = {
-                    leaf: leaf.track.state_after(leaf.track.index_at(time_ns)) for leaf in leaves
-                }
-                if (state := self.graph.state_of(node, then)) is not None:
-                    others[node.name] = state
-        return PastStates(time_ns, time_quality, changed, others)
 
     def _repeat_current(self, result: Result, wall_ns: int, now_ns: int) -> Iterator[Batch]:
         """Repeat the current result if receivers or the history would otherwise end with a late one."""
