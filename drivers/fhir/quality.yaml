@@ -128,12 +128,7 @@ maps: # translation_maps/documents
   every value in real HL7 messages is mapped, listed in the map as ignored, or rejected: {status: done, how: "each distinct text of a field is tested, and a sample of its repeats", proof: [tests/pipeline/maps/test_hl7_coverage.py]}
   result members, retracted reports, subjects that are not patients, pending discharges, former numbers and doctors: {status: done, proof: [tests/pipeline/maps/test_context_is_preserved.py]}
   "an unescaped & in staff, device, group and shipment numbers": {status: done, how: "the maps to FHIR keep the whole number", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
-  such numbers in device assignments:
-    status: todo
-    kind: missing-test
-    risk: wrong
-    when: "A number with an unescaped `&` was not tested in device assignments. It may be cut at that character."
-    remedy: "Have the sender escape it as `\\T\\`."
+  such numbers in device assignments: {status: done, proof: [tests/features/documents/patients/test_assignments.py::test_a_number_is_not_cut_at_an_ampersand]}
   "a discharge later on the same day; an unescaped & in order, specimen and visit numbers; ORC and OBR with different numbers": {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   the text of a name that has a family name, or of an address that has a street:
     status: todo

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, TypeAlias
 
-from drivers.hl7.wire.message import Message
+from drivers.hl7.wire.message import NULL, Message, unescape
 from gateway.core.documents.document import DocumentKind
 from gateway.core.documents.patients import Admission, Event, Patient
 from gateway.pipeline.translate.documents.document_zone import NO_ZONE, default_zone, with_zone
@@ -38,7 +38,6 @@ _FIELDS: Final = {
     "sent": "MSH-7",
     "recorded": "EVN-2",
     "occurred": "EVN-6",
-    "number": "PID-3.1",
     "authority": "PID-3.4",
     "authority_id": "PID-3.4.2",
     "authority_type": "PID-3.4.3",
@@ -50,10 +49,8 @@ _FIELDS: Final = {
     "room": "PV1-3.2",
     "bed": "PV1-3.3",
     "facility": "PV1-3.4",
-    "visit": "PV1-19.1",
 }
 _RETIRED_FIELDS: Final = {
-    "number": "MRG-1[{}].1",
     "authority": "MRG-1[{}].4",
     "authority_id": "MRG-1[{}].4.2",
     "authority_type": "MRG-1[{}].4.3",
@@ -84,7 +81,8 @@ class AdmissionReader:
         return [admission for part in parts for admission in self._events_of(part, event)]
 
     def _texts(self, part: Any) -> dict[str, str]:
-        return {name: _text(select(part)) for name, select in self._selects.items()}
+        texts = {name: _text(select(part)) for name, select in self._selects.items()}
+        return texts | {"number": _number(part, "PID", 3), "visit": _number(part, "PV1", 19)}
 
     def _events_of(self, part: Any, event: Event) -> Iterator[Admission]:
         """Yield the events of one patient. A merge yields one event for each retired number."""
@@ -111,9 +109,9 @@ class AdmissionReader:
                 name: _text(self._kind.select(path.format(repetition))(part))
                 for name, path in _RETIRED_FIELDS.items()
             }
-            if not old["number"]:
+            if not (number := _number(part, "MRG", 1, repetition=repetition)):
                 return
-            yield Patient(number=old["number"], **_authority({**texts, **old}, "authority"))
+            yield Patient(number=number, **_authority({**texts, **old}, "authority"))
 
     def _time(self, texts: Mapping[str, str]) -> int | None:
         """Return the time of the event in nanoseconds. The zone of MSH-7 applies to times without one."""
@@ -141,6 +139,18 @@ def _authority(texts: Mapping[str, str], key: str) -> dict[str, str]:
         "authority_type": texts[f"{key}_type"],
         "older_authority": older,
     }
+
+
+def _number(part: Any, name: str, field: int, *, repetition: int = 1) -> str:
+    """Return a field's whole first component. If cut at the &, 12&3 and 12&4 would be the same patient."""
+    segment, delimiters = part.segment(name), part.message.delimiters
+    repetitions = segment[field].split(delimiters.repetition) if field < len(segment) else []
+    if len(repetitions) < repetition:
+        return ""
+    text = (
+        repetitions[repetition - 1].partition(delimiters.component)[0].rstrip(f" {delimiters.subcomponent}")
+    )
+    return "" if text == NULL else unescape(text, delimiters, part.message.codec)
 
 
 def _text(value: Any) -> str:

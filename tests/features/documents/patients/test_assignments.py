@@ -50,6 +50,18 @@ def test_cancelled_messages_undo_what_they_cancel(ward: Ward) -> None:
     assert ward.patient_number("monitor-4", 65) == ""
 
 
+def test_a_number_is_not_cut_at_an_ampersand(ward: Ward) -> None:
+    ward.adt("A01", "12&3", "ICU^3^A" + "|" * 16 + "V&1", at=10)
+    ward.adt("A01", "12&4", "ICU^4", at=20)  # another patient, and no transfer
+    assert [ward.patient_number(device, 25) for device in ("monitor-3", "monitor-4")] == ["12&3", "12&4"]
+    patient = ward.register.patient_of("monitor-3", NOON + 25 * S)
+    assert patient is not None
+    assert patient.visit == "V&1"
+    ward.adt("A40", "9&&", at=30, rest="MRG|7^^^CLINIC~12&4^^^CLINIC\r")  # the ends of 9&& are padding
+    ward.adt("A03", "12\\T\\3", at=40)
+    assert [ward.patient_number(device, 45) for device in ("monitor-3", "monitor-4")] == ["", "9"]
+
+
 def test_merge_ignores_the_same_number_from_another_hospital(ward: Ward) -> None:
     ward.adt("A01", "1", "ICU^4", at=10)
     ward.adt("A40", "9", at=20, rest="MRG|1^^^NORTH\r")
