@@ -105,13 +105,7 @@ counters:
     when: "If the gateway starts with an ambiguous edit of names and addresses, open windows start again. They stay partial until their span ends, even after you answer."
     remedy: "Apply edits with a reload, which asks first. The history is joined, and can give the span's result."
   a corrected unit label leaves the earlier count unconverted: {status: done, proof: [tests/runtime/test_changed_inputs.py::test_a_unit_that_was_only_a_wrong_label_converts_nothing]}
-  a corrected unit label leaves a total with prev unconverted:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If you correct the `unit` of a total with `prev`, its value is converted, even with `corrected_unit`. The plan warns."
-    remedy: "Change its expression and `start` in the same edit, so that it continues from the right value."
-    proof: [tests/pipeline/windows/test_continuity.py::test_a_corrected_unit_label_leaves_a_total_unconverted]
+  a corrected unit label leaves a total with prev unconverted: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_corrected_unit_label_leaves_a_total_unconverted]}
   a replaced meter at the same address is detected:
     status: exempt
     risk: wrong

@@ -133,7 +133,6 @@ def test_a_sum_with_late_remembers_the_outage(tmp_path, event):
     assert not alarm_after_an_outage(tmp_path, event, later_load=10, keys="every: 40s, late: 1m")
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a total with prev ignores corrected_unit")
 def test_a_corrected_unit_label_leaves_a_total_unconverted(tmp_path):
     tags = {"a/used": CALCULATED["used"], "a/added": "expr: prev + load / 1, start: 0.0, unit: Wh"}
     site = SpanSite(tmp_path, tags)

@@ -12,7 +12,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
-from gateway.pipeline.translate.stored_units import convert_stored, is_any_unit_changed
+from gateway.pipeline.translate.stored_units import convert_stored, corrected_unit, is_any_unit_changed
 
 FILE: Final = "counters"
 SPANS: Final = "spans"  # separate file for time-window tags, which can be numerous
@@ -104,5 +104,7 @@ def saved_value(point: VirtualPoint, saved: Count | None) -> bool | int | float 
     if not isinstance(point.start, float):
         return saved.value
     value = float(saved.value)  # JSON may have 5 for 5.0
-    converted = convert_stored(value, saved.units[0], unit) if saved.units not in {(), (unit,)} else None
+    if saved.units in {(), (unit,)}:
+        return value
+    converted = convert_stored(value, corrected_unit(saved.units[0], point.unit_correction), unit)
     return value if converted is None else converted

@@ -72,6 +72,7 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     rule: RedundancyRule | QualityRule | None = None  # set if it can have a result despite bad inputs
     detector: DetectorSettings | None = None  # detector that is applied to the expression's result
     start: Value = None  # initial value of `prev`
+    unit_correction: tuple[str, str] | None = None  # the tag's own `corrected_unit`
     sources: frozenset[Source]
     key: StateKey | None = None  # set if it is stateful
     # if it is stateful: the identity of each input, with its unit, or for `prev(tag)` its origin

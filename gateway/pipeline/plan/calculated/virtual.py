@@ -337,6 +337,7 @@ def _point(
         or _redundancy_rule(compiled_tag.calculation, model),
         detector=_detector(compiled_tag, model, time_zone),
         start=start,
+        unit_correction=model.unit_correction(),
         sources=sources,
     )
 

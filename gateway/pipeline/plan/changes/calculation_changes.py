@@ -12,7 +12,7 @@ from gateway.core.point import INTERNAL_PREFIX, ValueType
 from gateway.disk.ownerless import KEEP_DAYS
 from gateway.pipeline.flow.calculated.virtual_plan import StateKey
 from gateway.pipeline.plan.compiled import CompiledSite
-from gateway.pipeline.translate.stored_units import convert_stored, is_unit_changed
+from gateway.pipeline.translate.stored_units import convert_stored, corrected_unit, is_unit_changed
 
 _TOTALS: Final = "totals"
 _WINDOWS: Final = "open windows"
@@ -45,6 +45,7 @@ class CalculationFacts(msgspec.Struct, frozen=True):
     """The calculated tags that have state."""
 
     groups: list[_Group]
+    corrected_units: dict[str, tuple[str, str]] = {}  # the wrong and the right unit of totals, by name
 
     def by_identity(self) -> dict[tuple[str, str, str], tuple[str, StateKey]]:
         """Return the name and key of each tag, by subject and the identities of device and tag."""
@@ -75,7 +76,9 @@ def calculation_facts(compiled: CompiledSite) -> CalculationFacts | None:
             shared.setdefault((subject, point.device), _Group(subject, {}, devices)).keys[point.tag] = (
                 virtual.key
             )
-    return CalculationFacts(list(shared.values())) if shared else None
+    points = compiled.virtual.points
+    corrections = {p.shown.point.name: p.unit_correction for p in points if p.is_total and p.unit_correction}
+    return CalculationFacts(list(shared.values()), corrections) if shared else None
 
 
 def calculation_consequences(change: Change) -> Iterator[Consequence]:
@@ -133,6 +136,10 @@ def _unit_factor(subject: str, old: StateKey, new: StateKey) -> float | None:
 
 def _own_unit_change(change: Change, old_name: str, name: str) -> Iterator[str]:
     old, new = change.succession.old.tag(old_name), change.succession.new.tag(name)
-    if old is not None and new is not None and is_unit_changed(old.unit, new.unit):
-        is_converted = new.type is ValueType.FLOAT and convert_stored(0, old.unit, new.unit) is not None
-        yield f"its value {'is' if is_converted else 'is not'} converted from {old.unit} to {new.unit}"
+    if old is None or new is None or old.unit == new.unit:
+        return
+    facts = change.new(CalculationFacts)
+    unit = corrected_unit(old.unit, facts.corrected_units.get(name) if facts else None)
+    if is_unit_changed(unit, new.unit):
+        is_converted = new.type is ValueType.FLOAT and convert_stored(0, unit, new.unit) is not None
+        yield f"its value {'is' if is_converted else 'is not'} converted from {unit} to {new.unit}"
