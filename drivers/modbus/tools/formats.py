@@ -24,7 +24,9 @@ def _reader(module: str) -> Callable[..., Draft]:
 
 _TABLE_OPTIONS: Final = (
     click.Option(
-        ["--sheet"], metavar="NAME", help="csv: import only this sheet of a workbook. Default: all sheets."
+        ["--sheet"],
+        metavar="NAME",
+        help="csv: import only this sheet of a workbook. Default: all sheets, but one for signals.",
     ),
     click.Option(
         ["--addresses"],

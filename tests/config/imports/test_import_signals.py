@@ -246,3 +246,18 @@ def test_a_station_s_whole_list(tmp_path, count):
     exported = list(csv.DictReader(io.StringIO(station.export().decode())))[-count:]
     assert [",".join(row[head] for head in heads.split(",")) for row in exported] == rows
     assert f"0 points to add or change, {2 * count} unchanged." in station.run(station.export())
+
+
+def test_an_empty_station_is_not_guessed_if_the_list_names_another(bare):
+    header = "tag,centre common address,centre address,centre type\n"
+    bare.run(header + "bay/breaker,1,1,single")
+    output = bare.run(header + "bay/u1,2,5,float\nbay/u2,,6,float", code=78)
+    assert "found no common address, expected one for a new point" in output
+
+
+def test_the_status_and_the_control_of_a_breaker_need_two_rows(bare):
+    header = "tag,scada address,scada command address\n"
+    assert "needs a row of its own" in bare.run(header + "bay/breaker,bi:1,bo:1", ALL, code=78)
+    bare.run(header + "bay/breaker,bi:1,")
+    assert "+ bay/breaker:scada" in bare.run(header + "bay/breaker,bo:1,bo:1", ALL)
+    assert all(address in bare.file.read_text() for address in ("bi:1", "bo:1"))

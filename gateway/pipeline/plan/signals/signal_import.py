@@ -79,6 +79,11 @@ class SignalImport:
             zip(server.station_columns, map(int, stations.pop()), strict=True) if len(stations) == 1 else ()
         )
         default_station = dict(only)
+        listed = [signal.values for signal in self._sheet.signals if signal.server is server]
+        if any(
+            str(row.get(name, own)) != str(own) for row in listed for name, own in default_station.items()
+        ):
+            default_station = {}  # an empty cell may continue a merged one of another station
         by_tag: dict[str, tuple[list[Signal], list[_Served]]] = {}
         seen = set()  # a tag's second row, for another server, may repeat the cells of this one
         for signal in self._sheet.signals:
@@ -119,13 +124,18 @@ class SignalImport:
             is_same_kind = len({address.rstrip("0123456789") for address in addresses}) == 1
             return is_same_kind and (not columns or agrees(columns)(signal, point))
 
+        def may_move(signal: Signal, point: _Served) -> bool:
+            """A row that only adds a control, such as bo:1, does not replace the status at bi:1."""
+            return COMMAND not in signal.values or bool(point.result.model.write)
+
         for signal in list(signals):  # as exported: several points may even have the same cells
             if same := next((point for point in points if agrees(())(signal, point)), None):
                 signals.remove(signal)
                 points.remove(same)
                 yield signal, same
-        for fits in (agrees([*columns, ADDRESS]), self._is_respelt, has_same_space, agrees([ADDRESS]), None):
-            pairs = [(one, other) for one in signals for other in points if not fits or fits(one, other)]
+        same_address = agrees([*columns, ADDRESS])
+        for fits in (same_address, self._is_respelt, has_same_space, agrees([ADDRESS]), may_move):
+            pairs = [(one, other) for one in signals for other in points if fits(one, other)]
             counts = Counter(side for pair in pairs for side in pair)
             for signal, point in pairs:
                 if counts[signal] == counts[point] == 1:
@@ -133,7 +143,7 @@ class SignalImport:
                     points.remove(point)
                     yield signal, point
         for signal in signals:
-            if not points:
+            if not any(may_move(signal, point) or has_same_space(signal, point) for point in points):
                 yield signal, None
                 continue
             places = " and ".join(point.result.place for point in points[:3])

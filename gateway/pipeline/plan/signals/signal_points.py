@@ -91,20 +91,26 @@ def _build(
             target = station if column in server.station_columns else keys
             target.update(exposure.signal_settings(column, values[column]))
     keys = {key: value for key, value in keys.items() if value is not None}
+    command_key = exposure.signal_keys.get(COMMAND)
     if COMMAND in values:
+        if not command_key:  # before `write` makes a status point invalid
+            _require_same_address(_listed(server, station, keys), keys, values[COMMAND])
         keys["write"] = True
-    if (command_key := exposure.signal_keys.get(COMMAND)) and keys.get("write"):
+    if command_key and keys.get("write"):
         # Without this key, the command address would follow a moved address.
         kept = None if old is None or not old.model.write or old.model.command_only else old.cells[COMMAND]
         keys[command_key] = values.get(COMMAND, int(kept) if kept else keys.get(_AT))
         if keys[command_key] == keys.get(_AT) and keys[command_key] != written.get(command_key):
             del keys[command_key]
-    point = ListedPoint.of(
-        server, _model(server, exposure, station), _model(server, server.models.point, keys)
-    )
-    if COMMAND in values and not command_key:
-        _require_same_address(point, keys, values[COMMAND])
+    point = _listed(server, station, keys)
     return point, keys if old is None else _with_fewest_changes(point, keys, written)
+
+
+def _listed(server: ListedServer, station: Keys, keys: Keys) -> ListedPoint:
+    models = server.models
+    return ListedPoint.of(
+        server, _model(server, models.exposure, station), _model(server, models.point, keys)
+    )
 
 
 def _require_same_address(point: ListedPoint, keys: Keys, command: Any) -> None:
