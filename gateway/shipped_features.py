@@ -41,7 +41,7 @@ SHIPPED_COMMANDS: Final = {
     "explain": ("explain", "what-if"),
     "backup": ("backup", "restore"),
     "dashboards": (),
-    "consumption": ("consumption",),
+    "consumption": ("consumption", "meter-entries"),
     "demo": ("demo", "cluster demo", "redundancy demo"),
     "fleet": ("fleet", "cancel-firmware"),
 }

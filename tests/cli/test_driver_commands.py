@@ -101,7 +101,7 @@ def test_package_adds_an_import_format(tmp_path: Path) -> None:
     done = run("import", "foo", tmp_path / "file", "--called", "basin")
     assert done.exit_code == 0, done.output
     assert "\n  basin:\n" in done.output
-    assert "bar or foo" in " ".join(run("import", "--help").output.split())
+    assert "bar, foo or signals" in " ".join(run("import", "--help").output.split())
     rejected = run("import", "telegraf", tmp_path / "file", "--called", "basin")
     assert str(rejected.exception) == "found --called with telegraf, expected it only with foo"
 

@@ -107,6 +107,7 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "gateway/cluster/storage/service.py": ("service/storage",),
     "gateway/cluster/storage/components.py": (
         "server/storage grpc",
+        Gap("no plant has an external store; see tests/cluster/storage/test_programs_store.py"),
         "index/storage labels",
         "replica/objects",
         "replica/objects of member 3",

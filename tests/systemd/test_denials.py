@@ -211,12 +211,12 @@ def test_cases_of_a_site_are_not_skipped(tmp_path):
 def test_cluster_commands_name_an_unreadable_directory(tmp_path, monkeypatch):
     snapshots = tmp_path / store.DIRECTORY / "snapshots"
     snapshots.mkdir(parents=True)
-    monkeypatch.setattr(store, "change", lambda *_, **__: None)
+    monkeypatch.setattr(store, "call", lambda *_, **__: None)
     with denied(snapshots):
         with pytest.raises(GatewayError, match="snapshots: Permission denied"):
             store.save_snapshot(tmp_path / "copy", tmp_path)
         with pytest.raises(GatewayError, match="snapshots: Permission denied"):
-            site_certificates._sites_with_certificates(snapshots)
+            site_certificates._stems_with_certificates(snapshots, "ca")
 
 
 @pytest.mark.parametrize("read", [read_published, trusted_root])
