@@ -33,6 +33,7 @@ AUDIT_RESERVE: Final = "audit-reserve"  # reserved space for the document audit 
 JOURNAL: Final = "journal"
 HISTORY_LIMITS: Final = "history-limits"  # in the journal directory: the limits that are in force
 FIRST_EPOCH: Final = "first-epoch"  # in the journal directory: tells a restore that the journal began anew
+SKIPPED_EPOCHS: Final = "skipped-epochs"  # in the journal directory: tells a restore which runs it never had
 RENAMED_UPLINKS: Final = "renamed-uplinks"  # the uplink or server for which each backlog waits
 EARLIER_TAGS: Final = "earlier-tags"  # the devices and tags as they were when waiting values were accepted
 RETAINED: Final = "retained"  # has a file for each MQTT uplink, with its retained topics

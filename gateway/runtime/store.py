@@ -28,6 +28,7 @@ from gateway.disk.number import NumberFile
 from gateway.disk.ownerless import Ownerless
 from gateway.disk.padding import PADDING_BYTES
 from gateway.disk.record import Position
+from gateway.disk.skipped_epochs import SkippedEpochs
 from gateway.disk.state_directory import FIRST_EPOCH, HISTORY_LIMITS, LOCK, OWNERLESS
 from gateway.disk.writer import State
 from gateway.pipeline.flow.outboxes.spool import Spool
@@ -160,6 +161,7 @@ class Store(MonitoredPart):
             recovery = self._open_journal()
             self.history_limits.save()
             self._record_first_epoch()
+            SkippedEpochs(self.filesystem, self.directory).add(range(self.journal.counted_epoch, self.epoch))
         except StorageError as error:
             if not self.can_run_despite(error):
                 raise

@@ -36,6 +36,7 @@ OTHER_WRITERS = {
         "gateway/cluster/storage/objects/chunk_files.py",
         "gateway/cluster/storage/search/index.py",
         "gateway/disk/rewrite.py",
+        "gateway/disk/skipped_epochs.py",
         "gateway/disk/writer.py",
         "gateway/features/alarms/saving/run_marks.py",
         "gateway/features/documents/storage/disk_reserve.py",

@@ -6,7 +6,12 @@ import asyncio
 import shutil
 from pathlib import Path
 
+import pytest
+
 from gateway.core.samples import EPOCHS_SPARE, GapReason
+from gateway.disk.state_directory import SKIPPED_EPOCHS
+from gateway.features.backup.restore import restore
+from gateway.features.backup.save import save
 from gateway.pipeline.journal.parts import downtime_gaps
 from gateway.pipeline.journal.segment_index import Run
 from tests.runtime.failing_site import FailingDiskSite
@@ -74,3 +79,30 @@ def test_restart_after_a_month_is_not_taken_for_a_restore() -> None:
         epoch: Run(epoch, (first_s + s) * 10**9, (first_s + s + 9) * 10**9) for epoch, s in starts.items()
     }
     assert [gap.why for gap in downtime_gaps(runs)] == [GapReason.OFF, GapReason.RESTORED]
+
+
+@pytest.mark.parametrize("state", ["continued", "damaged", "old image"])
+def test_restore_keeps_only_a_state_that_had_the_run_of_the_backup(tmp_path: Path, state: str) -> None:
+    file = tmp_path / "gw.backup"
+
+    async def main() -> None:
+        site = await site_with_image(tmp_path)
+
+        async def run_later() -> None:
+            await asyncio.sleep(60)
+            async with site.running():
+                await asyncio.sleep(2.5)
+
+        await run_later()
+        save(file, config=site.config, state=site.state, with_secrets=False, version="0.6.0")
+        if state == "old image":
+            restore_image(site)
+        await run_later()
+        await run_later()
+
+    run(main())
+    if state == "damaged":
+        (tmp_path / "state/journal" / SKIPPED_EPOCHS).write_text("damaged")
+    plan = restore(file, config=tmp_path / "config", state=tmp_path / "state", force=True).plan
+    assert ("journal" in plan.untouched) == (state != "old image")
+    assert any("is corrupt" in warning for warning in plan.warnings) == (state == "damaged")

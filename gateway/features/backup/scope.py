@@ -11,10 +11,12 @@ from typing import Final
 import msgspec
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.core.errors import StorageError
 from gateway.disk import state_directory as names
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.number import NumberFile
+from gateway.disk.skipped_epochs import SkippedEpochs
 from gateway.disk.state_directory import JOURNAL
 from gateway.features.backup.archive import BackupMetadata, Manifest
 from gateway.features.backup.keeping import preserved_units
@@ -88,13 +90,14 @@ def plan_restore(
 ) -> RestorePlan:
     """Plan a restore without changing anything. Raises `OSError`.
 
-    Operating data stays if it is the continuation of that in the backup. After a factory reset it is not.
-    So does consensus state that other members rely on, because they reject a member that has gone back.
+    Operating data stays if it is the continuation of that in the backup. After a factory reset it is not,
+    nor in an older image. Consensus state that other members rely on also stays, because they reject a member
+    that has gone back.
     """
+    journal = names.journal_parent_dir(state, head.journal_directory) / JOURNAL
     if not state.is_dir():
         present, first, epoch, is_same = set[str](), 0, 0, False
     else:
-        journal = names.journal_parent_dir(state, head.journal_directory) / JOURNAL
         present = {path.name for path in state.iterdir() if names.is_backed_up(path.name)} - _TRANSIENT
         present.update([JOURNAL] if journal.is_dir() else [])
         first, epoch = _number(journal / names.FIRST_EPOCH), _number(journal / "epoch")
@@ -103,6 +106,11 @@ def plan_restore(
     saved = {JOURNAL, *(name.split("/")[1] for name in members if name.startswith(f"{STATE}/"))}
     operating = {entry for entry in present if _operating_data(entry)}
     is_continued = is_same and max(first, 1) <= head.epoch <= epoch
+    doubts: tuple[str, ...] = ()
+    try:
+        is_continued = is_continued and not SkippedEpochs(RealFileSystem(), journal).includes(head.epoch)
+    except StorageError as error:
+        doubts = (f"{error}: if this state comes from an image older than the backup, move it away first",)
     if scope is Scope.CONFIGURATION:
         staying = (present | (saved - {names.OUTLINE})) - {CREDENTIALS}
     elif is_continued:
@@ -119,7 +127,7 @@ def plan_restore(
         untouched=tuple(sorted(untouched)),
         kept=_describe((staying & operating) | consensus),
         set_aside=(*(["the configuration"] if config.exists() else []), *_describe(leaving)),
-        warnings=_expiring_history(head, manifest, state) if JOURNAL in untouched else (),
+        warnings=(*doubts, *_expiring_history(head, manifest, state)) if JOURNAL in untouched else (),
         epoch=epoch,
         is_continued=is_continued,
         rewinds_consensus="cluster" in saved and _member("cluster") not in untouched,
