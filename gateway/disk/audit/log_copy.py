@@ -91,6 +91,8 @@ def _public_fields(record: dict[str, Any], names: tuple[str, ...]) -> dict[str, 
         # A text for a tag can be a PIN or a patient's name, and a reason may quote it.
         fields.pop("value", None)
         fields.pop("reason", None)
+    if not any(name in record for name in ("value", "operation", "values")):
+        fields.pop("reason", None)  # the request was not understood, so the reason may quote any part of it
     if record.get("is_unknown_user"):
         fields["by"] = UNKNOWN_USER
     return {name: _printable(value) if isinstance(value, str) else value for name, value in fields.items()}

@@ -10,16 +10,21 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from gateway.aio.host import journald
 from gateway.aio.host.logs import extra_fields, format_message
 from gateway.api.users import passwords
 from gateway.api.users.store import Role, UserStore
+from gateway.core.command import Outcome
 from gateway.core.errors import StorageError
+from gateway.core.point import Point, ValueType
 from gateway.disk.audit.log_copy import LOGGER, RECORDS_PER_MINUTE_MAX
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.commands.audit import AuditRecord
+from gateway.pipeline.translate.commands.command import RejectedCommand, parse_command
 from gateway.terminal import access_audit
 from tests.aio.host.fake_journald import Journald
 from tests.api.management.management_rig import PASSWORD, AccessRig
@@ -95,6 +100,21 @@ def test_texts_that_may_name_a_patient_stay_in_the_file(
     assert logged(caplog)[0] == {"audit": "commands", "target": "oven/sp", "value": 0, "outcome": "verified"}
     assert len(logged(caplog)) == 5
     assert "Miller" not in str(logged(caplog))
+
+
+@pytest.mark.parametrize("payload", [b'"PIN4712"', b'{"v": "PIN4712"}', b'{"PIN4712": 1}'])
+def test_reason_that_quotes_an_invalid_value_stays_in_the_file(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, payload: bytes
+) -> None:
+    rejected = parse_command(Point(device="d", tag="n", type=ValueType.FLOAT), payload)
+    assert isinstance(rejected, RejectedCommand)
+    assert "PIN4712" in rejected.reason
+    for value, reason in ((rejected.value, rejected.reason), (0, "below the minimum")):
+        record = AuditRecord(
+            time=TIME, id="", issuer="a", target="d/n", value=value, outcome=Outcome.REJECTED, reason=reason
+        )
+        write(tmp_path, "refused", msgspec.to_builtins(record))
+    assert [line.get("reason") for line in logged(caplog)] == [None, "below the minimum"]
 
 
 def test_typed_name_cannot_forge_a_line_or_field(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
