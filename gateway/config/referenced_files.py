@@ -60,6 +60,11 @@ class ReferencedFile(msgspec.Struct, frozen=True, kw_only=True):
         """NAME, if the file is given as `credential:NAME`."""
         return credential_name(self.name)
 
+    @property
+    def is_for_login(self) -> bool:
+        """Whether it is a connection's key, certificate or password, or any other TLS file."""
+        return self.connection is not None or self.key in {*CERTIFICATE_KEYS, "key_file"}
+
 
 class ReadFailure(NamedTuple):
     """A file that cannot be read."""

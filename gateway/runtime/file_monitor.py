@@ -1,4 +1,4 @@
-"""Reports the files that the next start could not read, and starts connections whose files are repaired."""
+"""Reports the files that the next start could not use, and starts connections whose files are repaired."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.service import MonitoredPart, ServiceHealth
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.stopped_connections import file_digests
+from gateway.runtime.renewed_files import Renewal, check_renewals
 
 _log = logging.getLogger("gateway")
 
@@ -32,6 +33,8 @@ class _Sample(NamedTuple):
     failures: list[ReadFailure]
     changed: dict[Connection, tuple[str, ...]]  # the digests of stopped connections whose files have changed
     is_edited: bool  # the configuration on disk is not the running one; only checked if files have changed
+    renewals: dict[Connection, Renewal]
+    time_ns: int  # monotonic
 
 
 class FileMonitor(MonitoredPart):
@@ -55,6 +58,7 @@ class FileMonitor(MonitoredPart):
         self._configuration = object()  # replaced at each reload
         self._files: list[ReferencedFile] | None = None
         self._warnings: tuple[str, ...] = ()
+        self._renewals: dict[Connection, Renewal] = {}
         self._tried: object = None  # the state of the files at the last retry
         self._is_checking = False
         self._next_ns = clock.monotonic_ns() + (0 if compiled().stopped else EVERY_NS)
@@ -76,12 +80,15 @@ class FileMonitor(MonitoredPart):
     def on_reloaded(self) -> None:
         """Forget the previous configuration. The reload has just read the files of the new one."""
         self._configuration, self._files, self._warnings, self._tried = object(), None, (), None
+        self._renewals = {}
 
     def maintain(self) -> None:
         """Start a check if one is due. Called once per second."""
-        if not self._is_checking and self._clock.monotonic_ns() >= self._next_ns:
+        if not self._is_checking and (now_ns := self._clock.monotonic_ns()) >= self._next_ns:
             self._is_checking = True
-            work = partial(_take_sample, self._compiled(), self._configuration, self._files)
+            work = partial(
+                _take_sample, self._compiled(), self._configuration, self._files, self._renewals, now_ns
+            )
             self._worker.submit(work, done=self._on_sample, failed=self._on_error)
 
     def _on_sample(self, sample: _Sample) -> None:
@@ -90,7 +97,7 @@ class FileMonitor(MonitoredPart):
             for warning in warnings:
                 if warning not in self._warnings:
                     _log.warning(warning)
-            self._warnings = warnings
+            self._warnings, self._renewals = warnings, sample.renewals
             state = (sample.changed, sample.failures)
             if sample.changed and not sample.is_edited and state != self._tried:
                 self._tried = state
@@ -105,6 +112,7 @@ class FileMonitor(MonitoredPart):
             for file, reason in sample.failures
             if f"cannot read {file.path}: " not in reasons
         ]
+        warnings += filter(None, [item.due_warning(sample.time_ns) for item in sample.renewals.values()])
         if sample.is_edited:  # a retry would apply edits that nobody has asked it to apply
             warnings += [
                 f"the files of {connection} have changed, but so has the configuration: reload to start it"
@@ -118,11 +126,16 @@ class FileMonitor(MonitoredPart):
 
     def _schedule(self) -> None:
         self._is_checking = False
-        self._next_ns = self._clock.monotonic_ns() + (REPAIR_EVERY_NS if self.has_findings else EVERY_NS)
+        is_urgent = self.has_findings or any(renewal.warning for renewal in self._renewals.values())
+        self._next_ns = self._clock.monotonic_ns() + (REPAIR_EVERY_NS if is_urgent else EVERY_NS)
 
 
 def _take_sample(
-    compiled: CompiledSite, configuration: object, files: list[ReferencedFile] | None
+    compiled: CompiledSite,
+    configuration: object,
+    files: list[ReferencedFile] | None,
+    renewals: dict[Connection, Renewal],
+    now_ns: int,
 ) -> _Sample:
     files = compiled.site.needed_files() if files is None else files
     changed = {
@@ -131,4 +144,5 @@ def _take_sample(
         if (digests := file_digests(stopped.files)) != stopped.digests
     }
     is_edited = bool(changed) and not compiled.sources.is_unchanged()
-    return _Sample(configuration, files, read_failures(files), changed, is_edited)
+    renewals = check_renewals(compiled, renewals, now_ns)
+    return _Sample(configuration, files, read_failures(files), changed, is_edited, renewals, now_ns)

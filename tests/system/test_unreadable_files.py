@@ -26,6 +26,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 UNPRIVILEGED = ("setpriv", "--bounding-set=-dac_override,-dac_read_search") if os.geteuid() == 0 else ()
 IMPATIENT = (
     "import gateway.runtime.file_monitor as m; m.EVERY_NS = m.REPAIR_EVERY_NS = 0\n"
+    "import gateway.runtime.renewed_files as r; r.SETTLE_NS = 0\n"
     "from gateway.cli.main import main; main()"
 )
 
@@ -141,6 +142,14 @@ def test_key_of_another_certificate_stops_only_its_uplink(site: Site, tmp_path: 
     site.await_warning("uplink cloud is stopped: found")
     key.write_bytes((tmp_path / "new.key").read_bytes())
     until(lambda: "is stopped" not in site.warnings(), "the uplink starts")
+
+    new_cert, new_key = authority.issue("renewed")
+    cert.write_bytes(new_cert.read_bytes())
+    site.await_warning(
+        f"the next start cannot use the files of uplink cloud, and it would not run: found {cert}"
+    )
+    key.write_bytes(new_key.read_bytes())
+    until(lambda: "the next start" not in site.warnings(), "the end of the warning")
 
 
 def test_probation_fails_on_a_stopped_connection(site: Site, make_gateway: Callable[..., Gateway]) -> None:

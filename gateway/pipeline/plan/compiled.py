@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
@@ -144,6 +145,7 @@ class CompiledSite(msgspec.Struct):
     disabled_links: Mapping[str, CompiledLink] = {}  # with only their disabled devices; they never run
     disabled: tuple[Layout, ...] = ()  # the layouts of the disabled devices
     stopped: Mapping[Connection, StoppedConnection] = {}  # compiled with unusable files, so they must not run
+    credentials: Mapping[Path, str] = {}  # digests of keys, certificates and passwords, before their use
 
     def keeping_stopped(self) -> MayStop:
         """Return the `MayStop` of a reload that nobody has requested: only stopped connections stay so."""
@@ -202,6 +204,7 @@ def compile_site(
     problems: list[Problem] = []
     layouts_known = tuple(layouts_known)
     files = _digests(site)  # hash before reading, so that a concurrent change is detected next time
+    credentials = {file.path: digest_of_file(str(file.path)) for file in site.files if file.is_for_login}
     stopped = StoppedConnections(site)
     links: dict[str, CompiledLink] = {}
     adapted: set[str] = set()
@@ -321,7 +324,19 @@ def compile_site(
         disabled_links=disabled,
         disabled=unread,
         stopped=stopped.result(),
+        credentials=credentials,
     )
+
+
+def current_problems(compiled: CompiledSite, connection: Connection) -> Sequence[Problem]:
+    """Compile a link or uplink again with the files on disk, and return its problems. Blocks."""
+    site, name = compiled.site, connection.name
+    if connection.kind == "uplink":
+        return compile_uplink(site, site.uplinks[name]).problems
+    spec = site.links[name]
+    if spec.is_server:
+        return load_server_compiler(spec.driver)(site, spec, compiled.journal_layouts).problems
+    return _compile_link(site, spec, site.enabled_devices_of(name) or site.disabled_devices_of(name)).problems
 
 
 def _compile_link(site: Site, spec: LinkSpec, devices: Sequence[DeviceSpec]) -> CompiledLink:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import yaml
@@ -13,6 +14,8 @@ from gateway.config.load import ConfigErrors, load
 from gateway.config.referenced_files import Connection, any_connection
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
 from gateway.pipeline.plan.kinds import kinds
+from gateway.runtime import renewed_files
+from gateway.runtime.renewed_files import SETTLE_NS, check_renewals
 from tests.support.certificates import Authority
 
 DRIVERS = Path(__file__).parents[3] / "drivers"
@@ -76,6 +79,10 @@ def check_each_file(folder: Path, config: dict[str, Any], connection: Connection
         ], "its tags remain, for rules and calculations"
         with pytest.raises(ConfigErrors, match="cannot be read"):
             load(folder, kinds())
+        if file.key in TLS and "ca" in config[f"{connection.kind}s"][connection.name]:  # it uses TLS
+            file.path.write_text("damaged")
+            assert list(start(folder).stopped) == [connection]
+            assert file.path.name in str(check_renewals(sound, {}, 0)[connection].warning)
         file.path.write_bytes(content)
 
 
@@ -115,3 +122,26 @@ def test_other_files_still_fail_a_start(tmp_path: Path, section: str) -> None:
     (tmp_path / "gateway.yaml").write_text(f"version: 1\ngateway: {{name: gw}}\n{section}\n")
     with pytest.raises(ConfigErrors, match="cannot be read"):
         start(tmp_path)
+
+
+def test_half_a_renewal_is_reported_after_a_delay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    authority = Authority(tmp_path, "plant")
+    (cert, key), (new_cert, new_key) = authority.issue("gw"), authority.issue("new")
+    config = example("modbus")
+    server = {"driver": "modbus", "role": "server", "listen": "127.0.0.1:802", "transport": "tls", **TLS}
+    config.setdefault("links", {})["scada"] = server
+    (tmp_path / "gateway.yaml").write_text(yaml.safe_dump(config))
+    compiled, link = start(tmp_path), Connection("link", "scada")
+    loader = Mock(wraps=renewed_files.current_problems)
+    monkeypatch.setattr(renewed_files, "current_problems", loader)
+    assert check_renewals(compiled, {}, 0) == {}
+
+    cert.write_bytes(new_cert.read_bytes())
+    half = check_renewals(compiled, {}, SETTLE_NS)
+    assert half[link].due_warning(2 * SETTLE_NS - 1) is None
+    warning = check_renewals(compiled, half, 2 * SETTLE_NS)[link].due_warning(2 * SETTLE_NS)
+    assert f"the gateway would not run: found {cert} with {key}, which are not a valid pair" in str(warning)
+    assert loader.call_count == 1, "unchanged files are not loaded"
+
+    key.write_bytes(new_key.read_bytes())
+    assert check_renewals(compiled, half, 3 * SETTLE_NS)[link].warning is None

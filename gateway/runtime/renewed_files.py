@@ -1,0 +1,72 @@
+"""Finds keys and certificates that were replaced by readable but unusable ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from gateway.config.referenced_files import Connection
+from gateway.config.resolve.links import named_files
+from gateway.core.clock import NS_PER_S
+from gateway.pipeline.plan.compiled import CompiledSite, current_problems
+from gateway.pipeline.plan.stopped_connections import file_digests
+
+SETTLE_NS: Final = 20 * NS_PER_S  # a renewal writes the certificate and its key one after the other
+
+
+class Renewal(NamedTuple):
+    """The result of loading the changed files of a link or uplink."""
+
+    digests: tuple[str, ...]
+    warning: str | None  # None if the files are usable
+    since_ns: int  # monotonic; when they were first found unusable
+
+    def due_warning(self, now_ns: int) -> str | None:
+        """Return the warning, unless the renewal may still be in progress."""
+        return self.warning if now_ns - self.since_ns >= SETTLE_NS else None
+
+
+def check_renewals(
+    compiled: CompiledSite, before: Mapping[Connection, Renewal], now_ns: int
+) -> dict[Connection, Renewal]:
+    """Return the connections whose files have changed. Load only files that differ from `before`. Blocks."""
+    renewals = {}
+    for connection, paths in _files_by_connection(compiled):
+        digests = file_digests(paths)
+        # Stopped connections and unreadable files have warnings of their own.
+        if connection in compiled.stopped or not all(digests):
+            continue
+        if digests == tuple([compiled.credentials[path] for path in paths]):
+            continue
+        last = before.get(connection)
+        if last is not None and last.digests == digests:
+            renewals[connection] = last
+        else:
+            since_ns = last.since_ns if last is not None and last.warning else now_ns
+            renewals[connection] = Renewal(digests, _warning(compiled, connection, paths), since_ns)
+    return renewals
+
+
+def _files_by_connection(compiled: CompiledSite) -> Iterator[tuple[Connection, list[Path]]]:
+    site = compiled.site
+    models = {Connection("link", name): spec.model for name, spec in site.links.items()}
+    models |= {Connection("uplink", name): spec.model for name, spec in site.uplinks.items()}
+    for connection, model in models.items():
+        named = (site.directory / name for name, _reference in named_files(model))
+        if paths := [path for path in named if path in compiled.credentials]:
+            yield connection, paths
+
+
+def _warning(compiled: CompiledSite, connection: Connection, paths: list[Path]) -> str | None:
+    site = compiled.site
+    keys = {file.key for file in site.files if file.path in paths}
+    is_server = connection.kind == "link" and site.links[connection.name].is_server
+    for problem in current_problems(compiled, connection):
+        if problem.path and problem.path[-1] in keys:
+            return (
+                f"the next start cannot use the files of {connection}, and "
+                f"{'the gateway' if is_server else 'it'} would not run: "
+                f"found {problem.found}, expected {problem.expected}"
+            )
+    return None
