@@ -5,6 +5,7 @@ Loading a configuration, `gateway check` as root and the health of a running gat
 
 from __future__ import annotations
 
+import codecs
 import errno
 import os
 import stat
@@ -15,6 +16,7 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 
 from gateway.config.credentials import credential_name
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.parsing.sources import Sources
 from gateway.config.permissions import describe_os_error, read_remedy
 
@@ -22,9 +24,9 @@ CERTIFICATE_KEYS: Final = frozenset({"ca", "cert"})
 
 
 class Connection(NamedTuple):
-    """A link with devices, or an uplink: a part that the rest of a site can run without."""
+    """A link with devices, an uplink or the mail server: a part that the rest of a site can run without."""
 
-    kind: Literal["link", "uplink"]
+    kind: Literal["link", "uplink", "notify"]
     name: str
 
     def __str__(self) -> str:
@@ -116,3 +118,19 @@ def read_failures(files: list[ReferencedFile]) -> list[ReadFailure]:
             if file.key or not isinstance(error, FileNotFoundError):
                 failures.append(ReadFailure(file, describe_failure(file.path, error)))
     return failures
+
+
+def empty_password_warnings(files: Iterable[ReferencedFile]) -> list[str]:
+    """Return a warning for each password file without a password, which some servers accept. Blocks."""
+    return [
+        f"{file.place}: found the empty file {file.path}, expected a password: an empty one is used"
+        for file in files
+        if file.key == "password_file" and _is_empty(file.path)
+    ]
+
+
+def _is_empty(path: Path) -> bool:
+    try:
+        return not read_bounded(path, SECRET_BYTES_MAX).removeprefix(codecs.BOM_UTF8).rstrip(b"\r\n")
+    except OSError:  # loading reports it
+        return False

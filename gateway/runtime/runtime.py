@@ -45,7 +45,7 @@ from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
-from gateway.pipeline.plan.compiled import CompiledSite, compile_site, is_unchanged_on_disk
+from gateway.pipeline.plan.compiled import CompiledSite, compile_site, describe_change_on_disk
 from gateway.pipeline.status import state_in_memory
 from gateway.pipeline.status.health import ClockAndCertificates
 from gateway.pipeline.status.history import HistoryService
@@ -432,7 +432,7 @@ class Gateway:
             filesystem=store.filesystem,
             launch=self._supervisor.launch,
             run_in_thread=self._loading.run,
-            is_as_loaded=lambda: is_unchanged_on_disk(self.compiled),
+            describe_change=lambda: describe_change_on_disk(self.compiled),
             try_out=try_out,
             reload=lambda: self._reloader.reload(is_discovery=True),
             lock=asyncio.Lock(),

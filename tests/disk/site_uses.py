@@ -115,7 +115,7 @@ def discovery_ports(ports, launch):
         lock=asyncio.Lock(),
         run_in_thread=ports.run_in_thread,
         site=lambda: site,
-        is_as_loaded=lambda: True,
+        describe_change=lambda: None,
         try_out=lambda files: load_site(ports, files),
         reload=lambda: ports.run_in_thread(list),
     )

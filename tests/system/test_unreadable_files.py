@@ -98,6 +98,7 @@ def test_connections_stop_alone_and_start_when_repaired(
     assert f"uplink broker is stopped: cannot read {site.uplink_password}" in site.warnings()
     assert f"link sensors is stopped: cannot read {site.link_password}" in site.warnings()
     assert gateway.get("/healthz").code == 200
+    assert [item["state"] for item in gateway.status()["components"] if item["kind"] == "uplink"] == ["down"]
     assert gateway.points()["room/t"]["quality"].startswith("bad")
     assert "the previous one stays active" in gateway.reload()
     assert not listener.on("plant/d1"), "the broker would accept a client without a login"
@@ -113,6 +114,23 @@ def test_connections_stop_alone_and_start_when_repaired(
     assert "stopped" not in site.warnings()
     assert plant.accepted == 1, "the other link has kept its connection"
     assert gateway.uplink()["reconnects_total"] <= 1
+
+
+def test_password_of_the_mail_server_stops_only_the_mail(site: Site) -> None:
+    password = site.gateway.config_dir / "mail"
+    password.touch(0)
+    server = {"server": f"127.0.0.1:{site.port}", "from": "gw@plant.example", "username": "gw"}
+    site.config["notify"] = {
+        "server": {**server, "password_file": "mail"},
+        "to": {"shift": {"mail": ["shift@plant.example"], "priority": "urgent"}},
+    }
+    site.gateway.configure(site.config)
+    site.gateway.start(*UNPRIVILEGED)
+    site.gateway.await_connected()
+    site.await_warning(f"notify server is stopped: cannot read {password}")
+    assert "the previous one stays active" in site.gateway.reload()
+    password.chmod(0o600)
+    until(lambda: "is stopped" not in site.warnings(), "the end of the warning")
 
 
 def test_repair_does_not_apply_edits_that_nobody_has_reloaded(site: Site) -> None:

@@ -47,6 +47,7 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
     from gateway.change.plan_text import plan_lines, rejection_reasons
     from gateway.config.load import ConfigErrors
     from gateway.config.load import check as check_config
+    from gateway.config.referenced_files import empty_password_warnings
     from gateway.config.resolve.device_patterns import describe_patterns
     from gateway.config.resolve.discovered_tags import describe_discovered
     from gateway.core.driver import LinkWithWarnings
@@ -77,6 +78,7 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
     if report.site is not None:
         warnings += report.site.located(security_warnings(report.site))
         site = report.site
+        warnings += empty_password_warnings(site.files)
         of_next_start = _check_next_start(site, state, is_state_of_site=is_state_of_site)
         errors += of_next_start[0]
         warnings += of_next_start[1]

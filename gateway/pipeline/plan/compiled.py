@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
@@ -15,7 +15,7 @@ from gateway.config.models import ServerLink
 from gateway.config.parsing.bounded_read import digest_of_file
 from gateway.config.parsing.sources import Sources
 from gateway.config.plugins.packages import PluginError
-from gateway.config.referenced_files import Connection, MayStop
+from gateway.config.referenced_files import Connection, MayStop, read_failures
 from gateway.config.resolve.devices import scan_names
 from gateway.config.resolve.loops import TopicLink
 from gateway.config.server_events import event_point, server_events
@@ -69,6 +69,8 @@ else:  # `help()` evaluates the annotations of structs
     WindowPlan = object
 
 Plan = TypeVar("Plan")
+
+CONFIGURATION_CHANGED: Final = "the configuration on disk has changed: reload the gateway"
 
 _log = logging.getLogger("gateway.config")
 
@@ -378,6 +380,18 @@ def is_unchanged_on_disk(compiled: CompiledSite) -> bool:
         return False
     uplinks = {name: compile_uplink(site, spec) for name, spec in site.uplinks.items()}
     return have_same_uplinks(uplinks, compiled.uplinks)
+
+
+def describe_change_on_disk(compiled: CompiledSite) -> str | None:
+    """Return why `is_unchanged_on_disk` is false, with the remedy, or None if it is true. Blocks."""
+    if is_unchanged_on_disk(compiled):
+        return None
+    files = [file for file in compiled.site.needed_files() if file.connection not in compiled.stopped]
+    if failures := read_failures(files):
+        return f"{failures[0].file.path} cannot be read: repair it, then reload the gateway"
+    if compiled.sources.is_unchanged():
+        return "a file that the configuration refers to has changed: reload the gateway"
+    return CONFIGURATION_CHANGED
 
 
 def have_same_uplinks(uplinks: Mapping[str, CompiledUplink], other: Mapping[str, CompiledUplink]) -> bool:

@@ -70,6 +70,8 @@ class StoppedConnections:
 
     def _connection_of(self, problem: Problem) -> Connection | None:
         for connection in self._keys:
+            if connection.kind == "notify":  # it reads its files for each mail, so compiling finds no problem
+                continue
             spec = (self._site.links if connection.kind == "link" else self._site.uplinks)[connection.name]
             if problem.path[: len(spec.path)] == spec.path:
                 return connection

@@ -71,6 +71,8 @@ class UplinkReports:
             report, store = running.uplink.report(), self._refused.by_uplink[name]
             state, reason = assess(report, running.stalled_ns(report, now_ns), store)
             message = stalls.get(name, "")
+            if running.is_stopped and state is ComponentState.STARTING:  # it makes no attempt
+                state = ComponentState.DOWN
             if name in budgets and not state.is_problem:
                 state, reason = ComponentState.DEGRADED, budgets[name]
                 message = f"uplink {name} {reason}"

@@ -28,6 +28,7 @@ from gateway.core.formatting import first_few
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.plan.compiled import CONFIGURATION_CHANGED
 
 _NAMES_LOGGED: Final = 10
 _log = logging.getLogger("gateway.found_devices")
@@ -36,7 +37,7 @@ _log = logging.getLogger("gateway.found_devices")
 class DiscoveryPorts(msgspec.Struct, frozen=True, kw_only=True):
     """The runtime services that the writers of discovered devices and tags use.
 
-    `site()` returns the running configuration, and `is_as_loaded()` whether it is the one on disk.
+    `site()` returns the running configuration, and `describe_change()` how the disk differs, or None.
     `try_out(files)` returns the configuration with these files, or raises `ConfigError`. These three are
     called in the worker thread. `reload()` returns the errors of a rejected configuration.
     All discovery holds `lock` from a write to its reload, so that its files are not mistaken for edits.
@@ -48,7 +49,7 @@ class DiscoveryPorts(msgspec.Struct, frozen=True, kw_only=True):
     lock: asyncio.Lock
     run_in_thread: RunInThread
     site: Callable[[], Site]
-    is_as_loaded: Callable[[], bool]
+    describe_change: Callable[[], str | None]
     try_out: Callable[[Mapping[str, bytes]], Site]
     reload: Callable[[], Awaitable[Sequence[str]]]
 
@@ -91,8 +92,12 @@ class DiscoveredDevicesWriter:
         """Save the devices that leave the configuration valid. Return the reason for each, "" if saved."""
         site = self._ports.site()
         # an edit may be incomplete, so only the operator may trigger that reload
-        if pattern not in site.device_patterns or not self._ports.is_as_loaded():
-            raise DiscoveryDeferredError("the configuration on disk has changed: reload the gateway")
+        if (
+            change := self._ports.describe_change()
+            if pattern in site.device_patterns
+            else CONFIGURATION_CHANGED
+        ):
+            raise DiscoveryDeferredError(change)
         model = site.device_patterns[pattern].model
         assert isinstance(model, DiscoveringDevice)
         path = stored_path(self._ports.state, site.device_patterns[pattern].uids.device or pattern)

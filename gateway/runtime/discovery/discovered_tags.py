@@ -137,13 +137,12 @@ class DiscoveredTagsWriter(MonitoredPart):
         An edit may be incomplete, so only the operator may trigger its reload, which repeats the discovery.
         """
         changed = [device for device, proposal in proposals.items() if proposal.changes]
-        if changed and not (
-            await self._ports.run_in_thread(self._ports.is_as_loaded) and self._ports.site() is site
-        ):
+        change = await self._ports.run_in_thread(self._ports.describe_change) if changed else None
+        if change or self._ports.site() is not site:
             for device in changed:
                 del proposals[device]
-                if self._ports.site() is site:
-                    self._fail(device, "the configuration on disk has changed: reload the gateway")
+                if change and self._ports.site() is site:
+                    self._fail(device, change)
 
     def _write(self, device: str, proposal: TagProposal) -> None:
         path, previous, discovered = proposal.path, proposal.previous, proposal.discovered

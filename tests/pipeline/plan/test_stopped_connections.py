@@ -12,7 +12,12 @@ import yaml
 
 from gateway.config.load import ConfigErrors, load
 from gateway.config.referenced_files import Connection, any_connection
-from gateway.pipeline.plan.compiled import CompiledSite, compile_site
+from gateway.pipeline.plan.compiled import (
+    CONFIGURATION_CHANGED,
+    CompiledSite,
+    compile_site,
+    describe_change_on_disk,
+)
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import renewed_files
 from gateway.runtime.renewed_files import SETTLE_NS, check_renewals
@@ -145,3 +150,20 @@ def test_half_a_renewal_is_reported_after_a_delay(tmp_path: Path, monkeypatch: p
 
     key.write_bytes(new_key.read_bytes())
     assert check_renewals(compiled, half, 3 * SETTLE_NS)[link].warning is None
+
+
+def test_discovery_is_told_what_differs_on_disk(tmp_path: Path) -> None:
+    password = tmp_path / "password"
+    password.write_text("secret")
+    config = example("snmp") | {"uplinks": {"plant": {"kind": "mqtt", "url": "mqtt://127.0.0.1", **LOGIN}}}
+    (tmp_path / "gateway.yaml").write_text(yaml.safe_dump(config))
+    compiled = start(tmp_path)
+    assert describe_change_on_disk(compiled) is None
+    password.unlink()
+    assert (
+        describe_change_on_disk(compiled) == f"{password} cannot be read: repair it, then reload the gateway"
+    )
+    password.write_text("another")
+    assert "a file that the configuration refers to has changed" in str(describe_change_on_disk(compiled))
+    (tmp_path / "gateway.yaml").write_text(yaml.safe_dump(config) + "# edited\n")
+    assert describe_change_on_disk(compiled) == CONFIGURATION_CHANGED

@@ -9,6 +9,7 @@ from gateway.config.load import load
 from gateway.config.resolve.discovered_tags import DISCOVERED_AT, DiscoveredPath, parse_discovered
 from gateway.core.errors import ConfigError
 from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.plan.compiled import CONFIGURATION_CHANGED
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.discovery.discovered_devices import DiscoveryPorts
 from gateway.runtime.discovery.discovered_tags import SPAN_NS, UPDATES_MAX, DiscoveredTagsWriter
@@ -39,7 +40,7 @@ class Gateway:
             lock=asyncio.Lock(),
             run_in_thread=self.run_at_once,
             site=lambda: self.site,
-            is_as_loaded=lambda: self.site.sources.is_unchanged(),  # noqa: PLW0108 - the site changes
+            describe_change=lambda: None if self.site.sources.is_unchanged() else CONFIGURATION_CHANGED,
             try_out=self.load,
             reload=self.reload,
         )

@@ -19,6 +19,7 @@ from gateway.config.keys.slow_lines import DayHours
 from gateway.config.keys.web_client import SECRET_HEADERS
 from gateway.config.model import Model, Name
 from gateway.config.parsing.tree import Mapping as MappingNode
+from gateway.config.referenced_files import Connection
 from gateway.config.resolve.links import resolve_file_paths
 from gateway.config.resolve.reading import SectionReader
 from gateway.config.secret_marks import Secret, SecretEntries
@@ -264,7 +265,9 @@ def read_notify(reading: SectionReader) -> NotifySpec | MailServer | None:
         errors.root, errors.console_secrets_dir = reading.faults.root, reading.faults.console_secrets_dir
         errors.staged_secrets = reading.faults.staged_secrets
     if server is not None:
-        server = resolve_file_paths(server, node.items["server"], node.places["server"], errors)
+        server = resolve_file_paths(
+            server, node.items["server"], node.places["server"], errors, Connection("notify", "server")
+        )
     if not recipients:
         return server
     listed = node.items["to"]

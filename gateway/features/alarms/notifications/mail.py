@@ -91,6 +91,7 @@ def check_addresses(server: MailServer, to: Sequence[str], *, timeout_s: float) 
 @contextlib.contextmanager
 def _session(server: MailServer, timeout_s: float | None = None) -> Iterator[smtplib.SMTP]:
     host, port = server.server.host, server.server.port
+    password = None if server.password_file is None else read_secret(Path(server.password_file))
     try:
         context = verifying_context(file=server.ca)
         implicit = context if server.tls == "always" else None
@@ -99,8 +100,8 @@ def _session(server: MailServer, timeout_s: float | None = None) -> Iterator[smt
             if server.tls == "starttls":
                 smtp.starttls(context=context)
             smtp.ehlo_or_helo_if_needed()
-            if server.username is not None and server.password_file is not None:
-                _log_in(smtp, server.username, read_secret(Path(server.password_file)))
+            if server.username is not None and password is not None:
+                _log_in(smtp, server.username, password)
             yield smtp
             with contextlib.suppress(OSError):  # the mail is accepted; a retry would duplicate it
                 smtp.quit()
