@@ -20,7 +20,7 @@ from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Priority, Value
 from gateway.core.quality import Quality
-from gateway.core.samples import UNSTORED_SEQ_MIN
+from gateway.core.samples import MEMORY_SEQ_MIN, UNSTORED_SEQ_MIN
 from gateway.kit.messages.fields import compile_tag
 from gateway.kit.messages.models import NEVER_NS, STALE_AFTER_NS
 from gateway.kit.messages.paths import ABSENT
@@ -29,6 +29,7 @@ from gateway.kit.messages.values import Flagged
 from gateway.pipeline.flow.reporting.batch_rows import pack_column
 
 BACKLOG_END_NS: Final = 2 * 10**9  # a backlog has ended when nothing follows for this long
+_RUN_RECORDS_MAX: Final = 1 << 32  # numbers further apart have different random starts
 _EXPIRED: Final[Quality] = q.BAD | q.STALE
 _NOT_YET_READ: Final[Quality] = q.BAD | q.NOT_YET_READ
 
@@ -145,6 +146,8 @@ class GatewayReader:
                     continue
             rows[column] = reading
             lag_ns = max(received_ns - time_ns, 0) if age is Age.QUEUED else 0
+            if self._is_new_run(message, state):
+                state.position = (0, 0, 0)
             is_later, state.position = position > state.position, max(position, state.position)
             is_later |= message.n >= UNSTORED_SEQ_MIN  # always live, but such runs are not numbered in order
             if newest_ns is not None and time_ns < newest_ns:
@@ -260,6 +263,16 @@ class GatewayReader:
                 name, senders_name = self._tags.names[column], self._tags.senders_names[column]
                 texts.append(f"{name}: no message so far has the tag {senders_name}")
         return texts
+
+    def _is_new_run(self, message: GatewayMessage, state: _State) -> bool:
+        """Return whether a sender with its state in memory has started again. A reboot can lower its numbers.
+
+        An epoch below that of the status is the backlog of an earlier run.
+        """
+        if not MEMORY_SEQ_MIN <= message.n < UNSTORED_SEQ_MIN:
+            return False
+        is_other_run = abs(message.n - state.position[1]) > _RUN_RECORDS_MAX
+        return is_other_run and (self._status is None or message.e >= self._status.epoch)
 
     def _reading(self, message: GatewayMessage, column: int) -> _Reading | None:
         name = self._tags.senders_names[column]

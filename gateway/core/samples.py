@@ -23,8 +23,14 @@ This many starts or seconds since the backup are covered even if a clock is wron
 CLOCK_EPOCH_MAX: Final = 4_000_000_000
 """A journal's epoch does not follow a clock beyond this, in 2096: that would use up its 32 bits for good."""
 
+MEMORY_SEQ_MIN: Final = 1 << 51
+"""A run whose journal is in memory counts its records from a random number above this.
+
+It stays below `UNSTORED_SEQ_MIN`, because collectors take messages from there on as live.
+"""
+
 UNSTORED_SEQ_MIN: Final = 1 << 52
-"""A run that cannot store a new epoch durably counts its records from a random number above this.
+"""A run that cannot store a new epoch continues the last one, from a random number above this.
 
 No stored run counts this far, and JSON parsers represent numbers exactly up to twice as much.
 """

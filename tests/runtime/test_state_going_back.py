@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.samples import EPOCHS_SPARE, GapReason
+from gateway.core.samples import EPOCHS_SPARE, UNSTORED_SEQ_MIN, GapReason
 from gateway.disk.state_directory import SKIPPED_EPOCHS
 from gateway.features.backup.restore import restore
 from gateway.features.backup.save import save
 from gateway.pipeline.journal.parts import downtime_gaps
 from gateway.pipeline.journal.segment_index import Run
+from tests.aio.memory import Network
 from tests.runtime.failing_site import FailingDiskSite
 from tests.runtime.virtual_site import BROKER_PORT, GATEWAY, SiteEnvironment
 from tests.support.virtual_time import run
@@ -50,12 +51,49 @@ def test_boots_with_an_overlay_and_the_same_time_repeat_no_number(tmp_path: Path
                 pass
             status = site.subscriber.statuses[-1]
             assert status["delivered"] > status["committed"] == [status["epoch"], 0]
+            assert status["delivered"][1] < UNSTORED_SEQ_MIN  # collectors would take a backlog for live
             restore_image(site)
         site.environment_class = SiteEnvironment
         async with site.after_start():
             pass
         assert not site.missing_counts()
         assert not site.subscriber.deduplicator.gaps(GATEWAY)
+
+    run(main())
+
+
+def test_status_of_a_busy_sender_in_memory_confirms_values_unless_it_has_a_backlog(tmp_path: Path) -> None:
+    async def main() -> None:
+        site = FailingDiskSite(tmp_path)
+        site.environment_class = OverlayEnvironment
+        file = site.config / "gateway.yaml"
+        text = file.read_text().replace("slow: 1s", "slow: 100ms")
+        file.write_text(text.replace('"3.1.1"', '"3.1.1", status_every: 10s'))
+        statuses = site.subscriber.statuses
+        site.networks[BROKER_PORT] = slow = Network(
+            lambda wire, data: asyncio.get_running_loop().call_later(
+                0.3, site.subscriber._on_data, wire, data
+            )
+        )
+
+        def confirms() -> bool:
+            return bool(statuses[-1]["delivered"] >= statuses[-1]["committed"])
+
+        async with site.running():
+            await asyncio.sleep(25)
+            assert confirms()
+            del site.networks[BROKER_PORT]
+            slow.wire.reset()
+            await asyncio.sleep(2)
+            site.networks[BROKER_PORT] = slow
+            statuses.clear()
+            for _ in range(300):
+                await asyncio.sleep(0.1)
+                if statuses:
+                    break
+            assert not confirms()
+            await asyncio.sleep(11)
+            assert confirms()
 
     run(main())
 

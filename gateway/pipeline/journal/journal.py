@@ -18,7 +18,7 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock, undetermined_reason
 from gateway.core.errors import InvariantError, StorageError
 from gateway.core.point import Layout, Priority
-from gateway.core.samples import CLOCK_EPOCH_MAX, UNSTORED_SEQ_MIN
+from gateway.core.samples import CLOCK_EPOCH_MAX, MEMORY_SEQ_MIN, UNSTORED_SEQ_MIN
 from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 from gateway.disk.number import NumberFile
@@ -204,7 +204,7 @@ class Journal:
                 self.epoch = self._with_parity(self._first_epoch)
             file.write(self.epoch)
             if self.is_in_memory:
-                self.start_seq = _random_seq(UNSTORED_SEQ_MIN, UNSTORED_SEQ_MIN // 2)
+                self.start_seq = _random_seq(MEMORY_SEQ_MIN)
         except OSError as error:
             hint = (
                 "free some disk space"
@@ -244,9 +244,7 @@ class Journal:
             if self._epoch_parity is not None:
                 self.epoch -= (self.epoch + self._epoch_parity) % 2
         self.counted_epoch, self.continues_epoch = self.epoch, True
-        # In memory, the stored records of this epoch already have the lower range.
-        lowest = UNSTORED_SEQ_MIN + (UNSTORED_SEQ_MIN // 2 if self.is_in_memory else 0)
-        self.start_seq = _random_seq(lowest, UNSTORED_SEQ_MIN // (4 if self.is_in_memory else 2))
+        self.start_seq = _random_seq(UNSTORED_SEQ_MIN)
         elapsed_ns = max((lane.startup.elapsed_at_start_ns() for lane in self._each_lane), default=0)
         for lane in self._each_lane:
             lane.start_failed(elapsed_ns=elapsed_ns)
@@ -672,9 +670,9 @@ class Journal:
             self._quarantined_bytes += damage.length
 
 
-def _random_seq(lowest: int, count: int) -> int:
+def _random_seq(lowest: int) -> int:
     """Return a start for a run that neither the disk nor the clock can tell from the previous one."""
-    return lowest + int.from_bytes(current_environment().random_bytes(8)) % count
+    return lowest + int.from_bytes(current_environment().random_bytes(8)) % (lowest // 2)
 
 
 def _recovery_messages(recovery: LaneRecovery) -> list[str]:

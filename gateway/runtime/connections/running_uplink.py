@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from gateway.config.site import UplinkSpec
+from gateway.pipeline.flow.outboxes.outbox import Position
 from gateway.pipeline.flow.uplink import (
     CompiledUplink,
     Uplink,
@@ -31,6 +32,7 @@ class RunningUplink(msgspec.Struct):
     delivered_ns: int = 0  # monotonic time at which the uplink last made progress or was idle
     paired: PairedUplink | None = None  # `uplink`, on a gateway of a pair
     is_stopped: bool = False  # by an unusable file: see `CompiledSite.stopped`
+    last_status: tuple[int, Position] | None = None  # its connection's number, and what was committed
 
     @property
     def is_closed(self) -> bool:
@@ -41,6 +43,15 @@ class RunningUplink(msgspec.Struct):
     def task(self) -> str:
         """The name of the uplink's supervisor task."""
         return f"uplink {self.spec.name}"
+
+    def due_at_status(self, committed: Position) -> Position:
+        """Note a new status, and return the position that is delivered by now unless there is a backlog.
+
+        That is what was committed at the previous status of this connection, or else `committed`.
+        """
+        connects = self.uplink.report().connects
+        before, self.last_status = self.last_status, (connects, committed)
+        return before[1] if before is not None and before[0] == connects else committed
 
     def stalled_ns(self, report: UplinkReport, now_ns: int) -> int:
         """Record the progress in `report`, and return how long the uplink has had pending work without

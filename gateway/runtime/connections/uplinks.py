@@ -24,7 +24,7 @@ from gateway.core.pair.duty import Output, OutputGate
 from gateway.core.pair.pair_identity import TakeoverSigns
 from gateway.core.point import Layout
 from gateway.core.probation import Probation
-from gateway.core.samples import UNSTORED_SEQ_MIN
+from gateway.core.samples import MEMORY_SEQ_MIN, UNSTORED_SEQ_MIN
 from gateway.core.service import ServiceHealth
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.topic_diverter import TopicDiverter
@@ -387,9 +387,13 @@ class Uplinks(FlowService[CompiledSite]):
         committed = self._committed()
         if delivered[1] >= UNSTORED_SEQ_MIN and committed == (0, 0):
             delivered = (0, 0)  # a journal that cannot be read may have a backlog
-        if committed[1] >= UNSTORED_SEQ_MIN:
+        if committed[1] >= MEMORY_SEQ_MIN:
             # The journal is in memory. Receivers would take all numbers below this run's first as missing.
-            delivered = delivered if delivered >= committed else (0, 0)
+            # Without that number, a collector cannot see a backlog, so its comparison is made here.
+            running, due = self._running.get(name), committed
+            if running is not None and is_shipped(running.spec.kind):  # a plug-in's `report` may call this
+                due = running.due_at_status(committed)
+            delivered = delivered if delivered >= due else (0, 0)
             committed = (committed[0], 0)
         return {
             **({"reason": reason} if (reason := self._stop_reason()) else {}),

@@ -18,7 +18,7 @@ from gateway.core.batch import BatchCause
 from gateway.core.history import HistoryPage
 from gateway.core.point import Point, ValueType
 from gateway.core.quality import describe
-from gateway.core.samples import Sample
+from gateway.core.samples import MEMORY_SEQ_MIN, Sample
 from gateway.kit.messages.payloads import PAYLOAD_BYTES_MAX
 from gateway.kit.mqtt.subscriber import Delivery
 from gateway.pipeline.flow.streams.receipts import COMMITTED, joint_receipt
@@ -221,6 +221,24 @@ def test_an_ambiguous_value_is_not_restored(collector):
     collector.receive(scan(n=42, t=T - 60_000, speed=7.0))  # an older event, or a clock that was set back
     collector.receive({"state": "offline"}, STATUS)
     assert collector.status() == [GOOD[1]]
+
+
+@pytest.mark.parametrize(("epoch", "number"), [(3, 5), (2, 1 << 45)], ids=["same run", "earlier run"])
+def test_a_late_backlog_of_a_sender_in_memory_does_not_prevent_a_restore(collector, epoch, number):
+    collector.status(committed=0, delivered=0)
+    collector.receive(scan(n=MEMORY_SEQ_MIN + 9))
+    collector.receive(scan(n=MEMORY_SEQ_MIN + number, e=epoch, t=T - 5000, speed=7.0))
+    collector.receive({"state": "offline"}, STATUS)
+    assert collector.status(committed=0, delivered=MEMORY_SEQ_MIN + 9) == GOOD
+
+
+@pytest.mark.parametrize("epoch", [2, 3])
+def test_a_sender_in_memory_stays_current_after_a_reboot_with_lower_numbers_and_times(collector, epoch):
+    collector.receive(scan(n=MEMORY_SEQ_MIN + (1 << 45)))
+    collector.status(epoch=epoch, committed=0, delivered=0)
+    for number in (1, 2):
+        collector.receive(scan(n=MEMORY_SEQ_MIN + number, e=epoch, t=T - 5000 + number, speed=number))
+        assert collector.reader.current("speed")[0] == number
 
 
 def test_retained_message_is_uncertain_and_does_not_hide_its_original(collector):

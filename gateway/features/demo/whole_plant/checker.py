@@ -18,7 +18,7 @@ from gateway.config.document_models import DocumentsSpec
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.point import Value
-from gateway.core.samples import UNSTORED_SEQ_MIN
+from gateway.core.samples import MEMORY_SEQ_MIN
 from gateway.features.demo.whole_plant.calculations import Calculations
 from gateway.features.demo.whole_plant.readings import Readings
 
@@ -150,7 +150,7 @@ class Checker:
                     readings.interrupt()
             self._record, self._records = record, self._records + 1
             self._highest[fields["e"]] = fields["n"]
-            if fields["n"] >= UNSTORED_SEQ_MIN:  # the state is in memory
+            if fields["n"] >= MEMORY_SEQ_MIN:  # the state is in memory
                 self._skipped.setdefault(fields["e"], fields["n"] - 1)
             self._parts.clear()
         if record < self._record or part in self._parts:
