@@ -50,9 +50,9 @@ def check_renewals(
 
 def _files_by_connection(compiled: CompiledSite) -> Iterator[tuple[Connection, list[Path]]]:
     site = compiled.site
-    models = {Connection("link", name): spec.model for name, spec in site.links.items()}
-    models |= {Connection("uplink", name): spec.model for name, spec in site.uplinks.items()}
-    for connection, model in models.items():
+    links = [(Connection("link", name), spec.model) for name, spec in site.links.items()]
+    uplinks = [(Connection("uplink", name), spec.model) for name, spec in site.uplinks.items()]
+    for connection, model in (*links, *uplinks):
         named = (site.directory / name for name, _reference in named_files(model))
         if paths := [path for path in named if path in compiled.credentials]:
             yield connection, paths

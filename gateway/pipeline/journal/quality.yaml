@@ -23,7 +23,7 @@ compaction:
     status: todo
     kind: defect
     risk: lost
-    when: "If you write an old image to the card, and the gateway starts before its clock is right, it can reuse an epoch. Receivers then drop new values as duplicates."
+    when: "If you write an old image to the card, and the gateway starts before its clock is right, it can reuse an epoch. So it can if the image's epoch is ahead of the clock: within 11 days of a `gateway restore`, or after a start with a clock in the future. Receivers then drop new values as duplicates."
     remedy: "Use `gateway backup` and `gateway restore` instead of images, or fit a clock with a battery."
   the history labels the gap of every restore: {status: todo, kind: defect, why: "if the first start is more than 11 days after the restore, the gap's reason is that the gateway was off"}
   bounded memory: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_retention.py::test_transposition_holds_a_bounded_number_of_samples]}
