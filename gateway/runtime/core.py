@@ -324,6 +324,7 @@ class Core:
         self._overlaps.apply(Overlaps(site, compiled.expressions, compiled.links), compiled.writables)
         self.commands.set_rules(site, layouts, compiled.writables)
         self.hub.pace.has_command_rules = bool(site.commands)
+        self.earlier_events.send_new_points()
 
     def _configure_hub(self, compiled: CompiledSite, streams: Iterable[Subscription]) -> None:
         site, image, policies = compiled.site, Image(compiled.layouts), self.links.time_policies()

@@ -170,6 +170,7 @@ class Hub:
         self.report_state = reports.report_state
         self.delivered_streams = reports.delivered_streams
         self.resend = reports.resend
+        self.resend_points = reports.resend_points
         self.repeat_in_history = reports.repeat_in_history
         self.throttle = reports.throttle
         self.take_throttled_count = reports.take_throttled_count

@@ -54,6 +54,7 @@ class ServedAddresses:
         self.doubt_warnings: tuple[str, ...] = ()
         self._doubts: Mapping[tuple[str, str], Doubt] = {}  # by link name and the point that commands name
         self.redefined: Collection[str] = ()  # servers that must restart, to return their events in memory
+        self.new_points: Mapping[str, Mapping[str, dict[str, str]]] = {}  # as in `EventRoutes`, by link name
         self.read_error = ""
         self._file: Final = StateFile(
             file,
@@ -93,7 +94,7 @@ class ServedAddresses:
     def prepare(self, compiled: CompiledSite, *, is_rollback: bool = False) -> None:
         """Replace the servers of `compiled` that have moves which are not accepted. Safe in a thread."""
         stored, site, version = self.stored, compiled.site, served_version(compiled.site)
-        self.redefined = ()
+        self.redefined, self.new_points = (), {}
         if version == stored.site_version and len(stored.references) == 1:
             data = stored.tables.get(stored.references[0].table, b"")
             self._prepared = _Prepared(version, site, stored.references, data, {}, {})
@@ -106,9 +107,9 @@ class ServedAddresses:
             moves, doubts = comparison.unaccepted(), {} if site.written_devices is None else comparison.doubts
         for before in stored.earlier(item for item in stored.references[-1:] if item.table != digest):
             after = EarlierTable(table)
-            self.redefined = [
-                name for name in table.servers if EventRoutes(before, name, after, name).reasons
-            ]
+            routes = {name: EventRoutes(before, name, after, name) for name in table.servers}
+            self.redefined = [name for name, item in routes.items() if item.reasons]
+            self.new_points = {name: item.new_points for name, item in routes.items()}
         if is_rollback:
             moves = {name: items for name, items in moves.items() if any(move.is_held for move in items)}
         held = {name: tuple([move.row for move in items]) for name, items in moves.items()}

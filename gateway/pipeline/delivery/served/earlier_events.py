@@ -11,6 +11,8 @@ from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.formatting import format_count
+from gateway.core.quality import NOT_YET_READ
+from gateway.core.snapshot import reading_of
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.ownerless import KEEP_DAYS, Ownerless
 from gateway.disk.record import Position
@@ -62,6 +64,8 @@ class EarlierEvents:
         self._routes: Final[dict[tuple[str, tuple[int, ...], str, str], EventRoutes]] = {}
         self._servers: dict[str, str] = {}  # link names, by stream key
         self._notices: tuple[str, ...] | None = None
+        self._is_reload = False  # a start sends every state anyway
+        self._new_points: Final[dict[str, dict[str, str]]] = {}  # by consumer name, until they are sent
 
     def set_site(self, site: Site) -> None:
         """Commit the prepared table. Call it after `Deliveries.set_site`, before the next record."""
@@ -76,6 +80,31 @@ class EarlierEvents:
         )
         self._routes.clear()
         self._on_change()
+        for server, groups in self._addresses.new_points.items() if self._is_reload else ():
+            for group, points in groups.items():
+                self._new_points.setdefault(consumer_name(server, group), {}).update(points)
+        self._is_reload = True
+
+    def send_new_points(self) -> None:
+        """Send the state of each point that a reload has given another address or form.
+
+        Call it once the hub has the new streams. A point that has not been read yet sends its first value.
+        """
+        for consumer in () if not self._new_points or self._hub.is_blocked() else list(self._new_points):
+            points = self._new_points.pop(consumer)
+            # Until its input is read, an `expr` can still have the result of another field point.
+            if early := {name: tag for name, tag in points.items() if name != tag and self._is_unread(tag)}:
+                self._new_points[consumer] = early
+            if due := points.keys() - early.keys():
+                for delivery in self._deliveries.for_consumer(consumer):
+                    self._hub.resend_points(delivery.stream, due)
+
+    def _is_unread(self, tag: str) -> bool:
+        device, _, name = tag.partition("/")
+        if (place := self._hub.image.place(device, name)) is None:
+            return False
+        layout, column = place
+        return bool(reading_of(self._hub.image.snapshot(layout), column).quality & NOT_YET_READ)
 
     def attach(self, consumer: str, feed: DeliveryQueue) -> None:
         """Give the feed of a starting or continuing server its relay, and mark its earlier records."""
@@ -132,6 +161,7 @@ class EarlierEvents:
     def each_second(self) -> None:
         """Retry failed writes. Repeat the current values after late events, so that they come last."""
         self._store.flush()
+        self.send_new_points()
         for replayed in self._replayed.values():
             replayed.each_second()
         for consumer, relay in self._relays.items():

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from gateway.core.changes.address_moves import EarlierTable
 from gateway.core.changes.outline import Succession
-from gateway.core.changes.served_table import EventSource, Row
+from gateway.core.changes.served_table import EventSource, Row, Span
 from gateway.core.changes.stepwise_succession import StepwiseSuccession
 from gateway.core.point import Point, ValueType
 from gateway.pipeline.flow.outboxes.addressed_layout import AddressedLayout
@@ -37,6 +37,7 @@ class EventRoutes:
         self.columns: Final[dict[SourceId, int]] = {}  # for each other source, in `layout`
         self.targets: Final[list[EventSource]] = []  # by column
         points: list[Point] = []
+        known: dict[tuple[Span, str], tuple[str, ...]] = {}  # the groups that have a source's state
         for key, row, source in _sources(old, old_server):
             for group in source.groups:
                 self.sources.setdefault((group, source.point), []).append(key)
@@ -44,12 +45,18 @@ class EventRoutes:
             if reason := _difference(succession, row, now):
                 self.reasons[key] = f"{row.spans[0]} ({row.tag}) {reason}"
                 continue
+            known[row.spans[0], source.kind] = source.groups
             self.columns[key] = len(points)
             self.targets.append(target)
             device, _, tag = target.point.partition("/")
             points.append(Point(device=device, tag=tag, type=row.type))
         self.groups: Final = {group for group, _ in self.sources}
         self.layout: Final = AddressedLayout(points, [target.occurrence for target in self.targets])
+        # By group: the points whose state it lacks at an address, each with the tag that it comes from.
+        self.new_points: Final[dict[str, dict[str, str]]] = {}
+        for (span, kind), (row, source) in current.items():
+            for group in () if kind else set(source.groups).difference(known.get((span, kind), ())):
+                self.new_points.setdefault(group, {})[source.point] = row.tag
 
 
 def _sources(side: EarlierTable, server: str) -> Iterator[tuple[SourceId, Row, EventSource]]:

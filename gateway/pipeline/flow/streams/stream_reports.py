@@ -16,6 +16,7 @@ from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.reporting.batch_rows import split_by_read_time
+from gateway.pipeline.flow.reporting.deadbands import deadband_of
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.reporting.event_heartbeats import EventHeartbeats
 from gateway.pipeline.flow.reporting.report import (
@@ -286,6 +287,26 @@ class StreamReports:
             if reporter.deadline_ns < feed.scheduled_ns:
                 self._schedule(feed)
 
+    def resend_points(self, stream: Stream, names: Collection[str]) -> None:
+        """Like `resend`, for the points with these names."""
+        for layout, feed in self._feeds_by_stream.get(stream.name, ()):
+            reporter = feed.reporter
+            columns = [column for column in reporter.columns if layout.points[column].name in names]
+            if not columns or feed.lane != stream.lane or layout in self._hub.supplied:
+                continue
+            if self._is_polled(layout) and any(deadband_of(layout, column) for column in columns):
+                # The deadband must start from what is sent, and a reporter restarts only as a whole.
+                self._deadbands.record_repeat(layout, reporter.columns)
+                batches = self._current_batches(layout, reporter, self._clock.monotonic_ns())
+            else:
+                self._deadbands.record_repeat(layout, columns)
+                batches = self._batches_from_image(layout, columns)
+            for batch in batches:
+                self._confirm_states(batch)
+                self._sequencer.emit(feed, batch)
+            if reporter.deadline_ns < feed.scheduled_ns:
+                self._schedule(feed)
+
     def _confirm_states(self, batch: Batch) -> None:
         if self._hub.image.has(batch.layout):
             snapshot = self._hub.image.snapshot(batch.layout)
@@ -312,7 +333,10 @@ class StreamReports:
         """Return a reporter's current values, with one batch for each time of receipt, oldest first."""
         if (read := reporter.snapshot(now_ns)) is not None:
             return [read] if read.read_ns is None else list(split_by_read_time(read))
-        batches = list(self._hub.image.snapshot(layout).current_batches(reporter.columns))
+        return self._batches_from_image(layout, reporter.columns)
+
+    def _batches_from_image(self, layout: Layout, columns: Iterable[int]) -> list[Batch]:
+        batches = list(self._hub.image.snapshot(layout).current_batches(columns))
         for batch in batches:  # the image keeps no time quality
             restore_device_marks(batch)
             self._hub.mark_time(batch)

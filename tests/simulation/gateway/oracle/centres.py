@@ -19,6 +19,11 @@ def centres_end_with_the_state(timeline: Timeline) -> Iterator[Violation]:
         for tag in trace.receivers[name].tags:
             arrivals = [a for a in trace.arrivals if a.tag == tag and a.receiver in {name, "api"}]
             received = [a for a in arrivals if a.receiver == name]
+            received += [  # the tag's new address still has the state of another
+                Arrival(note.at_s, name, tag, None, "of another tag", is_response=True)
+                for note in trace.noted("readdressed", name)
+            ]
+            received.sort(key=lambda arrival: arrival.at_s)
             for shown in filter(_shows_state, arrivals):
                 if _can_deliver(timeline, name, shown.at_s) and (
                     held := _outdated(timeline, received, shown)

@@ -54,9 +54,10 @@ class Client(Remote):
 
 
 class EventClient(Client):
-    """A client for which the server queues events."""
+    """A client for which the server queues events. No seed selects the step `readdress`."""
 
     weight = 1
+    _is_reversed = False
     choices: ClassVar = {key: queues.CHOICES[key] for key in ("keep", "max")}
 
     def add_server(self, config: Config, link: Config, exposure: Config) -> None:
@@ -65,3 +66,15 @@ class EventClient(Client):
     async def start(self) -> None:
         await super().start()
         self.trace.receivers[self.name] = queues.receiver("server", self.tags, self.options)
+
+    @property
+    def served(self) -> tuple[str, ...]:
+        """The tags in the order of their addresses."""
+        return self.tags[::-1] if self._is_reversed else self.tags
+
+    async def do_readdress(self) -> None:
+        """Reload with a change of `expose` alone, which swaps the addresses."""
+        self._is_reversed = not self._is_reversed
+        self.world.note(self.name, "readdressed", self.tags)
+        with self.world.disturbing(self.name, "retune"):
+            await self.world.reload()

@@ -81,7 +81,7 @@ class Master(EventClient):
 
     def configure(self, config: Config) -> None:
         deadband = {"event_deadband": self.options["deadband"]} if "deadband" in self.options else {}
-        points = {tag: {"at": f"ai:{index}", **deadband} for index, tag in enumerate(self.tags)}
+        points = {tag: {"at": f"ai:{index}", **deadband} for index, tag in enumerate(self.served)}
         self.add_server(config, {"driver": "dnp3", "role": "outstation"}, {"points": points})
 
     async def start(self) -> None:
@@ -98,7 +98,7 @@ class Master(EventClient):
             self.line.receive(data)
 
     def tag_at(self, address: int) -> str:
-        return self.tags[address]
+        return self.served[address]
 
     async def _poll(self, writer: asyncio.StreamWriter) -> None:
         while not writer.is_closing():

@@ -108,7 +108,7 @@ class Centre(EventClient):
     _loaded_run = 0
 
     def configure(self, config: Config) -> None:
-        points = {tag: {"at": at, "type": "float"} for at, tag in enumerate(self.tags, FIRST_SERVED)}
+        points = {tag: {"at": at, "type": "float"} for at, tag in enumerate(self.served, FIRST_SERVED)}
         self.add_server(config, {"driver": "iec104"}, {"common_address": 1, "points": points})
 
     async def talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -131,7 +131,7 @@ class Centre(EventClient):
                 self.world.note(self.name, "asdu", asdu)
 
     def tag_at(self, address: int) -> str:
-        return dict(enumerate(self.tags, FIRST_SERVED)).get(address, str(address))
+        return dict(enumerate(self.served, FIRST_SERVED)).get(address, str(address))
 
     async def _interrogate(self, link: Link) -> None:
         while not link.writer.is_closing():

@@ -1,0 +1,10 @@
+# A reload changes only `expose`. The quiet tag must reach its new address without an interrogation.
+seed: 1
+site:
+  station: {}
+  master: {}
+steps:
+  - wait 12.5
+  - master readdress
+  - wait 3
+  - wait 10
