@@ -167,11 +167,13 @@ class Core:
             opened=opened,
             gate=self.gate,
             run_in_thread=run_in_thread,
+            launch=launch,
             offline_reason=self.links.offline_reason,
             queued_offline_reason=lambda device: self.links.offline_reason(device, is_queued=True),
         )
         gatekeeper.on_result = on_result
         self._commanded_devices: Final = gatekeeper.busy_devices
+        self.slow_commands: Final = gatekeeper.slow
         self._alarm: Final = DeadlineTimer(
             loop=asyncio.get_running_loop(), clock=clock, fire=self._on_deadline
         )
@@ -374,6 +376,7 @@ class Core:
     def on_started(self) -> None:
         """Record that the start has succeeded, so that an orderly shutdown will call `stop`."""
         self._calculated.is_started = True
+        self.slow_commands.on_started()
 
     def maintain(self) -> None:
         """Run the periodic maintenance. Called once per second."""
@@ -389,6 +392,7 @@ class Core:
                     self.hub.mark_time(batch)
                     self.hub.dispatch(batch)
         self.overrides.expire()
+        self.slow_commands.each_second()
         self._calculated.maintain()
         self.server_events.maintain()
         self.earlier_events.each_second()

@@ -305,3 +305,40 @@ def test_controls_of_one_dnp3_request_do_not_overlap(tmp_path):
             assert (statuses, delay_s < 2) == ([SUCCESS, SUCCESS], True)
 
     in_bay(tmp_path, scenario)
+
+
+async def restart(bay, ending="stop"):
+    await getattr(bay.machine, ending)()
+    await asyncio.sleep(100)
+    await bay.machine.start()
+
+
+@SWITCHES
+@pytest.mark.parametrize("ending", ["stop", "kill", "power_cut"])
+def test_stop_during_the_travel_is_an_alarm_after_the_start(tmp_path, tag, keys, ending):
+    async def scenario(bay):
+        async with bay.master() as close:
+            assert (await close(tag))[0] == [SUCCESS]
+            await restart(bay, ending)
+        await restart(bay, "kill")  # before the alarm is active
+        await asyncio.sleep(10)
+        assert [tag in alarm for alarm in bay.alarms()] == [True]
+        await asyncio.sleep(60)
+        await restart(bay)
+        await asyncio.sleep(10)
+        assert not list(bay.machine.gateway.dispatcher.components()), "it is reported once"
+
+    in_bay(tmp_path, scenario, **keys)
+
+
+@pytest.mark.parametrize("fault", [None, "stuck"])
+def test_kill_just_after_the_travel_is_an_alarm_only_if_it_failed(tmp_path, fault):
+    async def scenario(bay):
+        async with bay.master() as close:
+            await close("q1/isolator")
+        await asyncio.sleep(TRAVEL_S + 0.5)
+        await restart(bay, "kill")
+        await asyncio.sleep(10)
+        assert ["time limit" in alarm for alarm in bay.alarms()] == ([True] if fault else [])
+
+    in_bay(tmp_path, scenario, fault=fault)

@@ -22,6 +22,8 @@ from gateway.pipeline.translate.payload import rfc3339
 INTERRUPTED: Final = "was in progress when the gateway stopped"
 NEVER_SENT: Final = "the gateway stopped while it was queued; it was not sent"
 UNFINISHED_OUTCOMES: Final = frozenset({Outcome.ACCEPTED})
+TRAVEL: Final = "travel"  # the step after which a control centre is told that the device has accepted
+ALARM: Final = "alarm"  # the step after the failure of such a command has been reported
 
 Key: TypeAlias = tuple[str, str]  # (issuer, id): two issuers may choose the same id
 
@@ -43,7 +45,7 @@ class AuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     time: str  # RFC 3339, the gateway's wall clock
     id: str
     issuer: str
-    step: str = ""  # "select" or "cancel" for a selection; "" for a command
+    step: str = ""  # "select" or "cancel" for a selection; `TRAVEL` or `ALARM`; otherwise ""
     selection: str = ""  # the id of the selection that a command uses
     group: str = ""  # the id of the command with several values that this one is part of
     target: str
@@ -84,6 +86,8 @@ class AuditContents(msgspec.Struct, kw_only=True):
     taken: list[KnownCommand]
     refused: list[KnownCommand]
     problems: list[str]
+    # the final records of commands that failed after the step `TRAVEL`, and lack the step `ALARM`
+    unreported: Sequence[AuditRecord] = ()
 
 
 _encode: Final = msgspec.json.Encoder().encode
@@ -168,8 +172,8 @@ class Audit:
         Their outcome becomes `unknown`, or `rejected` if they were still queued.
         """
         with self._lock:
-            accepted, unfinished, problems = _parse_commands(self._commands.open())
-            rejected, _, more = _parse_commands(self._rejections.open())
+            accepted, unfinished, unreported, problems = _parse_commands(self._commands.open())
+            rejected, _, _, more = _parse_commands(self._rejections.open())
             torn = [*self._bridges.open()[1], *self._interventions.open()[1]]
             for key, records in unfinished.items():
                 final = list(_final_records(records, now_ns))
@@ -181,11 +185,14 @@ class Audit:
                         raise
                     problems.append(f"cannot record that command {final[-1].id} was interrupted: {error}")
                 accepted[key] = _known_command(final[-1])
+                if key in unreported:
+                    unreported[key] = final[-1]
             self._commands.sync()
         return AuditContents(
             taken=list(accepted.values()),
             refused=list(rejected.values()),
             problems=list(dict.fromkeys(problems + more + torn)),
+            unreported=list(unreported.values()),
         )
 
     def open_failed(self, error: StorageError) -> AuditContents:
@@ -244,6 +251,12 @@ class Audit:
         with self._lock:
             self._commands.append(_line(command, result, now_ns, step), sync=True)
 
+    def record_step(self, record: AuditRecord, now_ns: int, step: str) -> None:
+        """Durably repeat a command's record as the step `TRAVEL` or `ALARM`."""
+        line = _json(msgspec.structs.replace(record, time=rfc3339(now_ns) or str(now_ns), step=step))
+        with self._lock:
+            self._commands.append(line, sync=True)
+
     def trace(self, command: Command, result: CommandResult, now_ns: int) -> None:
         """Record a step of a bridge command. It is not synced, because its id cannot be redelivered."""
         with self._lock:
@@ -264,21 +277,24 @@ class Audit:
 
 
 def _line(command: Command, result: CommandResult, now_ns: int, step: str = "") -> bytes:
-    return _json(
-        AuditRecord(
-            time=rfc3339(now_ns) or str(now_ns),
-            id=command.id,
-            issuer=command.issuer,
-            step=step,
-            selection=command.selection,
-            target=command.target,
-            group=command.group,
-            value=command.value,
-            operation=_operation(command),
-            outcome=result.outcome,
-            reason=result.reason,
-            result=result.value,
-        )
+    return _json(audit_record(command, result, now_ns, step))
+
+
+def audit_record(command: Command, result: CommandResult, now_ns: int, step: str = "") -> AuditRecord:
+    """Return the record of a command with one value."""
+    return AuditRecord(
+        time=rfc3339(now_ns) or str(now_ns),
+        id=command.id,
+        issuer=command.issuer,
+        step=step,
+        selection=command.selection,
+        target=command.target,
+        group=command.group,
+        value=command.value,
+        operation=_operation(command),
+        outcome=result.outcome,
+        reason=result.reason,
+        result=result.value,
     )
 
 
@@ -355,23 +371,29 @@ def _json(line: AuditRecord) -> bytes:
 
 def _parse_commands(
     read: tuple[Iterable[bytes], list[str]],
-) -> tuple[dict[Key, KnownCommand], dict[Key, list[AuditRecord]], list[str]]:
+) -> tuple[dict[Key, KnownCommand], dict[Key, list[AuditRecord]], dict[Key, AuditRecord], list[str]]:
     """Return the commands with their last outcomes, the records of unfinished ones, and the problems.
 
+    Before the problems come the last records of the commands that still need an alarm.
     Corrupt lines are skipped.
     """
     lines, problems = read
     commands: dict[Key, KnownCommand] = {}
     unfinished: dict[Key, list[AuditRecord]] = {}
+    unreported: dict[Key, AuditRecord] = {}
     for number, text in enumerate(lines, start=1):
         try:
             line = _decode(text)
         except msgspec.DecodeError as error:
             problems = [*problems, f"skipped corrupt audit line {number} of the retained files: {error}"]
             continue
+        key = (line.issuer, line.group or line.id)
+        if line.step == TRAVEL or key in unreported:
+            unreported[key] = line
+            if line.step == ALARM or line.outcome.is_confirmed:
+                del unreported[key]
         if not line.id or line.step:
             continue
-        key = (line.issuer, line.group or line.id)
         if line.group:
             if key in unfinished:
                 unfinished[key].append(line)
@@ -381,4 +403,4 @@ def _parse_commands(
             unfinished[key] = [line]
         else:
             unfinished.pop(key, None)
-    return commands, unfinished, problems
+    return commands, unfinished, unreported, problems

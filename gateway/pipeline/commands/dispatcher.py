@@ -137,7 +137,7 @@ class CommandDispatcher(MonitoredPart):
 
     def components(self) -> Iterable[Component]:
         """Return a component while a command has recently failed after its acceptance."""
-        return self._gatekeeper.failures.components()
+        return self._gatekeeper.slow.components()
 
     def levels(self) -> tuple[QueueLevel, ...]:
         """Return the current sizes and limits of the command queues."""

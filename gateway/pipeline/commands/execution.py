@@ -40,6 +40,7 @@ from gateway.pipeline.commands.checks import (
 from gateway.pipeline.commands.ledger import Ledger
 from gateway.pipeline.commands.point_queue import QueueEntry
 from gateway.pipeline.commands.selections import OpenSelection, Selections
+from gateway.pipeline.commands.slow_commands import SlowCommands
 
 log = logging.getLogger("gateway.flow.gatekeeper")
 
@@ -61,6 +62,7 @@ class Execution:
         admission: Admission,
         ledger: Ledger,
         selections: Selections,
+        slow: SlowCommands,
         call_driver: CallDriver,
         call_combining: CallCombining,
     ) -> None:
@@ -69,6 +71,7 @@ class Execution:
         self._admission: Final = admission
         self._ledger: Final = ledger
         self._selections: Final = selections
+        self._slow: Final = slow
 
     async def run(
         self,
@@ -86,18 +89,8 @@ class Execution:
             rejected = audit_failure(str(error))  # part of the audit line may have reached the disk
         if rejected is not None:
             return await self.abandon(command, rejected.result(command), selected)
-        is_sender_told = False
-
-        def tell_sender() -> None:
-            nonlocal is_sender_told
-            if on_accepted is not None:
-                is_sender_told = True
-                on_accepted()
-
         on_sent = partial(on_progress, command.result(Outcome.SENT))
-        (result,) = await self.send([command], route, on_sent, tell_sender)
-        if is_sender_told and not result.outcome.is_confirmed:
-            self._ledger.failures.record_unfinished(command, result)
+        result = await self._slow.follow(command, partial(self.send, [command], route, on_sent), on_accepted)
         await self._ledger.finish(command, result)
         return result
 

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Iterator
 from typing import Final
 
 import msgspec
 
-from gateway.core.acceptance import UNFINISHED_COMMANDS
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RejectionCause
-from gateway.core.formatting import first_few, truncate
-from gateway.core.health.components import Component, ComponentKind, ComponentState
+from gateway.core.formatting import truncate
 from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.timing.token_bucket import TokenBucket
 from gateway.pipeline.translate.command_value import describe_input
@@ -30,8 +27,6 @@ RECENT_MAX: Final = 20
 LOGGED_MAX: Final = 10
 RECENT_NS: Final = 24 * 3600 * NS_PER_S
 REPEAT_NS: Final = 60 * NS_PER_S  # minimum time between log lines with the same tag, issuer and cause
-UNFINISHED_NS: Final = 60 * NS_PER_S  # how long a failure after the acceptance degrades the health
-_UNFINISHED_NAMED: Final = 3
 _TEXT_LENGTH: Final = 400
 _UNCONFIRMED: Final = "unconfirmed"
 _OTHER: Final = "other"
@@ -57,34 +52,10 @@ class Failures:
         self._by_cause: Final = Counter[str]()
         self._log_lines: Final = TokenBucket(per_s=LOGGED_MAX / 60, capacity=LOGGED_MAX)
         self._unlogged = 0
-        self._unfinished: Final[dict[str, tuple[int, str]]] = {}  # time and reason by tag, oldest first
-
-    def record_unfinished(self, command: Command, result: CommandResult) -> None:
-        """Raise the alarm for a command that failed after its sender was told of its acceptance."""
-        self._unfinished.pop(command.target, None)
-        self._unfinished[command.target] = self._clock.monotonic_ns(), _printable(result.reason)
-
-    def components(self) -> Iterator[Component]:
-        """Yield a degraded component for `UNFINISHED_NS` after `record_unfinished`."""
-        since_ns = self._clock.monotonic_ns() - UNFINISHED_NS
-        recent = {tag: entry for tag, entry in reversed(self._unfinished.items()) if entry[0] > since_ns}
-        if recent:
-            texts = [
-                f"the command for {tag} did not finish ({reason})" for tag, (_, reason) in recent.items()
-            ]
-            reason = first_few(texts, _UNFINISHED_NAMED)
-            yield Component(
-                kind=ComponentKind.SERVICE,
-                name=UNFINISHED_COMMANDS,
-                state=ComponentState.DEGRADED,
-                reason=reason,
-                message=reason,
-                causes=frozenset(recent),
-            )
 
     def record(self, command: Command, result: CommandResult) -> None:
         """Count, list and log a command that was not confirmed."""
-        now_ns, tag = self._clock.monotonic_ns(), _printable(command.target.removesuffix("/"))
+        now_ns, tag = self._clock.monotonic_ns(), printable(command.target.removesuffix("/"))
         fallback = _UNCONFIRMED if result.outcome is Outcome.UNKNOWN else _OTHER
         cause = fallback if result.cause is None else result.cause.value
         self._by_cause[cause] += 1
@@ -94,10 +65,10 @@ class Failures:
         failure = FailedCommand(
             time=rfc3339(self._clock.wall_ns()) or "",
             tag=tag,
-            issuer=_printable(command.issuer),
+            issuer=printable(command.issuer),
             request=_describe_request(command),
             outcome=result.outcome.value,
-            reason=_printable(result.reason.removeprefix(f"{tag}: ")),
+            reason=printable(result.reason.removeprefix(f"{tag}: ")),
             count=earlier.failure.count + 1 if earlier and is_repeated else 1,
         )
         entry = self._recent[key] = _Entry(failure, now_ns, earlier.next_log_ns if earlier else now_ns)
@@ -145,7 +116,7 @@ def _describe_request(command: Command) -> str:
     return "" if command.value is None else describe_input(command.value)
 
 
-def _printable(text: str) -> str:
+def printable(text: str) -> str:
     """Shorten a text that a sender may have chosen, and escape its control characters."""
     text = truncate(text, _TEXT_LENGTH)
     return text if text.isprintable() else repr(text)[1:-1]

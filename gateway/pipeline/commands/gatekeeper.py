@@ -22,7 +22,7 @@ from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import CommandTarget
 from gateway.core.role import Role
-from gateway.core.tasks import RunInThread
+from gateway.core.tasks import Launch, RunInThread
 from gateway.pipeline.commands.admission import Admission
 from gateway.pipeline.commands.audit import (
     Audit,
@@ -53,13 +53,14 @@ from gateway.pipeline.commands.groups import Groups
 from gateway.pipeline.commands.ledger import Ledger
 from gateway.pipeline.commands.selections import SELECTIONS_MAX, Selections
 from gateway.pipeline.commands.sharing import IdSharing
+from gateway.pipeline.commands.slow_commands import SlowCommands
 from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 
 _WITHDRAWN: Final = frozenset({RejectionCause.INHIBITED, RejectionCause.STANDBY})
 
 
 class Gatekeeper:
-    """Validates, audits and executes commands from every source. Runs in the event loop and starts no tasks.
+    """Validates, audits and executes commands from every source. Runs in the event loop.
 
     A command is executed at most once: its id is on disk before it is sent, and a duplicate gets the first
     result, even after a restart. A command that cannot be audited is not executed. Each point has one command
@@ -73,6 +74,7 @@ class Gatekeeper:
         audit: Audit,
         opened: AuditContents,
         run_in_thread: RunInThread,
+        launch: Launch,
         offline_reason: Callable[[str], str],
         queued_offline_reason: Callable[[str], str] | None = None,
         gate: OutputGate | None = None,
@@ -115,10 +117,14 @@ class Gatekeeper:
             inhibition=lambda target: self.inhibition(target),  # noqa: PLW0108  # set later
         )
         self._queues: Final = self._admission.queues
+        self.slow: Final = SlowCommands(
+            clock=clock, audit=audit, unreported=opened.unreported, run_in_thread=run_in_thread, launch=launch
+        )
         self._execution: Final = Execution(
             self._admission,
             self._ledger,
             self._selections,
+            self.slow,
             lambda route, command, on_sent: self.send(route, command, on_sent),  # noqa: PLW0108  # set later
             lambda route, commands: self.send_combined(route, commands),  # noqa: PLW0108  # set later
         )

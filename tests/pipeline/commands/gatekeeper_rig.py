@@ -73,12 +73,14 @@ class GatekeeperRig:
         self.route = Route()
         self.offline = ""
         self.progress: list[Outcome] = []
+        self.tasks: list[asyncio.Task[None]] = []
         self.audit = Audit(self.disk, DIRECTORY)
         self.gatekeeper = Gatekeeper(
             clock=self.clock,
             audit=self.audit,
             opened=self.audit.open(WALL),
             run_in_thread=self.in_thread,
+            launch=lambda _name, work: self.tasks.append(asyncio.create_task(work)),
             offline_reason=lambda _: self.offline,
         )
         types = {

@@ -136,6 +136,7 @@ class DryRun:
             audit=Audit(RealFileSystem(), Path("audit")),  # never opened: a dry run accepts no commands
             opened=AuditContents(taken=[], refused=[], problems=[]),
             run_in_thread=_forbid_thread_call,
+            launch=lambda _name, task: task.close(),
             offline_reason=lambda _device: "",
         )
         self._dispatcher: Final = CommandDispatcher(
