@@ -197,13 +197,7 @@ tools:
   scan of registers that can only be read together: {status: todo, kind: defect, why: "the scan tries single addresses; if a device rejects a read of half a value, the value is found only within a block that the device returns in full"}
   SunSpec discovery, compared with pysunspec2: {status: done, proof: [tests/drivers/modbus/test_sunspec.py, tests/console/editing/test_device_catalogue.py]}
   a map that does not fit gives no good value: {status: done, proof: [tests/drivers/modbus/polling/test_guards.py]}
-  SunSpec chains with a wrong length in a repeating or vendor model:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If a SunSpec device states a wrong length for a repeating or vendor model, the import misses the later models, in rare cases without a remark."
-    remedy: "Compare the imported models with the device's manual, and add the missing tags yourself."
-    why: "later models are missing; there is no remark if the length is possible and leads to the registers 0xFFFF, 0"
+  SunSpec chains with a wrong length in a repeating or vendor model: {status: done, how: "a remark names the first skipped model, which is not imported", proof: [tests/drivers/modbus/test_sunspec.py::test_a_model_that_a_possible_length_hides_is_reported]}
   SunSpec sync groups and network addresses: {status: todo, kind: not-planned, why: "points that must be written in one request are read-only; ipaddr, ipv6addr and eui48 are skipped with a remark"}
   a SunSpec tag that has become invalid is still a fault after a restart: {status: todo, kind: defect, why: "whether it ever had a good value is kept only in memory, so it then counts as not implemented; its quality stays bad"}
   parts of a slow scan with expect or distant scale factors:

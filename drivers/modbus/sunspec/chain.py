@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from drivers.modbus.browse.ranges import Cause, Failure
@@ -18,6 +18,8 @@ HEADER: Final = 2  # registers: the model's identifier and length
 # Beyond: Discovery fails.
 MODELS_MAX: Final = 256
 _END: Final = 0xFFFF
+_VENDOR_IDS: Final = range(64000, _END)
+_SEARCH_BEYOND: Final = 500  # registers after the end of the chain in which a skipped model is looked for
 _SIZE_MIN: Final = 16  # a shorter read is not rejected for its size
 
 Read: TypeAlias = Callable[[int, int], Awaitable[bytes | Failure]]
@@ -38,6 +40,13 @@ class ModelHeader(NamedTuple):
 
     def __str__(self) -> str:
         return f"model {self.id} at hr:{self.start}"
+
+
+def _is_header(words: Sequence[int], definitions: Mapping[int, Group]) -> bool:
+    """Return whether these are the identifier of a known model and a length that it can have."""
+    return (
+        len(words) == HEADER and words[0] in definitions and definitions[words[0]].can_have(HEADER + words[1])
+    )
 
 
 class ChainReader:
@@ -100,11 +109,50 @@ class ChainReader:
         problem = f"{header} has the wrong length {header.length}"
         for start in sorted({header.end, header.end if model.groups else header.start + model.size}):
             words = await self._header_at(start)
-            if words and words[0] in definitions and definitions[words[0]].can_have(HEADER + words[1]):
+            if words and _is_header(words, definitions):
                 remark(f"{problem}; the chain continues with model {words[0]} at hr:{start}")
                 return start
         remark(f"{problem}, so later models may be missing")
         return header.end
+
+    async def skipped_model(
+        self, headers: Sequence[ModelHeader], definitions: Mapping[int, Group]
+    ) -> ModelHeader | None:
+        """Return the first model that the chain misses because of a length that is wrong but possible.
+
+        Vendor models and repeating ones have no fixed length. Call this last, because it reads beyond the
+        chain, to which a device may not respond.
+        """
+        first = next((h for h in headers if h.id not in definitions or definitions[h.id].groups), None)
+        if first is None:
+            return None
+        stop = headers[-1].end + HEADER
+        words = await self._readable(first.start, stop)
+        if first.start + len(words) == stop:
+            words += await self._readable(stop, stop + _SEARCH_BEYOND)
+        starts = {header.start for header in headers}
+        for offset in range(len(words) - HEADER):
+            header = ModelHeader(words[offset], first.start + offset, words[offset + 1])
+            if header.start not in starts and _is_header(words[offset : offset + HEADER], definitions):
+                following = words[header.end - first.start :][:HEADER]
+                is_vendor_model = bool(following) and following[0] in _VENDOR_IDS
+                if following == [_END, 0] or is_vendor_model or _is_header(following, definitions):
+                    return header
+        return None
+
+    async def _readable(self, start: int, stop: int) -> list[int]:
+        """Return the registers from `start`, up to `stop` or to the first one that cannot be read."""
+        words: list[int] = []
+        size, stop = self.size_max, min(stop, ADDRESS_COUNT)
+        while (count := min(size, stop - start - len(words))) > 0:
+            result = await self._read(start + len(words), count)
+            if not isinstance(result, Failure):
+                words += struct.unpack(f">{count}H", result)
+            elif result.cause is Cause.ADDRESS:
+                size = count // 2
+            else:
+                break
+        return words
 
     async def _header_at(self, start: int) -> tuple[int, ...] | None:
         return await self._request(start, HEADER) if start + HEADER <= ADDRESS_COUNT else None

@@ -50,6 +50,11 @@ async def discover(
             builder.remark(f"{header} is skipped: the device rejects the read of its registers")
         else:
             builder.add_model(name, header, definitions[header.id], words, is_writable=header.id in writable)
+    if skipped := await reader.skipped_model(headers, definitions):
+        builder.remark(
+            f"the chain skips what appears to be {skipped}, so models may be missing: "
+            "an earlier model probably has a wrong length"
+        )
     if omitted:
         builder.remark(f"models that were not selected are skipped: {', '.join(omitted)}")
     if unknown:

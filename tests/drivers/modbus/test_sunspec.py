@@ -58,6 +58,7 @@ def keys_of(template):
 
 def compare(words, **options):
     template, remarks = discovered(words, models=ALL, writable=ALL, **options)
+    assert "the chain skips" not in remarks
     points, expected = polled(words, keys_of(template)), reference_values(words)
     for name, tag in template.tags.items():
         value = expected.pop(int(tag.keys["at"][3:]))
@@ -173,6 +174,27 @@ def test_a_wrong_length_does_not_hide_the_later_models(length):
 )
 def test_a_wrong_length_that_leads_to_a_false_end_marker_is_reported(words):
     assert "models may be missing" in discovered(chain(words, model(203)))[1]
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        [64900, 1, 7, 0xFFFF, 0, 7],  # too short, and its data looks like the end marker
+        [160, 28, *model(160)[2:30], 0xFFFF, 0, *model(160)[32:]],  # one module instead of two
+        [64900, 1 + len(model(203)), 7],  # too long by exactly the next model
+    ],
+)
+@pytest.mark.parametrize("accepts", [125, 40])
+def test_a_model_that_a_possible_length_hides_is_reported(words, accepts):
+    address = 40000 + len(chain(words)) - 2
+    _, remarks = discovered(chain(words, model(203)), accepts=accepts)
+    assert f"the chain skips what appears to be model 203 at hr:{address}" in remarks
+
+
+@pytest.mark.parametrize("cause", [Cause.ADDRESS, Cause.TIMEOUT])
+@pytest.mark.parametrize("rest", [[], [0] * 600, [0xFFFF] * 600, [103, 50, *range(600)]])
+def test_the_registers_after_a_correct_chain_give_no_remark(cause, rest):
+    assert "chain" not in discovered([*chain(model(103), model(160)), *rest], cause=cause)[1]
 
 
 def test_the_lengths_of_standard_models_are_accepted():
