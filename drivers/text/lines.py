@@ -35,7 +35,7 @@ class LineSession:
         self.outgoing: list[bytes] = []
         self.is_ready = False  # connected, and past the first moment, so that a response will be whole
         self.is_polled = False  # every line is a response, so a prompt may precede the next request
-        self.skipped_bytes = 0  # prompts and checksums
+        self.skipped_bytes = 0  # prompts, checksums and declared echoes
         self.next_request_ns = 0  # the earliest time for a request, before which a prompt may become a line
         self._link: Final = link
         self._on_lines: Final = on_lines
@@ -46,6 +46,7 @@ class LineSession:
         self._end: Final = re.compile(delimiter + (b"(.)" if link.checksum == "toledo" else b"()"), re.DOTALL)
         self._overlap: Final = max(len(to_bytes(link.delimiter)) - 1, 0)
         self._buffer = b""
+        self._awaited_echo: list[bytes] = []  # with `echo`: the lines of the request that have not come back
         self._is_skipping = self._may_be_cut = False
         self._deadline_ns: int | None = None
 
@@ -60,16 +61,17 @@ class LineSession:
         self.outgoing.clear()
 
     def link_down(self, reason: str) -> None:
-        self.is_ready, self.outgoing = False, []
+        self.is_ready, self.outgoing, self._awaited_echo = False, [], []
         self._on_lost(reason)
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Line]:  # noqa: ARG002
         *complete, self._buffer = self._end.split(self._buffer + data)
         lines = []
-        for text, trailer in zip(complete[::2], complete[1::2], strict=True):
+        for text, trailer in zip(map(self._skip_echo, complete[::2]), complete[1::2], strict=True):
             if text and not self._is_skipping:
                 lines += [self._verified(line, trailer) for line in self._checked(self._skip_to_start(text))]
             self._is_skipping = self._may_be_cut = False
+        self._buffer = self._skip_echo(self._buffer)
         if len(self._buffer) > self._link.max_line + self._overlap:
             lines += [] if self._is_skipping else self._checked(self._buffer)
             self._is_skipping, self._buffer = True, self._buffer[len(self._buffer) - self._overlap :]
@@ -84,7 +86,18 @@ class LineSession:
         if self._is_at_prompt():
             self._skip(self._buffer)
             self._buffer, self._may_be_cut = b"", False
+        if self._link.echo:
+            texts = self._end.split(request)[::2]
+            self._awaited_echo = [line for text in texts if (line := text.strip(b"\r\n"))]
         self.outgoing.append(request)
+
+    def _skip_echo(self, text: bytes) -> bytes:
+        """Return a line without the awaited echo. Without a line end, the response follows it directly."""
+        line = text.lstrip(b"\r\n")
+        if not self._awaited_echo or not line.startswith(echo := self._awaited_echo[0]):
+            return text
+        self._skip(self._awaited_echo.pop(0))
+        return line.removeprefix(echo)
 
     def _is_at_prompt(self) -> bool:
         if not self.is_polled or self._start or self._is_skipping:
@@ -109,7 +122,9 @@ class LineSession:
         self.skipped_bytes += len(data.strip(b"\r\n"))
 
     def echo_of(self, request: bytes) -> list[bytes]:
-        """Return the lines that arrive if a device or an adapter echoes a request."""
+        """Return the lines that `receive` passes on if a device or an adapter echoes a request."""
+        if self._link.echo:
+            return []
         lines = [line for text in self._end.split(request)[::2] for line in self._checked(text)]
         return [self._verified(line, b"").data for line in lines]
 

@@ -50,7 +50,7 @@ class TextLink(Link):
         common=("host", "port", "serial", "delimiter"),
         labels={"port": "Or: serial port"},
         examples={"host": "10.0.0.9:4001", "delimiter": "\\r\\n"},
-        groups={"Line format": ("start", "checksum", "aligned", "max_line")},
+        groups={"Line format": ("start", "checksum", "aligned", "echo", "max_line")},
         shown_if={"serial": ("port",)},
         choices={"serial": SERIAL_CHOICES},
     )
@@ -69,6 +69,7 @@ class TextLink(Link):
         None, description="The checksum of each line. It is removed, and a line with a wrong one is dropped."
     )
     aligned: bool = Field(False, description="Whether a new connection always begins with a whole line.")
+    echo: bool = Field(False, description="Whether the device or the line echoes every request.")
     max_line: int = Field(LINE_BYTES_MAX, ge=1, le=65_535, description="Maximum bytes in a line.")
     timeout_ns: Annotated[int, Duration("50ms", "5m")] = Field(
         "2s", validate_default=True, alias="timeout", description="Timeout for a response, and within a line."

@@ -25,13 +25,8 @@ reading:
   a record with an acknowledgement after a reconnect: {status: todo, kind: defect, why: "it is degraded until the next line"}
   lines without a delimiter, acknowledgements, flow control: {status: todo, kind: not-planned, why: "not implemented"}
   parity and framing errors: {status: exempt, why: "a pseudo-terminal cannot produce them; only the port's settings are tested"}
-  the echo of a request without a line end:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a device echoes a request that has no line end, the echo becomes the start of the response."
-    remedy: "Switch off the device's echo, or allow for it in the `pattern`."
-  a space after the sign, without columns or a pattern: {status: todo, kind: defect, why: "the tag is bad/invalid; name one column"}
+  the echo of a request without a line end: {status: done, how: "requires `echo: true`, because a response may begin with its request", proof: [tests/drivers/text/test_text_instruments.py::test_a_declared_echo_is_no_part_of_the_response]}
+  a space after the sign, without columns or a pattern: {status: done, proof: [tests/drivers/text/test_text_instruments.py::test_a_whole_line_may_have_spaces_after_its_sign]}
   devices that connect to the gateway, UDP, TLS: {status: todo, kind: not-planned, why: "not implemented"}
   detecting a dead connection within a minute: {status: done, proof: [tests/aio/test_dead_connections.py]}
   fewer keep-alive probes on a metered line: {status: todo, kind: not-planned, why: "the interval is fixed at 30 s"}

@@ -11,12 +11,11 @@ from typing import Any, Final, NamedTuple
 
 from gateway.core.matching.regular_expression import RegularExpression
 from gateway.kit.messages.payloads import PayloadError, decode_payload, encode_payload
-from gateway.kit.messages.values import TEXT_MAX, describe
+from gateway.kit.messages.values import PADDED_SIGN, TEXT_MAX, describe
 
 TEXT: Final = "text"
 """The payload format of a device that has `columns` or `pattern`."""
 compile_pattern: Final = lru_cache(maxsize=256)(RegularExpression)
-_PADDED_SIGN: Final = re.compile(r"^([+-]) ++(?=[0-9.,]++$)")  # scales send "-   1.25"
 _FRACTION: Final = re.compile(r"[+-]?[0-9]*+[.,][0-9]++(?:[eE][+-]?[0-9]++)?")
 _SWAPPED_MARKS: Final = str.maketrans(".,", ",.")
 
@@ -39,9 +38,7 @@ class TextFields(NamedTuple):
             raise PayloadError(f"found {len(payload):,} bytes, expected a line of at most {TEXT_MAX:,}")
         line = decode_payload(payload, "plain").strip("\r\n")
         fields = self._columns(line) if self.pattern is None else _groups(compile_pattern(self.pattern), line)
-        return {
-            name: self._swap_marks(_PADDED_SIGN.sub(r"\1", text.strip())) for name, text in fields.items()
-        }
+        return {name: self._swap_marks(PADDED_SIGN.sub(r"\1", text.strip())) for name, text in fields.items()}
 
     def _swap_marks(self, text: str) -> str:
         """Convert to or from a decimal comma. `1.250` may mean 1250, so it does not remain a number."""

@@ -22,6 +22,7 @@ EXACT_FLOAT_MAX: Final = 1 << 53  # every integer up to here is a float
 
 _INTEGER: Final = re.compile(r"([+-]?[0-9]{1,400})(?:\.0*)?")
 _DECIMAL: Final = re.compile(r"[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:e[+-]?[0-9]++)?|nan|inf|infinity)")
+PADDED_SIGN: Final = re.compile(r"^([+-]) ++(?=[0-9.,]++$)")  # scales send "-   1.25"
 _BOOLEANS: Final = {
     **dict.fromkeys(("true", "on", "yes", "1"), True),
     **dict.fromkeys(("false", "off", "no", "0"), False),
@@ -84,7 +85,10 @@ def to_number(value: Any) -> int | float | None:
         text = value.strip().lower()
         if match := _INTEGER.fullmatch(text):
             return int(match[1])
-        return float(text) if _DECIMAL.fullmatch(text) else None
+        if _DECIMAL.fullmatch(text):
+            return float(text)
+        if match := PADDED_SIGN.match(text):
+            return to_number(match[1] + text[match.end() :])
     return None
 
 

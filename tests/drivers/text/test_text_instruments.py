@@ -131,3 +131,67 @@ def test_closing_without_a_readable_response_is_a_failure(tmp_path, response):
             assert len(requests) <= 3
 
     run(main())
+
+
+@pytest.mark.parametrize(
+    ("request_text", "response", "link"),
+    [
+        ("SI", b"12.5\r\n", {}),
+        ("\x1bP", b"\r\n12.5\r\n", {}),
+        ("12.5", b"12.5\r\n", {}),  # the response equals the request
+        ("?", b"12.5\r\n", {}),  # the request looks like a prompt
+        ("SI\r\n", b"12.5\r\n", {}),
+        ("SI\r\n", b"12.5>", {"delimiter": ">"}),
+        ("S\rS", b"12.5\r", {}),
+        ("WEIGHT", b"\x0212.5\r", {"start": "\x02"}),
+    ],
+)
+@pytest.mark.parametrize("step_s", [0, 0.01])
+def test_a_declared_echo_is_no_part_of_the_response(tmp_path, request_text, response, link, step_s):
+    def respond(wire, request):
+        if not step_s:
+            wire.feed(request + response)
+        for position, byte in enumerate(request + response if step_s else b""):
+            wire.feed_later(bytes([byte]), position * step_s)
+
+    async def main():
+        devices = {"d": PLAIN | {"request": request_text}}
+        async with instrument(tmp_path, devices, respond, echo=True, **link) as (_, disk, report):
+            await asyncio.sleep(3)
+            assert (disk.history("d/v"), report().warning) == ([(12.5, q.GOOD)] * 3, "")
+
+    run(main())
+
+
+def test_an_echo_without_a_response_does_not_spoil_the_next_one(tmp_path):
+    def respond(wire, request):
+        wire.feed(request + (b"" if len(wire.sent) == 1 else b"7\r\n"))
+
+    async def main():
+        devices = {"d": PLAIN | {"request": "01"}}
+        async with instrument(tmp_path, devices, respond, "5s", echo=True) as (_, disk, report):
+            await asyncio.sleep(6)
+            assert (disk.history("d/v"), report().warning) == ([LOST, (7, q.GOOD)], "")
+
+    run(main())
+
+
+@pytest.mark.parametrize(
+    ("line", "kind", "expected"),
+    [
+        (b"-   1.25", "float", (-1.25, q.GOOD)),
+        (b"+ 12", "int", (12, q.GOOD)),
+        (b"- 12", "string", ("- 12", q.GOOD)),
+        (b"- - 12", "float", (None, q.BAD | q.INVALID)),
+        (b"- 1 2", "float", (None, q.BAD | q.INVALID)),
+    ],
+)
+def test_a_whole_line_may_have_spaces_after_its_sign(tmp_path, line, kind, expected):
+    async def main():
+        async with instrument(tmp_path, {"d": {"tags": {"v": {"type": kind}}}}) as (network, disk, _):
+            await asyncio.sleep(1)
+            network.wire.feed(line + b"\r\n")
+            await asyncio.sleep(1)
+            assert disk.last("d/v") == expected
+
+    run(main())
