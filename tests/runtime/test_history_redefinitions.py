@@ -44,6 +44,8 @@ def test_a_redefinition_is_not_a_rise(tmp_path, change, restarts):
         assert names == redefined
         moved = set(plant.gateway._ports.host(HistoryService)._names._lineage.link_moves)
         assert moved == (redefined if change == "host" else set())
+        rescaled = set(plant.gateway._ports.host(HistoryService)._names._lineage.rescalings)
+        assert rescaled == (set() if change in {"host", "address"} else redefined)
         if restarts:  # a reload records only changes
             assert redefined <= {row["name"] for row in rows if row["quality"] == "uncertain/partial"}
         assert {(row["more"]["delta"], row["quality"]) for row in rows[-5:]} == {(0, "good")}

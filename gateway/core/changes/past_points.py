@@ -33,6 +33,7 @@ class PastPoint(Point, frozen=True, kw_only=True):
     removals_ns: tuple[int, ...] = ()  # each time at which the tag left the configuration, ascending
     redefinitions_ns: tuple[int, ...] = ()  # each time at which its address, scaling or calculation changed
     moves_ns: tuple[int, ...] = ()  # those of them at which only its link's address changed
+    rescalings_ns: tuple[int, ...] = ()  # those at which its scaling or calculation is known to have changed
 
 
 class PastNames(Protocol):
@@ -71,6 +72,11 @@ def is_only_moved(point: PastPoint, one_ns: int, other_ns: int) -> bool:
     """Return whether all changes of a tag's input between two times were of its link's address."""
     changes_ns = [at_ns for at_ns in point.redefinitions_ns if (one_ns < at_ns) != (other_ns < at_ns)]
     return set(changes_ns) <= set(point.moves_ns)
+
+
+def is_rescaled(point: PastPoint, one_ns: int, other_ns: int) -> bool:
+    """Return whether a tag's scaling or calculation changed between two times."""
+    return any((one_ns < at_ns) != (other_ns < at_ns) for at_ns in point.rescalings_ns)
 
 
 def removals_of(point: Point) -> tuple[int, ...]:

@@ -22,7 +22,7 @@ from gateway.core.role import Role
 from gateway.features.consumption.meters import Meter, matching_meters, site_meter_list
 from gateway.features.consumption.model import EntryList, EntryMeter, ListedEntry, NewEntry
 from gateway.features.consumption.periods import local_time, parse_day
-from gateway.features.consumption.tenants import tenancies
+from gateway.features.consumption.tenants import shared_devices, tenancies
 from gateway.features.consumption.texts import entry_text
 from gateway.pipeline.status.entry_book import EntryBook, entry_id
 from gateway.pipeline.status.history import HistoryService
@@ -61,9 +61,10 @@ class _EntryResource:
     async def show(self, _request: Request) -> Response:
         by_tag, now_ns = await with_entries(self._history, EntryBook.by_tag), self._history.wall_ns()
         entries = [_listed(name, item.entry) for name, of_tag in by_tag.items() for item in of_tag]
-        meters = []
+        meters, shared = [], shared_devices(by_tag)
         for meter in site_meter_list(self._ports, self._history.removed_meters):
-            [now] = tenancies(meter, by_tag.get(meter.point.name, ()), now_ns, now_ns + 1)
+            own, shared_ns = by_tag.get(meter.point.name, ()), shared.get(meter.point.device)
+            [now] = tenancies(meter, own, now_ns, now_ns + 1, shared_ns=shared_ns)
             meters.append(EntryMeter(meter.point.name, now.tenant, meter.kind.unit, meter.is_detail))
         return json_response(EntryList(sorted(entries, key=lambda entry: (entry.day, entry.tag)), meters))
 

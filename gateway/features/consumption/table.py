@@ -13,17 +13,18 @@ from msgspec.structs import replace
 
 from gateway.api.management.tags.catalogue import machine_zone
 from gateway.api.request import ApiError
-from gateway.core.consumption import Consumption
+from gateway.core.consumption import Consumption, Doubt
 from gateway.core.meter_entries import DatedEntry
 from gateway.features.consumption.figures import figures, portion
 from gateway.features.consumption.meters import Meter, kinds_of, matching_meters
 from gateway.features.consumption.model import FIRST_KIND, ConsumptionQuery, Figure, Kind, Row, Span, Table
 from gateway.features.consumption.periods import LocalPeriod, local_time
-from gateway.features.consumption.tenants import Tenancy, tenancies
+from gateway.features.consumption.tenants import Tenancy, shared_devices, tenancies
 from gateway.features.consumption.texts import entry_text
 from gateway.features.consumption.totals import total_row
 
 _ROWS_PER_STEP: Final = 10  # between two iterations of the event loop
+_HIDDEN_MOVES: Final = frozenset({Doubt.JUMP, Doubt.STUCK, Doubt.OTHER_UNIT})  # despite equal readings
 OTHER_TENANT: Final = "the meter had another tenant"
 
 Results: TypeAlias = Mapping[str, Sequence[Consumption] | str]
@@ -60,11 +61,11 @@ async def build_table(
     begun = [bound for bound in bounds if bound < until_ns]
     step_ends_ns = [*begun, until_ns] if begun else []
     steps = await read(listed, step_ends_ns) if begun else {}
-    rows, in_totals = [], []
+    rows, in_totals, shared = [], [], shared_devices(entries)
     for number, meter in enumerate(listed, start=1):
-        name = meter.point.name
+        name, shared_ns = meter.point.name, shared.get(meter.point.device)
         source = _RowSource(
-            meter, entries.get(name, ()), ends_ns, periods[name], steps.get(name, ()), time_text
+            meter, entries.get(name, ()), shared_ns, ends_ns, periods[name], steps.get(name, ()), time_text
         )
         whole, *split = source.rows(len(begun), is_selected=name in selected, is_split=query.tenants)
         rows += split or [whole]
@@ -94,6 +95,7 @@ class _RowSource(NamedTuple):
 
     meter: Meter
     entries: Sequence[DatedEntry]
+    shared_ns: int | None  # since when its device has several tenants
     ends_ns: tuple[int, int, int]  # of the previous and the current period
     periods: Sequence[Consumption] | str
     steps: Sequence[Consumption] | str
@@ -104,7 +106,7 @@ class _RowSource(NamedTuple):
         previous_ns, start_ns, until_ns = self.ends_ns
         stays = [
             item
-            for item in tenancies(self.meter, self.entries, previous_ns, until_ns)
+            for item in tenancies(self.meter, self.entries, previous_ns, until_ns, shared_ns=self.shared_ns)
             if item.end_ns > start_ns
         ]
         tenant, description = (
@@ -164,9 +166,17 @@ def _is_idle(meter: Meter, periods: Sequence[Consumption] | str) -> bool:
     """Return whether a register has never moved. The main meter of a vacant flat has, unless it shows 0."""
     if isinstance(periods, str) or (last := periods[-1].last) is None:
         return False
-    if any(period.amount or (period.amount is not None and period.inner_doubts) for period in periods):
+    if any(map(_may_have_moved, periods)):
         return False
     return last.value == 0 or meter.kind.direction not in {"", "import", "both"}
+
+
+def _may_have_moved(period: Consumption) -> bool:
+    """Return whether a register has counted, or may have. A new address or scaling alone is no sign."""
+    if period.amount or period.first is None or period.last is None:
+        return bool(period.amount)
+    doubts = period.inner_doubts
+    return bool(doubts & _HIDDEN_MOVES if period.first.value == period.last.value else doubts)
 
 
 def _kinds(meters: Sequence[Meter], idle: Sequence[Meter]) -> list[Kind]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from itertools import groupby, takewhile
 from typing import Final, NamedTuple
 
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
@@ -21,9 +22,31 @@ class Tenancy(NamedTuple):
     entry: DatedEntry | None  # the user's entry from which the tenant is known
 
 
-def tenancies(meter: Meter, entries: Sequence[DatedEntry], start_ns: int, end_ns: int) -> list[Tenancy]:
-    """Return the consecutive tenancies of a range. `entries` are the meter's, oldest first."""
-    moves = _moves(meter, entries)
+def shared_devices(entries: Mapping[str, Sequence[DatedEntry]]) -> dict[str, int]:
+    """Return since when entries give different tenants to the meters of a device, for each such device."""
+    moves = sorted(
+        (entry.start_ns, name.partition("/")[0], name, entry.entry.tenant)
+        for name, listed in entries.items()
+        for entry in listed
+        if entry.kind == "tenant"
+    )
+    tenants: dict[str, dict[str, str]] = {}
+    since_ns: dict[str, int] = {}
+    for (at_ns, device), group in groupby(moves, lambda move: (move[0], move[1])):
+        tenants.setdefault(device, {}).update((name, tenant) for _, _, name, tenant in group)
+        if device not in since_ns and len(set(tenants[device].values())) > 1:
+            since_ns[device] = at_ns
+    return since_ns
+
+
+def tenancies(
+    meter: Meter, entries: Sequence[DatedEntry], start_ns: int, end_ns: int, *, shared_ns: int | None
+) -> list[Tenancy]:
+    """Return the consecutive tenancies of a range.
+
+    `entries` are the meter's, oldest first. `shared_ns` is from `shared_devices`.
+    """
+    moves = _moves(meter, entries, shared_ns)
     ends_ns = [*(move.start_ns for move in moves[1:]), end_ns]
     result: list[Tenancy] = []
     for move, until_ns in zip(moves, ends_ns, strict=True):
@@ -36,30 +59,38 @@ def tenancies(meter: Meter, entries: Sequence[DatedEntry], start_ns: int, end_ns
     return result
 
 
-def _moves(meter: Meter, entries: Sequence[DatedEntry]) -> list[Tenancy]:
+def _moves(meter: Meter, entries: Sequence[DatedEntry], shared_ns: int | None) -> list[Tenancy]:
     """Return the name from each entry on, without the ends.
 
     An entry about a description says what it was before. So if that entry is withdrawn, as after a
-    misspelling, the next description applies earlier.
+    misspelling, the next description applies earlier. A new description is a new tenant, unless a later
+    entry gives that tenant's first day, or the device has several tenants and so cannot be named after one.
     """
     events = _events(entries)
-    descriptions = iter(
-        [*(e.entry.former for e in events if e.kind == "description"), (meter.tenant, meter.description)]
-    )
-    configured = next(descriptions)
+    descriptions = [(meter.tenant, meter.description)]  # before the first event, and after each
+    for event in reversed(events):
+        descriptions.append(event.entry.former if event.kind == "description" else descriptions[-1])
+    descriptions.reverse()
+    configured = descriptions[0]
     tenant, source = configured[0], None
     moves = [Tenancy(_LONG_AGO_NS, 0, *configured, None)]
-    for event, following in zip(events, [*events[1:], None], strict=False):
+    for number, event in enumerate(events, start=1):
+        former, configured = configured, descriptions[number]
         if event.kind == "tenant":
             tenant, source = event.entry.tenant, event
-        else:
-            former, configured = configured, next(descriptions)
-            is_postponed = following and (following.kind, following.entry.tenant) == ("tenant", configured[0])
-            if configured[0] not in {former[0], tenant} and not is_postponed:
+        elif configured[0] not in {former[0], tenant}:
+            is_shared = source is not None and shared_ns is not None and shared_ns <= event.start_ns
+            if not (is_shared or _is_postponed(configured[0], events[number:], descriptions[number + 1 :])):
                 tenant, source = configured[0], None
         label = configured[1].removeprefix(configured[0]).removeprefix(", ")
         moves.append(Tenancy(event.start_ns, 0, tenant, ", ".join(filter(None, [tenant, label])), source))
     return moves
+
+
+def _is_postponed(tenant: str, later: Sequence[DatedEntry], descriptions: Sequence[tuple[str, str]]) -> bool:
+    """Return whether a later entry names a tenant, while the description still does."""
+    events = takewhile(lambda pair: pair[1][0] == tenant, zip(later, descriptions, strict=True))
+    return any(event.kind == "tenant" and event.entry.tenant == tenant for event, _ in events)
 
 
 def _events(entries: Sequence[DatedEntry]) -> list[DatedEntry]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import hashlib
 import logging
 import math
@@ -64,6 +65,14 @@ class _Device(NamedTuple):
     scalings: bytes  # empty if the device is not in the configuration
 
 
+class _Change(enum.IntEnum):
+    """What differs in a tag's origin. Each may include those before it."""
+
+    LINK = 1  # the link's address
+    ADDRESS = 2  # the station, or the tag's address
+    SCALING = 3
+
+
 def scalings_of(specs: Mapping[str, TagSpec]) -> dict[str, Scaling]:
     """Return the scalings of the tags that are read from a device."""
     return {
@@ -73,8 +82,8 @@ def scalings_of(specs: Mapping[str, TagSpec]) -> dict[str, Scaling]:
 
 def _redefined_tags(
     old: Mapping[str, _Device], new: Mapping[str, _Device], lineage: Lineage, *, digits: int | None
-) -> Iterator[tuple[str, bool]]:
-    """Yield the identity of each tag with another origin, and whether only its link's address differs.
+) -> Iterator[tuple[str, _Change]]:
+    """Yield the identity of each tag with another origin, and what differs.
 
     Recorded units are converted.
     `digits` is how much of `Scaling.decoding` was stored in `old`, or None for all of it.
@@ -99,14 +108,12 @@ def _redefined_tags(
                 continue
             scaling = new_scalings.get(name, Scaling())
             scaling = scaling._replace(decoding=scaling.decoding[:digits])
-            if (
-                before.place[1] != after.place[1]
-                or not old_tag.is_at(tag)
-                or not _is_equivalent(old_scalings.get(old_name, Scaling()), scaling, ratio)
-            ):
-                yield identity, False
+            if not _is_equivalent(old_scalings.get(old_name, Scaling()), scaling, ratio):
+                yield identity, _Change.SCALING
+            elif before.place[1] != after.place[1] or not old_tag.is_at(tag):
+                yield identity, _Change.ADDRESS
             elif before.place != after.place:
-                yield identity, True
+                yield identity, _Change.LINK
 
 
 def _is_equivalent(old: Scaling, new: Scaling, unit_ratio: float) -> bool:
@@ -149,10 +156,10 @@ class Calculations:
         # Origins cover the tags that are read. A new unit alone changes nothing that is calculated from one.
         return sorted(found | self._with_dependents(found if old.origins is None else found & after.keys()))
 
-    def only_moved(self, old: _Tags, changes: Mapping[str, bool]) -> set[str]:
-        """Return the tags that `_redefined_tags` gives as only moved, and those calculated from no others."""
+    def changed_up_to(self, most: _Change, old: _Tags, changes: Mapping[str, _Change]) -> set[str]:
+        """Return the tags with no greater change than `most`, and those calculated from no others."""
         edited = {tag for tag, new in self.digests.items() if old.calculations.get(tag, new) != new}
-        edited |= {tag for tag, is_moved in changes.items() if not is_moved}
+        edited |= {tag for tag, change in changes.items() if change > most}
         return self._with_dependents(changes) - self._with_dependents(edited)
 
     def _with_dependents(self, tags: Iterable[str]) -> set[str]:
@@ -238,8 +245,15 @@ def _lineage_after(
     lineage = lineage.with_corrected_units(calculated.corrected_units)
     digits = DECODING_DIGITS if old.origins is None else None
     changes = dict(_redefined_tags(before, after, lineage, digits=digits))
-    redefined, moved = calculated.redefined(old, changes), calculated.only_moved(old, changes)
-    return lineage.with_redefined(redefined, now_ns, [tag for tag in redefined if tag in moved])
+    redefined = calculated.redefined(old, changes)
+    moved = calculated.changed_up_to(_Change.LINK, old, changes)
+    readdressed = calculated.changed_up_to(_Change.ADDRESS, old, changes)
+    return lineage.with_redefined(
+        redefined,
+        now_ns,
+        moved=[tag for tag in redefined if tag in moved],
+        rescaled=[tag for tag in redefined if tag not in readdressed],
+    )
 
 
 class _Stored(msgspec.Struct, frozen=True, kw_only=True):

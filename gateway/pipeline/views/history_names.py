@@ -97,7 +97,8 @@ class HistoryNames:
         device, _, tag = name.partition("/")
         fields = msgspec.structs.asdict(point) | {"device": device, "tag": tag, "removals_ns": removals_ns}
         moves_ns = self._lineage.link_moves.get(identity, ())
-        fields |= {"redefinitions_ns": redefinitions_ns, "moves_ns": moves_ns}
+        rescalings_ns = self._lineage.rescalings.get(identity, ())
+        fields |= {"redefinitions_ns": redefinitions_ns, "moves_ns": moves_ns, "rescalings_ns": rescalings_ns}
         if not is_convertible((point.type, point.unit), (type_, unit)):
             return PastPoint(**fields, is_superseded=True)
         if unit == point.unit:
@@ -113,6 +114,7 @@ class HistoryNames:
             removals_ns=removals_ns,
             redefinitions_ns=redefinitions_ns,
             moves_ns=moves_ns,
+            rescalings_ns=rescalings_ns,
         )
 
     def _resolve(self, layout: Layout, point: Point) -> tuple[str, TagOutline | RemovedTag | None]:

@@ -34,6 +34,7 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
     absences: dict[str, tuple[int, ...]] = {}  # when tags were removed that have returned since
     redefinitions: dict[str, tuple[int, ...]] = {}  # when the address or scaling of tags changed
     link_moves: dict[str, tuple[int, ...]] = {}  # those of them at which only the link's address changed
+    rescalings: dict[str, tuple[int, ...]] = {}  # those at which the scaling or calculation changed
     corrected_units: dict[str, tuple[str, str]] = {}  # the wrong and the right unit, from `corrected_unit`
     meters: dict[str, MeterFacts] = {}  # of the removed tags that were meters
 
@@ -42,11 +43,16 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
         meters = {identity: facts for identity, facts in known.items() if identity in self.removed}
         return msgspec.structs.replace(self, meters=meters)
 
-    def with_redefined(self, identities: Iterable[str], now_ns: int, moved: Iterable[str] = ()) -> Lineage:
+    def with_redefined(
+        self, identities: Iterable[str], now_ns: int, *, moved: Iterable[str], rescaled: Iterable[str]
+    ) -> Lineage:
         """Return the lineage after some tags' origins have changed; of `moved`, only the link's address."""
-        redefinitions = _with_time(self.redefinitions, identities, now_ns)
-        link_moves = _with_time(self.link_moves, moved, now_ns)
-        return msgspec.structs.replace(self, redefinitions=redefinitions, link_moves=link_moves)
+        return msgspec.structs.replace(
+            self,
+            redefinitions=_with_time(self.redefinitions, identities, now_ns),
+            link_moves=_with_time(self.link_moves, moved, now_ns),
+            rescalings=_with_time(self.rescalings, rescaled, now_ns),
+        )
 
     def with_corrected_units(self, configured: Mapping[str, tuple[str, str]]) -> Lineage:
         """Return the lineage with the corrections of a configuration. Removed tags keep theirs."""
@@ -98,6 +104,7 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
         return Lineage(
             redefinitions=redefinitions,
             link_moves=self.link_moves,
+            rescalings=self.rescalings,
             corrected_units=self.corrected_units,
             absences=dict(list(absences.items())[-_REMEMBERED:]),
             removed=dict(left[-_REMEMBERED:]),

@@ -33,7 +33,7 @@ class TenantBuilding(Building):
         super().__init__(seed, first_day, days, scan_s=scan_s)
         self._dice, self.off, self.meters, self.entries = random.Random(seed), set(), {}, []
         self.hidden = {}  # the scans of each meter at which another one took its place
-        self.moves = {}
+        self.moves, self.new_units = {}, {}
         for make in FLATS:
             flat = make.name.partition("/")[0]
             if flat not in self.moves:
@@ -117,6 +117,8 @@ class TenantBuilding(Building):
                 )
                 levels[at:] = [level - old + new for level in levels[at:]]
                 self.hidden.setdefault(name, []).append(at)
+                if incident == "new meter" and end in shown:  # it is read once it has its unit id
+                    self.new_units[name] = self.times_ns[end] + S
                 day = bisect_left(self.days_ns, self.times_ns[at]) - 1
                 self._enter(
                     "replaced", name, day, old_reading=noted(old), reading=noted(new), number=f"N{at}"

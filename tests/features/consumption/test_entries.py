@@ -38,6 +38,9 @@ READINGS = {  # at noon of each day, from 31 December as day 0 to 14 February
     "unread": lambda _: None,
     "export": lambda _: 3,
     "vacant": lambda _: 1200,
+    "late": lambda day: None if 7 <= day < 12 else 8000 + 10 * day if day < 7 else 10 * (day - 7) + 5,
+    "geared": lambda day: (8000 + 10 * day) * (1 if day <= 12 else 40),
+    "unused": lambda _: 0,
 }
 JANUARY = {"date": "2026-01"}
 USED = {"kind": "replaced", "tag": ["d/used"], "day": "2026-01-15", "old_reading": 8145, "reading": 38_005}
@@ -176,6 +179,71 @@ def test_days_with_a_wrong_word_order_count_nothing_or_what_was_read_by_hand(rou
     assert figure(routes, "d/swapped")["consumption"] == 62
 
 
+def changed(*, host="127.0.0.1", **keys):
+    text = config()
+    text["links"]["bus"]["host"] = host
+    text["devices"]["d"] |= keys
+    return text
+
+
+CHANGES = {"converter": changed(host="127.0.0.2"), "unit id": changed(unit=2), "ratio": changed(ct_ratio=40)}
+
+
+@pytest.mark.parametrize("is_read_by_hand", [False, True])
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_new_meter_counts_from_its_first_reading_if_it_is_connected_later(edited, change, is_read_by_hand):
+    routes = edited((0, config()), (11, CHANGES[change]))
+    routes.add(kind="replaced", tag=["d/late"], day="2026-01-07", old_reading=8070, reading=5)
+    if is_read_by_hand:
+        routes.add(kind="reading", tag=["d/late"], day="2026-01-10", reading=30)
+    late = figure(routes, "d/late")
+    assert (late["consumption"], late["reason"]) == (310, "a reading was entered by hand")
+
+
+@pytest.mark.parametrize("day", ["2026-01-12", "2026-01-13"])
+def test_same_meter_never_counts_a_change_of_the_scale(edited, day):
+    routes = edited((0, config()), (12, CHANGES["ratio"]))
+    routes.add(kind="same", tag=["d/geared"], day=day)
+    geared = figure(routes, "d/geared")
+    assert (geared["consumption"], geared["state"]) == (120 + 18 * 400, "estimate")
+
+
+@pytest.mark.parametrize(("change", "state"), [("converter", "exact"), ("unit id", "estimate")])
+def test_same_meter_counts_the_step_to_a_new_address(edited, change, state):
+    routes = edited((0, config()), (33, CHANGES[change]))
+    routes.add(kind="same", tag=["d/silent"], day="2026-01-30")
+    days = {"from": "2026-01-20", "to": "2026-02-08"}
+    silent = figure(routes, "d/silent", **days)
+    assert (silent["consumption"], silent["state"]) == (200, state)
+    routes.add(kind="reading", tag=["d/silent"], day="2026-02-01", reading=5315)
+    assert figure(routes, "d/silent", **days)["consumption"] == 200
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_register_that_always_showed_0_stays_hidden_after_a_change(edited, change):
+    routes = edited((0, config()), (12, CHANGES[change]))
+    assert figure(routes, "d/unused")["state"] == "estimate"
+    for date in ("2026-01", "2026-02"):
+        shown = {row["tag"] for row in routes.table(moved=True, date=date)["meters"]}
+        assert shown & {"d/unused", "d/vacant"} == {"d/vacant"}
+
+
+def test_the_description_of_a_device_with_several_tenants_is_not_a_tenant(edited):
+    routes = edited((0, config("Pulse module")), (16, config("Pulse module, cellar")))
+    for tag, tenant in (("d/main", "Bakery"), ("d/vacant", "Office")):
+        routes.add(kind="tenant", tag=[tag], day="2026-01-01", tenant=tenant)
+    assert (split(routes), split(routes, "d/vacant")) == ({"Bakery, Mains": 3100}, {"Office": 0})
+
+
+@pytest.mark.parametrize("described", [5, 10, 15, 20, 25])
+def test_a_vacancy_is_billed_alike_whenever_the_description_changes(edited, described):
+    routes = edited((0, config()), (described, config("Newcomer")))
+    routes.add(kind="tenant", tag=["d/*"], day="2026-01-10", tenant="Vacant")
+    if described != 20:
+        routes.add(kind="tenant", tag=["d/*"], day="2026-01-20", tenant="Newcomer")
+    assert split(routes) == {"Former, Mains": 900, "Vacant, Mains": 1000, "Newcomer, Mains": 1200}
+
+
 def test_a_changed_description_applies_from_its_day(edited):
     routes = edited((0, config()), (16, config("Newcomer")))
     assert split(routes) == {"Former, Mains": 1500, "Newcomer, Mains": 1600}
@@ -237,7 +305,7 @@ def test_a_damaged_file_gives_no_figures_without_the_entries(edited, tmp_path):
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"tag": ["d/*"]}, "tag: found 8 meters, expected one"),
+        ({"tag": ["d/*"]}, "tag: found 11 meters, expected one"),
         ({"tag": ["d/none"]}, "expected the name of a meter"),
         ({"tag": []}, "tag: found 0 meters"),
         ({"day": "15.01.2026"}, "expected a day such as"),
@@ -308,8 +376,8 @@ def test_registers_that_never_moved_can_be_hidden_but_not_a_vacant_flat(routes):
     table = routes.table(moved=True, **JANUARY)
     assert {row["tag"] for row in routes.table(**JANUARY)["meters"]} - {
         row["tag"] for row in table["meters"]
-    } == {"d/export"}
-    assert [kind["meters"] for kind in table["kinds"]] == [7, 0]
+    } == {"d/export", "d/unused"}
+    assert [kind["meters"] for kind in table["kinds"]] == [9, 0]
 
 
 def test_the_csv_files_of_a_period_have_different_names(routes):

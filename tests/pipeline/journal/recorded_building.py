@@ -83,13 +83,16 @@ class RecordedBuilding:
             if meter.make.event == "replaced"
         }
         moved = {name: (at_ns,) for name, at_ns in self.building.new_addresses.items()}
+        redefined = replaced | moved
+        for name, at_ns in getattr(self.building, "new_units", {}).items():
+            redefined[name] = tuple(sorted((*redefined.get(name, ()), at_ns)))
         tags = {}
         for p in self.points.values():
             tags.setdefault(p.device, {})[p.tag] = TagOutline("", "hr:0", p.type, p.unit)
         return HistoryNames(
             dict.fromkeys(tags, NO_UIDS),
             tags.__getitem__,
-            Lineage(redefinitions=replaced | moved, link_moves=moved),
+            Lineage(redefinitions=redefined, link_moves=moved),
         )
 
     def page(self, query):

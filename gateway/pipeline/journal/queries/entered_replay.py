@@ -10,11 +10,12 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.aggregates.meter import may_fall
+from gateway.core.changes.past_points import PastPoint, is_only_moved, is_rescaled
 from gateway.core.consumption import Consumption, MeterReading, joined
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
 from gateway.core.point import Point
 from gateway.core.samples import Sample
-from gateway.pipeline.journal.queries.entered_steps import corrected
+from gateway.pipeline.journal.queries.entered_steps import InputChange, corrected
 from gateway.pipeline.journal.queries.meter_replay import MeterReplay
 from gateway.pipeline.journal.segment_index import Run
 
@@ -55,6 +56,7 @@ class EnteredReplay(MeterReplay):
         self._entries: Final = [entry for entry in entries if entry.kind not in TENANT_KINDS]
         self._open: Final = sorted(self._entries, key=lambda entry: -entry.end_ns)  # no reading follows yet
         self._before: MeterReading | None = None  # the last reading before the range
+        self._changes: Final[list[InputChange]] = []
         super().__init__(point, self._cuts_ns, runs, late)
 
     def add(self, sample: Sample, omitted: Sequence[Any] | None = None) -> None:
@@ -83,7 +85,7 @@ class EnteredReplay(MeterReplay):
         pieces = super().finish()
         first = next((piece.first for piece in pieces if piece.first is not None), None)
         before = first if first is not None and first.time_ns <= self._cuts_ns[0] else self._before
-        pieces = list(corrected(pieces, self._entries, before, may_fall=may_fall(self.point)))
+        pieces = list(corrected(pieces, self._entries, before, self._changes, may_fall=may_fall(self.point)))
         index = {at_ns: number for number, at_ns in enumerate(self._cuts_ns)}
         periods = []
         for start_ns, end_ns in pairwise(self._requested_ns):
@@ -93,6 +95,12 @@ class EnteredReplay(MeterReplay):
                 period = msgspec.structs.replace(period, parts=tuple(joined(pieces[a:b]) for a, b in ends))
             periods.append(period)
         return periods
+
+    def _change_input(self, last: Sample, sample: Sample, value: Any) -> None:
+        point, times_ns = sample.point, (last.received_ns, sample.received_ns)
+        if isinstance(point, PastPoint) and not is_only_moved(point, *times_ns):
+            self._changes.append(InputChange(sample.time_ns, is_rescaled(point, *times_ns)))
+        super()._change_input(last, sample, value)
 
     def _note_reading_before(self) -> None:
         if self.meter is not None and self.last is not None and self.last.time_ns < self._cuts_ns[0]:

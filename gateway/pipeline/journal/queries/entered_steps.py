@@ -9,15 +9,22 @@ follows it. So a step that spans an entry has a piece of its own, whose amount c
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from gateway.core.consumption import Consumption, Doubt, MeterReading, edge_doubts, ranked
-from gateway.core.meter_entries import DatedEntry
+from gateway.core.meter_entries import DatedEntry, EntryKind
 
 _LONG_AGO_NS: Final = -(1 << 63)
 _ROUNDING: Final = 1e-3  # a reading that was noted without its decimals may be this part too low
+
+
+class InputChange(NamedTuple):
+    """The first reading after a change of more than the link's address."""
+
+    time_ns: int
+    is_rescaled: bool  # False also if a release up to 0.5.0 noted the change, without its kind
 
 
 class _Mark(NamedTuple):
@@ -41,11 +48,12 @@ def corrected(
     pieces: Sequence[Consumption],
     entries: Sequence[DatedEntry],
     before: MeterReading | None,
+    changes: Sequence[InputChange],
     *,
     may_fall: bool,
 ) -> Iterator[Consumption]:
     """Yield the pieces with the entries applied. `before` is the last reading before the first piece."""
-    walk = _Walk(entries, before, pieces[0].start_ns, may_fall=may_fall)
+    walk = _Walk(entries, before, changes, pieces[0].start_ns, may_fall=may_fall)
     return map(walk.through, pieces)
 
 
@@ -60,9 +68,16 @@ class _Walk:
     """Follows the readings that can be trusted, from piece to piece."""
 
     def __init__(
-        self, entries: Sequence[DatedEntry], before: MeterReading | None, start_ns: int, *, may_fall: bool
+        self,
+        entries: Sequence[DatedEntry],
+        before: MeterReading | None,
+        changes: Sequence[InputChange],
+        start_ns: int,
+        *,
+        may_fall: bool,
     ) -> None:
         self._may_fall: Final = may_fall
+        self._changes: Final = changes
         self._ranges: Final = [entry for entry in entries if entry.start_ns < entry.end_ns]
         self._entered: Final = sorted(
             [
@@ -104,7 +119,7 @@ class _Walk:
                 result.amounts.append(piece.amount or 0)
                 result.doubts.update(piece.inner_doubts)
             else:
-                self._add_step(previous, mark, piece, result)
+                self._add_step(previous, mark, piece, result, {item.kind for item in ranges})
         if used := [mark.entry for mark in marks if mark.entry is not None]:
             result.entries.extend(used)
             result.doubts.add(Doubt.ENTERED)
@@ -116,7 +131,10 @@ class _Walk:
         amount, entries = math.fsum(result.amounts), tuple(dict.fromkeys(result.entries))
         return Consumption(piece.start_ns, piece.end_ns, amount, start, end, doubt, others, entries)
 
-    def _add_step(self, start: _Mark, end: _Mark, piece: Consumption, result: _Piece) -> None:
+    def _add_step(
+        self, start: _Mark, end: _Mark, piece: Consumption, result: _Piece, kinds: Collection[EntryKind]
+    ) -> None:
+        """Add what was consumed between two marks. `kinds` has the entries since the last recorded one."""
         spanned = [
             item for item in self._ranges if item.start_ns < end.time_ns and start.time_ns < item.end_ns
         ]
@@ -128,11 +146,24 @@ class _Walk:
             for item in replacements
             if (sign := is_of_old_meter(*start[:2], item) - is_of_old_meter(*end[:2], item))
         ]
-        if not (same or crossed):
-            if is_left_out and start.entry is None and end.entry is None:
-                return
-            if not (is_left_out or replacements) and end.entry is None and Doubt.REDEFINED in piece.doubts:
+        is_recorded = start.entry is None and end.entry is None
+        if is_left_out and is_recorded and not (same or crossed):
+            return
+        # A replacement explains any change of the input until the new meter is first read.
+        is_replaced = bool(crossed) or (start.entry is not None and "replaced" in kinds)
+        # A reading at a boundary belongs to the later piece, although the one before it holds until then.
+        since_ns = start.time_ns - (start.time_ns == piece.start_ns)
+        until_ns = min(end.time_ns, piece.end_ns - 1)
+        changes = [change for change in self._changes if since_ns < change.time_ns <= until_ns]
+        is_redefined = end.entry is None and Doubt.REDEFINED in piece.doubts
+        if not is_replaced and (changes or is_redefined):
+            is_rescaled = any(change.is_rescaled for change in changes)
+            is_explained = "same" in kinds or bool(replacements)
+            if changes or not (is_left_out or is_explained):
                 result.doubts.add(Doubt.REDEFINED)
+            if not is_left_out and (is_rescaled or not is_explained):  # the readings cannot be compared
+                result.amounts.append((piece.amount or 0) if is_recorded else 0)
+                result.doubts.update(piece.inner_doubts)
                 return
         amount = (
             end.value
