@@ -21,6 +21,7 @@ SILENT: Final = "silent"
 """Condition of a device or tag that has had no value for some time."""
 REMOVED_COMMENT: Final = "the configuration has it no longer"  # the comment of an alarm that was removed
 CONNECTION_PART: Final = "connection"  # the part in `DEVICE:connection lost`
+LINK_DOWN: Final = "down"  # the code in `link NAME:down`
 FLOOD: Final = "flood"
 """Alarm condition of the gateway while alarms arrive faster than operators can handle them."""
 SILENCED: Final = frozenset({"shelved", "out-of-service"})

@@ -20,7 +20,7 @@ from gateway.change import restart_state
 from gateway.config.files import main_file
 from gateway.config.resolve.provisional_uids import with_provisional_uids
 from gateway.config.site import Site
-from gateway.core.alarms import ReportedAlarms
+from gateway.core.alarms import ActiveFaults, ReportedAlarms
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock, TrustedClock
 from gateway.core.clock_grace import ClockGrace, GraceClock
@@ -265,6 +265,7 @@ class Gateway:
         if self._startup is not None and self._startup.trial is not None:
             self._changes.transaction.expect(self._startup.trial)
         await self.services.start(self.compiled, outlives_links=True)
+        self.links.find_alarms_with(partial(self._ports.service, ActiveFaults))
         self.links.start(self.hub, self._ports.service(ReportedAlarms))
         # started first, because a service may be slow to start
         ticker = Ticker(self._clock, MAINTAIN_EVERY_NS)

@@ -14,6 +14,7 @@ import msgspec
 
 from gateway.config.habits import unusual_settings
 from gateway.config.site import LinkSpec, Site
+from gateway.core.alarms import ActiveFaults
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.driver import (
@@ -78,6 +79,10 @@ class LinkMonitor(MonitoredPart):
     def find_clock_warnings_with(self, find: Callable[[], Mapping[str, list[str]]]) -> None:
         """Set the source of the warnings about device clocks, by link."""
         self._clock_warnings = find
+
+    def find_alarms_with(self, find: Callable[[], ActiveFaults | None]) -> None:
+        """Set the source of the active alarms, which include those of the previous run."""
+        self._sleepers.alarms = find
 
     def _watch_late_scans(self, spec: LinkSpec, parts: CompiledLink) -> None:
         try:

@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.config.site import Site
 from gateway.core.acceptance import UNFINISHED_COMMANDS
-from gateway.core.alarms import AlarmPriority, link_source, site_source, uplink_source
+from gateway.core.alarms import LINK_DOWN, AlarmPriority, link_source, site_source, uplink_source
 from gateway.core.clock import NS_PER_S
 from gateway.core.contracts.pulses import HELD_PULSES
 from gateway.core.formatting import first_few
@@ -102,7 +102,7 @@ def _fault_of(verdict: Verdict, site: Site) -> SystemFault | None:
     if is_link and is_down:
         text = f"link {name} is down{because}"
         return SystemFault(
-            source=link_source(name), code="down", text=text, priority=AlarmPriority.HIGH, is_outage=True
+            source=link_source(name), code=LINK_DOWN, text=text, priority=AlarmPriority.HIGH, is_outage=True
         )
     is_uplink = kind is ComponentKind.UPLINK and name in site.uplinks
     if is_uplink and is_down:

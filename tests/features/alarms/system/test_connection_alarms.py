@@ -176,6 +176,16 @@ def test_a_device_that_sleeps_has_its_alarm_after_a_day(
             await sleep_for(bus, site, 500)
             assert await active(site, 240) == {alarm}
             assert (await site.get("/v1/status"))["attention"]["verdict"] == "fault"
+        async with running_site(bus) as site:  # a restart does not silence it
+            for _ in range(10):
+                assert await active(site, 30) == {alarm}
+            assert (await site.get("/v1/status"))["attention"]["verdict"] == "fault"
+            bus.dead = ()
+            bus.resume()
+            assert await active(site, 300) == set()
+            await sleep_for(bus, site, 200)
+        async with running_site(bus) as site:  # and one at night raises none
+            await sleep_for(bus, site, 200)
 
     play(scenario)
 
