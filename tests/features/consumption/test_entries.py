@@ -268,6 +268,13 @@ def test_an_entry_corrects_the_day_of_a_move(edited, day, former):
     assert split(routes) == {"Former, Mains": former, "Newcomer, Mains": 3100 - former}
 
 
+def test_a_row_names_a_move_once(edited):
+    routes = edited((0, config()), (16, config("Newcomer")))
+    routes.add(kind="tenant", tag=["d/*"], day="2026-01-10", tenant="Newcomer")
+    for tag in ("d/main", "d/rest"):
+        assert figure(routes, tag)["entries"] == ["From 10 January 2026: Newcomer"]
+
+
 def test_a_corrected_spelling_can_apply_to_earlier_days(edited):
     routes = edited((0, config()), (10, config("Newcmer")), (16, config("Newcomer")))
     [key] = [entry["id"] for entry in listed(routes) if entry["text"].endswith("Newcmer, Mains")]
