@@ -144,7 +144,7 @@ class ModbusDevice(Device):
         gt=0,
         le=100_000,
         description="Ratio of the current transformers, if the meter does not apply it: 40 for 200 A to 5 A. "
-        "It multiplies the read-only tags in units of current, power and energy, unless they have `primary`.",
+        "It multiplies the read-only tags in units of current, power and energy, unless they are `primary`.",
     )
     max_registers: int | None = Field(
         None, ge=1, le=125, description="Maximum registers per read. Default: the link's setting."

@@ -117,8 +117,10 @@ class ModbusTag(Coding, Tag):  # type: ignore[misc]  # `scale` can also be an ad
         description="Name of an atomic group. Tags in the same group are read in one request.",
     )
     time_zone: TimeZoneKey = None
-    primary: bool = Field(
-        False, description="true: the value includes the CT ratio, so the device's `ct_ratio` does not apply."
+    primary: bool | None = Field(
+        None,
+        description="true: the value includes the CT ratio, so the device's `ct_ratio` does not apply. "
+        "Default: true for the tags of a built-in map, otherwise false.",
     )
     write: ModbusWrite | None = Field(
         None, description="Makes the tag writable; without it the tag is read-only."

@@ -7,8 +7,12 @@ import json
 import pytest
 
 from gateway.config.load import load
+from gateway.config.mapfiles.maps import installed_maps
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
+
+MAPS = installed_maps()[0] / "modbus"
+SECONDARY = {"defaults": {"primary": False}}
 
 
 def tags_of(folder, **keys):
@@ -47,16 +51,49 @@ def test_only_measured_currents_powers_and_energies_are_multiplied(tmp_path, key
 
 
 def test_the_range_of_a_map_is_multiplied(tmp_path):
-    plain, multiplied = (tags_of(tmp_path, use="nibe-s-series", ct_ratio=ratio)["power"] for ratio in (1, 40))
+    plain, multiplied = (
+        tags_of(tmp_path, use="nibe-s-series", ct_ratio=ratio, **SECONDARY)["power"] for ratio in (1, 40)
+    )
     assert (plain.range, multiplied.range) == ((0, 100_000), (0, 4_000_000))
+
+
+@pytest.mark.parametrize("use", ["chint-dtsu666-full", "chint-dtsu666-401e"])
+def test_a_map_with_secondary_values_accepts_a_ratio(tmp_path, use):
+    tags = tags_of(tmp_path, use=use)
+    assert (str(tags["current-l1"].scale), str(tags["energy-import"].scale)) == ("raw * 0.04", "raw * 40")
+
+
+@pytest.mark.slow
+def test_every_other_built_in_map_rejects_a_ratio(tmp_path):
+    others = [path.stem for path in MAPS.glob("*.yaml") if not path.stem.startswith("chint-dtsu666")]
+    assert others
+    for use in others:
+        with pytest.raises(ConfigError, match="set the ratio in the meter"):
+            tags_of(tmp_path, use=use)
+
+
+def test_a_map_of_the_site_accepts_a_ratio_unless_it_says_primary(tmp_path):
+    (tmp_path / "maps").mkdir()
+    (tmp_path / "maps/ours.yaml").write_text((MAPS / "eastron-sdm120.yaml").read_text())
+    (tmp_path / "maps/scaled.yaml").write_text((MAPS / "acrel-adl400.yaml").read_text())
+    assert str(tags_of(tmp_path, use="ours")["power"].scale) == "raw * 40"
+    with pytest.raises(ConfigError, match="set the ratio in the meter"):
+        tags_of(tmp_path, use="scaled")
 
 
 @pytest.mark.parametrize(
     ("keys", "message"),
     [
         ({"use": "acrel-adl400"}, "set the ratio in the meter"),
-        ({"use": "eastron-sdm120", "tags": {"power": {"scale": 40}}}, "`scale: 40` in tag power"),
-        ({"use": "eastron-sdm120", "tags": {"power": {"expr": "value + prev"}}}, "uses other values"),
+        ({"use": "schneider-pm5000", "tags": {"power": {"at": "hr:0"}}}, "set the ratio in the meter"),
+        (
+            {"use": "eastron-sdm120", "tags": {"power": {"scale": 40}}, **SECONDARY},
+            "`scale: 40` in tag power",
+        ),
+        (
+            {"use": "eastron-sdm120", "tags": {"power": {"expr": "value + prev"}}, **SECONDARY},
+            "uses other values",
+        ),
         ({"use": "eastron-sdm120", "ct_ratio": 0}, "than 0|above 0"),
         ({"use": "eastron-sdm120", "ct_ratio": "200/5"}, "200/5"),
     ],

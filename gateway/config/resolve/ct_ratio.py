@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Container
 from decimal import Decimal
+from pathlib import Path
 from typing import Any, Final, TypeGuard
 
 from gateway.config.faults import ErrorEntry
+from gateway.config.mapfiles.maps import installed_maps
 from gateway.config.parsing.tree import Mapping, Node, Scalar, Sequence, to_python, without
 
 KEY: Final = "ct_ratio"
@@ -23,8 +25,11 @@ def with_ct_ratio(
     A `range` from a map describes the meter's own values, and is multiplied too. One in `own_files` stays.
     """
     factor, result, is_used = to_python(ratio), without(tags), False
+    shipped = installed_maps()
     for name, node in tags.items.items():
         if not isinstance(node, Mapping) or not _is_measured(keys := to_python(node)):
+            continue
+        if _is_primary(node, shipped):
             continue
         result.items[name] = tag = without(node)
         is_used, scale, expr = True, keys.get("scale"), keys.get("expr")
@@ -46,9 +51,21 @@ def with_ct_ratio(
             ]
             tag.items["range"] = Sequence(limits.place, ends)
     if tags.items and not is_used:
-        found = f"{KEY} in a device whose tags are no currents, powers or energies, or include the ratio"
-        report((ratio.place, found, f"no {KEY}: set the ratio in the meter"))
+        found = f"{KEY} in a device whose tags are no currents, powers or energies, or may include the ratio"
+        expected = (
+            f"no {KEY}: set the ratio in the meter. If the meter cannot apply it, "
+            "add `defaults: {primary: false}` to the device"
+        )
+        report((ratio.place, found, expected))
     return result
+
+
+def _is_primary(tag: Mapping, shipped: tuple[Path, ...]) -> bool:
+    """Return whether a tag includes the ratio. Most meters apply it, so that is the default in our maps."""
+    if (stated := to_python(tag).get("primary")) is not None:
+        return bool(stated)
+    files = {node.place.file for node in tag.items.values()}
+    return any(Path(file).is_relative_to(directory) for file in files for directory in shipped)
 
 
 def _is_measured(keys: dict[str, Any]) -> bool:
@@ -59,7 +76,6 @@ def _is_measured(keys: dict[str, Any]) -> bool:
         keys.get("at") is not None  # a calculated tag follows its inputs
         and bool(_UNIT.fullmatch(str(unit)))
         and all(keys.get(key) is None for key in ("write", "write_defaults"))
-        and not keys.get("primary")
         and not (isinstance(meter, dict) and meter.get("medium", "energy") != "energy")
     )
 

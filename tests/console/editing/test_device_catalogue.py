@@ -111,14 +111,21 @@ def test_the_form_fills_in_the_habits_of_a_map_and_shows_its_notes(open_page, co
     assert drafted(console.client("erik"), "devices", "barn").get("unit") != 3
 
 
-def test_the_form_has_the_ct_ratio_and_marks_a_new_inverter_as_sleeping(open_page, console, host):
+def test_the_form_marks_a_new_inverter_as_sleeping(open_page, console, host):
     page = open_page("erik", "devices?add=device")
     choose_device(page, "use:solax-x3-mic")
     assert control(page, "sleeps").input_value() == "true"
-    fill(page, {"name": "roof", "link.host": host, "ct_ratio": "40"})
+    fill(page, {"name": "roof", "link.host": host})
     save(page)
-    device = drafted(console.client("erik"), "devices", "roof")
-    assert (device["ct_ratio"], device["sleeps"]) == (40, True)
+    assert drafted(console.client("erik"), "devices", "roof")["sleeps"] is True
+
+
+def test_the_form_has_the_ct_ratio(open_page, console, host):
+    page = open_page("erik", "devices?add=device")
+    choose_device(page, "use:chint-dtsu666-full")
+    fill(page, {"name": "feed", "link.host": host, "ct_ratio": "40"})
+    save(page)
+    assert drafted(console.client("erik"), "devices", "feed")["ct_ratio"] == 40
 
 
 @pytest.mark.parametrize(
