@@ -115,9 +115,9 @@ def test_the_form_marks_a_new_inverter_as_sleeping(open_page, console, host):
     page = open_page("erik", "devices?add=device")
     choose_device(page, "use:solax-x3-mic")
     assert control(page, "sleeps").input_value() == "true"
-    fill(page, {"name": "roof", "link.host": host})
+    fill(page, {"name": "carport", "link.host": host})
     save(page)
-    assert drafted(console.client("erik"), "devices", "roof")["sleeps"] is True
+    assert drafted(console.client("erik"), "devices", "carport")["sleeps"] is True
 
 
 def test_the_form_has_the_ct_ratio(open_page, console, host):
