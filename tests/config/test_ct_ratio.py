@@ -57,10 +57,11 @@ def test_the_range_of_a_map_is_multiplied(tmp_path):
     assert (plain.range, multiplied.range) == ((0, 100_000), (0, 4_000_000))
 
 
-@pytest.mark.parametrize("use", ["chint-dtsu666-full", "chint-dtsu666-401e"])
+@pytest.mark.parametrize("use", ["chint-dtsu666", "chint-dtsu666-full", "chint-dtsu666-401e"])
 def test_a_map_with_secondary_values_accepts_a_ratio(tmp_path, use):
     tags = tags_of(tmp_path, use=use)
-    assert (str(tags["current-l1"].scale), str(tags["energy-import"].scale)) == ("raw * 0.04", "raw * 40")
+    assert str(tags["current-l1"].scale) == "raw * 0.04"
+    assert use == "chint-dtsu666" or str(tags["energy-import"].scale) == "raw * 40"
 
 
 @pytest.mark.slow

@@ -17,6 +17,8 @@ RELEASED: dict[str, dict[str, str]] = json.loads(Path(__file__).with_suffix(".js
 def digests(map_file: MapFile) -> dict[str, str]:
     """Return a digest of the map's template and of each case. Comments, sources and notes have no effect."""
     template = to_python(map_file.template)
+    if template.get("defaults", {}).get("primary") is False:  # it only lets a site set `ct_ratio`
+        del template["defaults"]["primary"]
     for tag in template["tags"].values():
         for key in ("meter", "unmeasured"):  # they change no value
             tag.pop(key, None)
