@@ -29,6 +29,8 @@ from gateway.pipeline.plan.trial.config_dry_run import sections_needing_restart,
 from gateway.pipeline.status.status import Status
 from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
+from gateway.runtime.connections.moving_switches import SwitchWait
+from gateway.runtime.connections.servers import Servers
 from gateway.runtime.core import Core
 from gateway.runtime.probation_monitor import ProbationMonitor
 from gateway.runtime.services import Services
@@ -183,7 +185,7 @@ class Reloader:
         self.notices += tuple([one_line(entry) for entry in plan if entry.subject == KEPT_PATHS])
         await self._worker.run(partial(self._core.addresses.prepare, compiled, is_rollback=is_rollback))
         self._status.refused = ()
-        await self._core.links.finish_commands(compiled, self._core.busy_devices)
+        await self._finish_commands(compiled)
         await self._core.links.drain(compiled)
         if self._is_stopping():
             await asyncio.Event().wait()  # no link may be reopened now; the shutdown cancels this task
@@ -217,6 +219,17 @@ class Reloader:
                 "at_next_start": ", ".join(later) or "nothing",
             },
         )
+
+    async def _finish_commands(self, compiled: CompiledSite) -> None:
+        """Wait, for a limited time, for the commands that the reload would interrupt."""
+        switches = SwitchWait(
+            self._core.slow_commands.moving,
+            closes_link=partial(self._core.links.will_close, compiled),
+            stops_server=any(servers.changed(compiled) for servers in self._services.find(Servers)),
+        )
+        await switches.wait()  # first, because closing links reject commands
+        await self._core.links.finish_commands(compiled, self._core.busy_devices, switches.wait)
+        await switches.wait()  # those on other links that have started meanwhile
 
     async def _load(self, reused: Collection[str] = ()) -> CompiledSite | None:
         """Compile the files, which takes seconds with many tags, or reject them."""

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import struct
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 
 import pytest
 
@@ -12,6 +12,7 @@ from drivers.iec61850.tools.relay import SimulatedRelay, information
 from gateway.core.encoding import ber
 from gateway.features.alarms.service import AlarmService
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.runtime.connections import moving_switches
 from tests.features.redundancy.substation_rig import CLOSED, OPEN, SerialStation
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import Network
@@ -24,6 +25,18 @@ CONTROLS = {"breaker": "CSWI1", "isolator": "CSWI2"}
 POINTS = ["q1/breaker", "q1/isolator", "q1/again", "rtu/isolator"]  # `again` operates the isolator too
 CONFIRMED, TERMINATED, NEGATIVE = 7, 10, 0x40
 SUCCESS, ALREADY_ACTIVE, BLOCKED = 0, 5, 15
+EDITS = {
+    "links": {
+        '"driver": "iec61850"': '"driver": "iec61850", "timeout": "4s"',
+        '"protocol"': '"timeout": "4s", "protocol"',
+    },
+    "tags": {
+        '"tags": {"breaker"': '"tags": {"new": {"at": "LD0/CSWI1.Pos.stVal", "type": "double"}, "breaker"',
+        '"tags": {"isolator"': '"tags": {"new": {"at": 9, "type": "double"}, "isolator"',
+    },
+    "server": {'"points": {"q1/breaker": {"at": 300': '"points": {"q1/breaker": {"at": 299'},
+    "nothing that restarts": {'"own": true}': '"own": true}\njournal: {"audit_max": "16MB"}'},
+}
 
 
 def now_s():
@@ -136,6 +149,24 @@ class Bay:
         service = self.machine.gateway._ports.service(AlarmService)
         return [str(alarm) for alarm in service.current() if "unfinished" in str(alarm)]
 
+    def outcomes(self):
+        """Return the final outcomes in the audit."""
+        files = self.machine.state.rglob("audit/commands-*.jsonl")
+        records = [json.loads(line) for path in files for line in path.read_text().splitlines()]
+        return [item["outcome"] for item in records if item["outcome"] != "accepted" and "step" not in item]
+
+    async def reload(self, edit, after_s=2):
+        """Reload with the replacements of `EDITS[edit]`, and return how long that takes."""
+        await asyncio.sleep(after_s)
+        before = text = (self.machine.config / "gateway.yaml").read_text()
+        for old, new in EDITS[edit].items():
+            text = text.replace(old, new)
+        assert text != before
+        self.machine.configure(text)
+        start_s = now_s()
+        assert not await self.machine.reload()
+        return now_s() - start_s
+
     async def command(self, tag):
         """Close a switch as a sender that is not a control centre, and return the result."""
         service = self.machine.gateway._ports.host(CommandDispatcher)
@@ -143,14 +174,15 @@ class Bay:
 
     async def iec104(self, tag):
         """Close a switch. Return each response's cause, and whether it came after the travel."""
+        responses = []
         reader, writer = await asyncio.open_connection("127.0.0.1", 2404)
-        with closing(writer):
+        with closing(writer), suppress(asyncio.IncompleteReadError):  # a reload can restart the server
             writer.write(bytes.fromhex("680407000000"))
             await reader.readexactly(6)
             writer.write(
                 struct.pack("<BBHHBBHHHxB", 0x68, 14, 0, 0, 46, 1, 6, 1, 300 + POINTS.index(tag), CLOSED)
             )
-            start_s, responses, received = now_s(), [], 0
+            start_s, received = now_s(), 0
             while now_s() < start_s + 30:
                 frame = await reader.readexactly((await reader.readexactly(2))[1])
                 if frame[0] == 0x43:
@@ -160,7 +192,7 @@ class Bay:
                     writer.write(struct.pack("<BBHH", 0x68, 4, 1, received << 1))
                     if frame[4] == 46:
                         responses.append((frame[6], now_s() - start_s >= TRAVEL_S))
-            return responses
+        return responses
 
     @asynccontextmanager
     async def master(self):
@@ -342,3 +374,70 @@ def test_kill_just_after_the_travel_is_an_alarm_only_if_it_failed(tmp_path, faul
         assert ["time limit" in alarm for alarm in bay.alarms()] == ([True] if fault else [])
 
     in_bay(tmp_path, scenario, fault=fault)
+
+
+@SWITCHES
+@pytest.mark.parametrize("edit", EDITS)
+def test_reload_lets_a_moving_switch_finish(tmp_path, tag, keys, edit):
+    async def scenario(bay):
+        responses, waited_s = await asyncio.gather(bay.iec104(tag), bay.reload(edit))
+        assert responses == [(CONFIRMED, False), (TERMINATED, True)]
+        assert waited_s < (2 if edit == "nothing that restarts" else TRAVEL_S + 3)
+        await asyncio.sleep(10)
+        assert bay.outcomes() in (["sent"], ["verified"])
+        assert not bay.alarms()
+
+    in_bay(tmp_path, scenario, **keys)
+
+
+def test_breaker_can_be_operated_while_a_reload_waits(tmp_path):
+    async def scenario(bay):
+        both = asyncio.gather(bay.command("q1/isolator"), bay.reload("links"))
+        await asyncio.sleep(9)
+        assert (await bay.command("q1/breaker")).outcome.is_confirmed
+        assert (await both)[0].outcome.is_confirmed
+
+    in_bay(tmp_path, scenario)
+
+
+def test_reload_waits_for_a_switch_that_is_accepted_after_it_began(tmp_path):
+    async def scenario(bay):
+        queue = bay.station._queue
+        bay.station._queue = lambda asdu: asyncio.get_running_loop().call_later(3, queue, asdu)
+        responses, _ = await asyncio.gather(bay.iec104("rtu/isolator"), bay.reload("links", after_s=1))
+        assert responses == [(CONFIRMED, False), (TERMINATED, True)]
+
+    in_bay(tmp_path, scenario)
+
+
+@SWITCHES
+@pytest.mark.parametrize("edit", ["links", "server"])
+def test_reload_that_cannot_wait_reports_the_true_end(tmp_path, monkeypatch, tag, keys, edit):
+    monkeypatch.setattr(moving_switches, "TRAVEL_S", 1)
+
+    async def scenario(bay):
+        _, waited_s = await asyncio.gather(bay.iec104(tag), bay.reload(edit))
+        assert waited_s < TRAVEL_S - 3
+        await asyncio.sleep(20)
+        is_cut = edit == "links"
+        assert [outcome == "unknown" for outcome in bay.outcomes()] == [is_cut]
+        assert [tag in alarm for alarm in bay.alarms()] == [True] * is_cut
+
+    in_bay(tmp_path, scenario, **keys)
+
+
+def test_stop_does_not_wait_for_a_reload_that_waits(tmp_path):
+    async def scenario(bay):
+        async with bay.master() as close:
+            await close("q1/isolator")
+        reload = asyncio.create_task(bay.reload("links", after_s=0))
+        await asyncio.sleep(2)
+        start_s = now_s()
+        assert await bay.machine.stop() == 0
+        assert now_s() - start_s < 5
+        reload.cancel()
+        await bay.machine.start()
+        await asyncio.sleep(10)
+        assert len(bay.alarms()) == 1
+
+    in_bay(tmp_path, scenario)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -308,11 +308,22 @@ class Links(LinkMonitor):
             )
         ]
 
-    async def finish_commands(self, compiled: CompiledSite, busy_devices: Callable[[], set[str]]) -> None:
+    def will_close(self, compiled: CompiledSite, device: str) -> bool:
+        """Return whether `stop_changed` will stop the link of a device."""
+        link = self._link_of(device)
+        return any(link is other for other in self._changed(compiled))
+
+    async def finish_commands(
+        self,
+        compiled: CompiledSite,
+        busy_devices: Callable[[], set[str]],
+        finish_switches: Callable[[], Awaitable[None]],
+    ) -> None:
         """Wait for the commands in flight on the links that `stop_changed` will stop next.
 
         Closing a link between the requests of one write would leave a partly written value. These links keep
-        polling, but reject new commands from now on.
+        polling, but reject new commands from now on. `finish_switches()` waits for the commands that turn
+        out to be slow.
         """
         self._closing = {link.spec.name for link in self._changed(compiled)}
         self._start_queued_until_ns = self._clock.monotonic_ns() + round(START_QUEUED_S * 1e9)
@@ -328,6 +339,7 @@ class Links(LinkMonitor):
                 while busy_links():  # noqa: ASYNC110 - rare and bounded; commands need no extra bookkeeping
                     await asyncio.sleep(_FINISH_POLL_S)
         except TimeoutError:
+            await finish_switches()
             for name in sorted(busy_links()):
                 _log.warning(
                     "reload closes a link with a command in progress",

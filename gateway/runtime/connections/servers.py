@@ -199,15 +199,19 @@ class Servers(FlowService[CompiledSite]):
             _log.exception("cannot create the server", extra={"link": spec.name, "driver": spec.driver})
             return FailedServer(spec.model.peer(), f"the driver failed: {type(error).__name__}: {error}")
 
-    async def release(self, section: CompiledSite) -> int:
-        """Stop the servers that the new configuration removes or changes, and return their number."""
-        changed = [
+    def changed(self, section: CompiledSite) -> list[str]:
+        """Return the names of the servers that the new configuration removes or changes."""
+        return [
             name
             for name, server in self._running.items()
             if name not in section.servers
             or section.servers[name].made_from != server.parts.made_from
             or name in self._addresses.redefined
         ]
+
+    async def release(self, section: CompiledSite) -> int:
+        """Stop the `changed` servers, and return their number."""
+        changed = self.changed(section)
         for name in changed:
             server = self._running.pop(name)
             await self._supervisor.stop(server.task)
