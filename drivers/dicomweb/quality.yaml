@@ -22,12 +22,7 @@ as a server:
     risk: wrong
     when: "If only some objects of a study have a corrected patient ID, a search finds the study under both IDs, with a `Warning` field. Retrieving it as a whole fails."
     remedy: "[Correct the whole study](../hospitals/document-repair.md)."
-  byte ranges:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "The DICOMweb source ignores `Range` and returns the whole value. Some clients, such as dicomweb-client with `byte_range`, take it for the requested part."
-    remedy: "Request whole values."
+  byte ranges of bulk data: {status: done, how: "one range of a value; objects and frames are sent whole", proof: [tests/drivers/dicomweb/test_dicomweb_server.py::test_a_range_of_bulk_data]}
 
 as a client:
   a document that was given up during a cut is not resent by the kernel: {status: done, how: "with the HTTP client that FHIR destinations use, and tested only there", proof: [tests/drivers/test_documents_across_cuts.py]}

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -23,12 +23,15 @@ from drivers.dicomweb.server.holdings import Holdings
 from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
 from drivers.dicomweb.wire.store_response import CANNOT_UNDERSTAND
+from gateway.aio.http.byte_ranges import content_range, parse_range
 from gateway.aio.http.server_session import RequestError
 from gateway.core.contracts.document_transport import ArchivedContent
 
 _AUDIT_BATCH: Final = 32  # objects whose audit records are written together
 _CONVERTIBLE: Final = frozenset({IMPLICIT, BIG_ENDIAN, DEFLATED})
 _NOT_FOUND: Final = "found no stored object at this URL: it was never received, or has expired"
+_Field: TypeAlias = tuple[str, str]
+_Spans: TypeAlias = Sequence[Sequence[int]]  # the offsets and lengths of a value's pieces in a file
 
 
 class _Object(NamedTuple):
@@ -50,7 +53,11 @@ class _UnreadableError(RequestError):
 class _Parts:
     """Writes a response. It begins with its first part, so that earlier errors still get their status."""
 
-    def __init__(self, exchange: Exchange, scratch: Scratch, *, is_multipart: bool) -> None:
+    def __init__(
+        self, exchange: Exchange, scratch: Scratch, *, is_multipart: bool, range_field: _Field | None = None
+    ) -> None:
+        """`range_field` is the Content-Range of a response that has only a part of its value."""
+        self._range_fields: Final = [] if range_field is None else [range_field]
         self._exchange: Final = exchange
         self._stream: Final = exchange.stream
         self._scratch: Final = scratch
@@ -61,7 +68,8 @@ class _Parts:
         content_type = media_type + (f"; transfer-syntax={syntax}" if UID.fullmatch(syntax) else "")
         if stream.can_respond:
             outer = f'{media.MULTIPART}; type="{media_type}"; boundary={boundary}'
-            await stream.start_response(200, [("Content-Type", outer if boundary else content_type)])
+            fields = [("Content-Type", outer if boundary else content_type), *self._range_fields]
+            await stream.start_response(206 if self._range_fields else 200, fields)
         await stream.write(part_head(boundary, content_type, location) if boundary else b"")
         await self._exchange.send(self._scratch.read(chunks))
         await stream.write(PART_TAIL if boundary else b"")
@@ -151,7 +159,8 @@ class Retrieve:
                 ]
                 if (form := media.select(ranges, media_type, [syntax], syntax)) is None:
                     raise _not_acceptable(media_type, syntax)
-                parts = _Parts(exchange, self._scratch, is_multipart=form.is_multipart)
+                values, field = _requested_part(exchange, values) if job["job"] == "bulk" else (values, None)
+                parts = _Parts(exchange, self._scratch, is_multipart=form.is_multipart, range_field=field)
                 for index, spans in enumerate(values):
                     location = f"{item.url}/frames/{job['frames'][index]}" if "frames" in job else ""
                     await parts.add(media_type, syntax, location, file_chunks(path, spans))
@@ -204,6 +213,28 @@ class Retrieve:
             if "error" in result:
                 raise RequestError(503, result["error"])
             yield result, out
+
+
+def _requested_part(exchange: Exchange, values: Sequence[_Spans]) -> tuple[Sequence[_Spans], _Field | None]:
+    """Apply `Range` to bulk data, and return its Content-Range, if any. Raises `RequestError`.
+
+    The range counts the bytes of the value, also in a multipart response, whose boundary is random.
+    """
+    size = sum(length for spans in values for _, length in spans)
+    part = parse_range(exchange.headers.get("range", ""), size)
+    if part is None or len(part) == size or "if-range" in exchange.headers:  # no validator can match
+        return values, None
+    if len(values) > 1:
+        raise RequestError(416, "found a Range for several compressed frames, expected none: request frames")
+    if not part:
+        raise RequestError(416, f"found a Range outside the value, expected one within its {size:,} bytes")
+    pieces, position = [], 0
+    for offset, length in values[0]:
+        start, stop = max(part.start - position, 0), min(part.stop - position, length)
+        if start < stop:
+            pieces.append((offset + start, stop - start))
+        position += length
+    return [pieces], content_range(part, size)
 
 
 def _failure_metadata(item: _Object) -> bytes:

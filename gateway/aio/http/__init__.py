@@ -4,6 +4,7 @@ Start with `server_session` or `blocking`.
 
 - `server_session`: the server side of a connection, without I/O. h11 parses.
 - `server_stream`: a server's connection on the event loop, for bodies of any size.
+- `byte_ranges`: the Range header field, for servers.
 - `blocking`: the client for commands and threads, on `http.client`.
 - `async_client`: the client for the event loop. Its state machine is `client_session`, on h11.
 

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
+from gateway.aio.http.byte_ranges import content_range, parse_range
 from gateway.fleet.server.http_messages import JSON, Fields, FilePart, Request, Response, error_response
 from gateway.fleet.source import FolderSource
 
 # Only these three folders are served, because keys and drafts may be next to them. No component starts with a
 # dot.
 _SERVED: Final = re.compile(r"/(?:metadata|targets|pieces)(?:/[A-Za-z0-9][A-Za-z0-9._+~%-]{0,254}){1,8}")
-_RANGE: Final = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})", re.IGNORECASE)
 _NOT_FOUND_ERRNOS: Final = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
 _BYTES: Final = (("Content-Type", "application/octet-stream"),)
 
@@ -60,26 +60,17 @@ def _file_response(descriptor: int, request: Request, content_type: Fields) -> R
     if not byte_range:
         reason = f"found a range outside the file, expected one within its {size:,} bytes"
         return error_response(416, reason, (("Content-Range", f"bytes */{size}"),))
-    fields += (("Content-Range", f"bytes {byte_range.start}-{byte_range.stop - 1}/{size}"),)
+    fields += (content_range(byte_range, size),)
     return Response(
         206, fields=content_type + fields, file=FilePart(descriptor, byte_range.start, len(byte_range))
     )
 
 
 def _requested_range(request: Request, tag: str, size: int) -> range | None:
-    """Return the requested byte range, or None to send the whole file.
-
-    Multiple ranges also give None, because a server may ignore the Range header (RFC 9110 §14.2).
-    """
-    match = _RANGE.fullmatch(request.fields.get("range", ""))
-    if match is None or request.method != "GET" or request.fields.get("if-range", tag) != tag:
+    """Return the requested byte range, or None to send the whole file."""
+    if request.method != "GET" or request.fields.get("if-range", tag) != tag:
         return None
-    first, last = match.groups()
-    if not first:
-        return range(max(0, size - int(last)), size) if last else None
-    if last and int(last) < int(first):
-        return None
-    return range(int(first), min(size, int(last) + 1) if last else size)
+    return parse_range(request.fields.get("range", ""), size)
 
 
 def _not_found() -> Response:

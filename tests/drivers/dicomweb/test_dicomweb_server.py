@@ -83,6 +83,7 @@ def test_dicomweb_client_retrieves_frames_metadata_and_bulk_data(site) -> None:
     url = metadata[0]["7FE00010"]["BulkDataURI"]
     assert url.startswith(site.url)
     assert viewer.retrieve_bulkdata(url) == [pixels]
+    assert viewer.retrieve_bulkdata(url, byte_range=(10, 19)) == [pixels[10:20]]
 
 
 def test_objects_are_forwarded_unchanged_and_duplicates_only_once(site) -> None:
@@ -298,7 +299,34 @@ def test_denied_requests_are_audited(site) -> None:
     assert sum(line.get("resources") == ["DICOMweb request with unknown token"] for line in records) == 1
 
 
-def test_ranges_are_declared_as_unsupported(site) -> None:
+@pytest.mark.parametrize(
+    ("field", "part"), [("2-5", slice(2, 6)), ("30000-", slice(30000, None)), ("-3", slice(-3, None))]
+)
+def test_a_range_of_bulk_data(site, field, part) -> None:
+    site.store(image(40))
+    pixels = dcmread(IMAGE).PixelData
+    path = "/studies/1.2.40/series/1.2.40.1/instances/1.2.40.1.1/bulk/7FE00010"
+    reply = site.get(path, Range=f"bytes={field}", Accept="application/octet-stream")
+    start, stop, _ = part.indices(len(pixels))
+    assert (reply.status, reply.body) == (206, pixels[part])
+    assert reply.headers["Content-Range"] == f"bytes {start}-{stop - 1}/{len(pixels)}"
+    assert site.get(path, Range=f"bytes={len(pixels)}-").status == 416
+    for fields in (
+        {"Range": "bytes=0-"},
+        {"Range": "bytes=0-1,4-5"},
+        {"Range": "bytes=0-1", "If_Range": '"a"'},
+    ):
+        assert [data for _, data in site.get(path, **fields).parts()] == [pixels]
+
+
+def test_a_range_of_several_compressed_frames_is_refused(site) -> None:
+    data, path = sample("SC_rgb_rle_2frame.dcm")
+    site.store(data)
+    assert len(site.get(f"{path}/bulk/7FE00010", Range="bytes=0-").parts()) == 2
+    assert site.get(f"{path}/bulk/7FE00010", Range="bytes=0-9").status == 416
+
+
+def test_other_resources_have_no_ranges(site) -> None:
     assert site.get("/studies", Range="bytes=0-1").headers["Accept-Ranges"] == "none"
 
 
