@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+import msgspec
+
 from drivers.snmp.client import Client
 from drivers.snmp.link_plan import LinkPlan
 from drivers.snmp.scanning import ObjectsTimeoutError, Scan
@@ -14,12 +16,15 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
+from gateway.core.formatting import first_few
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.link_keys import limits_of
 from gateway.kit.polling import OnReading, Polling, Reading
+
+_NAMED_MAX: Final = 3
 
 
 class SnmpDriver:
@@ -58,11 +63,23 @@ class SnmpDriver:
         finally:
             self.client.close()
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - required by the interface
+    def report(self, now_ns: int) -> LinkReport:
         """Return the link's current status."""
         session = self.client.session
         counts = WireCounts(requests=session.requests, errors=session.errors, timeouts=session.timeouts)
-        return self._polling.report(self, counts)
+        report = self._polling.report(self, counts)
+        gauges = [
+            f"{layout.device}/{item.name} at {item.oid}"
+            for layout, scan in self.scans.items()
+            for item in scan.gauges(now_ns)
+        ]
+        if not gauges:
+            return report
+        warning = (
+            f"{first_few(gauges, _NAMED_MAX)}: found a value that rises and falls and has no counter type, "
+            "expected a counter: for a gauge, use `type: int` without `rate`"
+        )
+        return msgspec.structs.replace(report, warning="; ".join(filter(None, (report.warning, warning))))
 
     def levels(self) -> tuple[QueueLevel, ...]:
         """Return no levels: nothing grows with traffic."""

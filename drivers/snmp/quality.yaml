@@ -44,12 +44,7 @@ reading:
     remedy: "Set `discontinuity`, if the agent has such an object."
   padded, empty and oversized numbers, and DateAndTime: {status: done, proof: *polling}
   stored values survive a kill: {status: done, proof: &tools [tests/drivers/snmp/test_snmp_tools.py]}
-  checking that a counter tag reads a counter:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A counter tag accepts any number in its range. If its OID is that of a gauge, the rate is meaningless but can be good."
-    remedy: "Check the object's type in the MIB."
+  checking that a counter tag reads a counter: {status: done, how: "a warning if an object of another type keeps falling", proof: [tests/drivers/snmp/test_snmp_polling.py::test_the_rate_of_a_gauge_has_a_warning]}
 
 commissioning:
   probe, simulate and explain: {status: done, proof: *tools}

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final, cast
 
 from drivers.snmp.client import Client, Get
+from drivers.snmp.gauges import GaugeCheck
 from drivers.snmp.link_plan import UPTIME, Item, LinkPlan, group_items, speed_oid
 from drivers.snmp.models import COUNTER_RANGES
 from drivers.snmp.rates import Rate, Sample
@@ -65,6 +66,14 @@ class Scan:
         self._planned_for = (0, 0)  # the request size and the number of fallbacks
         self._fallbacks: Final[set[str]] = set()  # the fallback OIDs that are requested
         self._rates: Final[dict[int, tuple[str, Rate]]] = {}  # by column, with the counter's OID
+        self._gauge_checks: Final = {
+            item.column: GaugeCheck(self._period_s) for item in self._items if item.tag.rate_ns is not None
+        }
+
+    def gauges(self, now_ns: int) -> list[Item]:
+        """Return the tags with `rate` whose objects appear to be gauges."""
+        checks = self._gauge_checks.items()
+        return [self._items[column] for column, check in checks if check.is_gauge(now_ns / 1e9)]
 
     def last_value(self, column: int) -> Raw | None:
         """Return the value of the tag's object in the last scan."""
@@ -106,7 +115,7 @@ class Scan:
         """Deliver the tags whose objects are now all known."""
         known, entries, columns = request.values, request.entries, request.columns
         known.update(zip(oids, results, strict=True))
-        if self._fallbacks:
+        if self._fallbacks or self._gauge_checks:
             request.syntaxes.update(zip(oids, syntaxes, strict=True))
         now_s = self._clock.monotonic_ns() / 1e9
         if oids is not request.get.oids:
@@ -157,8 +166,10 @@ class Scan:
             is_split = any(times_s[other] > now_s for other in item.references)
             if ticks is not None:
                 ticks -= round((times_s[UPTIME] - now_s) * 100)
+        count, modulus = cast("int", value), COUNTER_RANGES["counter32" if is_narrow else "counter64"]
+        self._gauge_checks[item.column].add(count, syntax=request.syntaxes[oid], modulus=modulus, now_s=now_s)
         marker = known.get(item.discontinuity)
-        mean = rate.add(Sample(cast("int", value), now_s, ticks, marker, is_split, limit_per_s))
+        mean = rate.add(Sample(count, now_s, ticks, marker, is_split, limit_per_s))
         if mean is None:
             raise NoValueError(q.NOT_YET_READ, rate.problem)
         return mean

@@ -171,6 +171,31 @@ def test_a_rate_starts_again_after_the_counter_jumps(tmp_path, event, size):
     in_virtual_time(main)
 
 
+@pytest.mark.parametrize(
+    ("kind", "counts", "is_warned"),
+    [
+        (syntax.GAUGE32, [50, 60, 40, 70, 30, 80, 20, 90], True),
+        (ber.INTEGER, [50, 60, 40, 70, 30, 80, 20, 90], True),
+        (syntax.GAUGE32, [10, 20, 30, 0, 10, 20, 30, 40], False),  # a counter of the wrong type, cleared once
+        (syntax.COUNTER32, [50, 60, 40, 70, 30, 80, 20, 90], False),
+    ],
+)
+def test_the_rate_of_a_gauge_has_a_warning(tmp_path, kind, counts, is_warned):
+    oid = f"{BASE}.1.0"
+    devices = {"d": {"tags": {"t": {"at": oid, "type": "counter32", "rate": "1s"}}}}
+
+    async def main():
+        async with polling(tmp_path, {oid: ber.encode(kind, 0)}, devices) as (agent, disk, report):
+            for count in counts:
+                agent.put(oid, ber.encode(kind, count))
+                await asyncio.sleep(1)
+            assert (f"d/t at {oid}: found a value that rises and falls" in report().warning) == is_warned
+            await asyncio.sleep(3600)
+            assert (disk.last("d/t"), report().warning) == ((0, q.GOOD), "")
+
+    in_virtual_time(main)
+
+
 def test_the_status_names_an_uptime_that_prevents_a_rate(tmp_path):
     tag = {"at": f"{BASE}.1.0", "type": "counter32", "rate": "3s"}
 
