@@ -79,13 +79,7 @@ counters:
     status: todo
     kind: defect
     why: "they start again, and are partial unless the history can convert their values; see docs/connect/windows.md"
-  a scale or host that changes together with the upgrade from 0.3.0 is detected:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If you change a counter's `scale` or host together with the upgrade from 0.3.0, the step can count as consumption."
-    remedy: "Upgrade and start the gateway first, and make the change afterwards."
-    why: "only the tag addresses and units of its spans can be compared"
+  a scale or host that changes together with the upgrade from 0.3.0 is detected: {status: todo, kind: defect, why: "only the tag addresses and units of its spans can be compared; see docs/operate/upgrading-earlier.md"}
   a plug-in's own scaling keys count as a change:
     status: exempt
     risk: wrong
