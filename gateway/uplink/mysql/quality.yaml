@@ -20,12 +20,7 @@ uplink:
   a row that a unique key rejects is no fault if it equals the stored row: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_a_conflict_is_no_fault_only_if_the_stored_row_is_equal]}
   a missing table, column or privilege, or a read-only server, makes values wait: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_values_wait_for_a_usable_database]}
   a number is never the position of a member of an ENUM: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_a_number_is_never_the_position_of_a_member]}
-  a number without names in a SET column:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A `SET` column takes a number as a mask of its members. If the tag has no `flags`, or has an `enum` whose label is no member, the row gets whichever members the bits select."
-    remedy: "Use a `SET` column only for a tag with `flags` of the same names, and an `ENUM` column for a tag with `enum`."
+  a number without names in a SET column: {status: done, how: "a label that is no member is set aside; a plain number stays a mask, with a warning", proof: [tests/uplink/mysql/test_mysql_sink.py::test_a_number_is_never_the_position_of_a_member, tests/uplink/mysql/test_mysql_sink.py::test_a_mask_without_flags_is_stored_with_a_warning]}
   rules with a table need only written_rows: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_rules_with_a_table_need_only_written_rows]}
   TLS and client certificates: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_tls_verifies_the_server_and_presents_the_certificate]}
   the console's Test writes nothing: {status: done, proof: [tests/uplink/mysql/test_mysql_sink.py::test_the_connection_test_writes_nothing_and_the_documented_privileges_suffice]}

@@ -153,7 +153,7 @@ class Column(NamedTuple):
         similar = [member for member in self.members if member.casefold() == text.casefold()]
         return similar[0] if len(similar) == 1 else None
 
-    def labelled(self, value: Any, label: str | None, names: Iterable[tuple[int, str]]) -> Any:
+    def labelled(self, value: Any, label: str | None, names: Collection[tuple[int, str]]) -> Any:
         """Return what a column with members gets for a value. `names` are those of the value's tag."""
         if not isinstance(value, int | float):
             return value
@@ -163,6 +163,10 @@ class Column(NamedTuple):
                 return ",".join(map(str, found))
             masks = {member: 1 << position for position, member in enumerate(self.members)}
             is_mask = all(masks.get(self.member(name) or "", number) == number for number, name in names)
+            flags = [name for _, name in names if not name.lstrip("-").isdigit()]
+            is_enum = label is not None and not any(flag in label for flag in flags)
+            if is_enum and json_text(value) not in self.members:
+                is_mask = False
             return value if is_mask or not value else Misread(value)
         if label is not None and (member := self.member(label)) is not None:
             return member
@@ -222,6 +226,19 @@ class Table:
             return ""
         choices = first_few(names, _NAMES_SHOWN)
         return f"no column of {self._name} gets the time of the values: set time_column to one of {choices}"
+
+    def mask_warning(self, row: WideRow) -> str:
+        """Return a warning if a SET column gets a number whose bits have no names, or ""."""
+        named = {*row.context.get(LABELS, ()), *row.context.get(NAMES, ())}
+        for tag, value in row.values.items():
+            column = self.columns[name := self._column(tag)]
+            is_number = column.sql_type == "set" and isinstance(value, int) and tag not in named
+            if is_number and json_text(value) not in column.members:
+                return (
+                    f"the SET column {name} of {self._name} takes a number as a mask of its members: "
+                    "give the tag `flags` or an `enum` with the members' names"
+                )
+        return ""
 
     def objects(
         self, rows: Iterable[WideRow], tags: Collection[str], time_column: str

@@ -164,8 +164,10 @@ class Writer:
         # One statement for each set of tags, so that the other columns get their defaults.
         new_rows.sort(key=_shape)
         for (tags, time_column), group in itertools.groupby(new_rows, _shape):
-            objects = table.objects(group, tags, time_column)
-            self.warnings[table.quoted_name] = table.time_warning(time_column, tags)
+            similar = list(group)
+            objects = table.objects(similar, tags, time_column)
+            warnings = table.time_warning(time_column, tags), table.mask_warning(similar[-1])
+            self.warnings[table.quoted_name] = "; ".join(filter(None, warnings))
             await self._dialect.insert_rows(table, objects)
 
 

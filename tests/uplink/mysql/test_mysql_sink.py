@@ -268,6 +268,11 @@ SPARSE_FLAGS = {"flags": ((0, "hot"), (2, "late"))}
         ("set('hot', 'late')", SPARSE_FLAGS, 2, None),
         ("set('hot', 'spare', 'late')", SPARSE_FLAGS, 3, "hot,spare"),
         ("set('lat', 'hot')", FLAGS, 2, None),
+        ("set('a', 'NOK')", RESULTS, 1, "NOK"),
+        ("set('a', 'b')", RESULTS, 1, None),
+        ("set('a', 'b')", RESULTS, 2, None),
+        ("set('a', 'b')", RESULTS, 0, ""),
+        ("set('2', '1')", RESULTS, 1, "1"),
         ("enum('2', '1')", {"labels": ((1, "2"), (2, "3"))}, 2, None),
         ("varchar(9)", RESULTS, 1, "1"),
         ("int", RESULTS, 1, 1),
@@ -288,6 +293,18 @@ def test_a_number_is_never_the_position_of_a_member(database, make_driver, colum
         driver.send([row])
         driver.write(batch_of(layout, value, seq=2))  # an equal row is no conflict
     assert database.query("SELECT result FROM parts") == ([] if stored is None else [(stored,)])
+
+
+@pytest.mark.parametrize("texts", [{}, FLAGS])
+def test_a_mask_without_flags_is_stored_with_a_warning(database, make_driver, texts):
+    database.query("CREATE TABLE parts (state set('hot', 'late'))")
+    point = Point(device="press", tag="Count", type=ValueType.INT, **texts)
+    layout = Layout(device="press", scan="", points=[point])
+    driver = make_driver({"table": "parts", "rename": {"tag": {"Count": "state"}}})
+    driver.configure(layout)
+    driver.open().write(batch_of(layout, 2))
+    assert database.query("SELECT state FROM parts") == [("late",)]
+    assert ("the SET column state of parts" in driver.sink.remark) == (not texts)
 
 
 def test_rules_with_a_table_need_only_written_rows(database, make_driver, tmp_path):
