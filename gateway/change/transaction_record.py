@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.errors import StorageError
-from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.atomic_file import AtomicFile, CorruptFileError
 from gateway.disk.file_set import PENDING_CONFIRMATION, Change, FileSet
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
@@ -153,7 +153,12 @@ class TransactionRecord:
 
     def last_rollback(self) -> Reverted | None:
         """Return the last rollback, unless a change has been committed since."""
-        return self._reverted.load()
+        try:
+            return self._reverted.load()
+        except CorruptFileError as error:
+            self._remove(self._reverted.path)
+            _log.warning("the record of the last rollback is lost", extra={"reason": str(error)})
+            return None
 
     def _remove(self, path: Path) -> None:
         try:

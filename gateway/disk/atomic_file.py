@@ -21,6 +21,10 @@ _CHECK_DIGITS: Final = 8
 T = TypeVar("T")
 
 
+class CorruptFileError(StorageError):
+    """A file's checksum is wrong, so that reading it again does not help."""
+
+
 def replace_file(
     filesystem: FileSystem, path: Path, data: bytes, *, mode: int | None = None, temporary: Path | None = None
 ) -> None:
@@ -117,7 +121,7 @@ class AtomicFile:
     def _unwrap(self, data: bytes) -> bytes:
         check, _, body = data.partition(b"\n")
         if check != _check(body):
-            raise StorageError(f"{self.path}: is corrupt: checksum mismatch")
+            raise CorruptFileError(f"{self.path}: is corrupt: checksum mismatch")
         return body
 
 

@@ -64,5 +64,5 @@ damage:
     when: "Damage to the file of MQTT message ids, or of Sparkplug's bdSeq, is not reported. A duplicate can then be stored, or bdSeq starts again."
     remedy: "There is no remedy."
     why: "it cannot be told from an interrupted write"
-  the configuration editor opens despite a damaged draft, key or record of a rollback: {status: todo, kind: defect, why: "the request fails until the file is deleted"}
+  the configuration editor opens despite a damaged draft, key or record of a rollback: {status: done, proof: [tests/api/management/editor/test_configuration.py::test_the_editor_opens_despite_a_damaged_file]}
   the headline ends with the acknowledgement of a loss: {status: done, proof: [tests/pipeline/status/test_one_judgement.py]}

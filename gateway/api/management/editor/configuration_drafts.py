@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
+import logging
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -13,9 +15,10 @@ import msgspec
 from gateway.api.management.editor.configuration_texts import digest_of
 from gateway.config.credentials import SCHEME
 from gateway.core.errors import StorageError
-from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.atomic_file import AtomicFile, CorruptFileError
 from gateway.disk.filesystem import FileSystem
 
+_log = logging.getLogger("gateway.state")
 _CREDENTIAL: Final = re.compile(re.escape(SCHEME).encode() + rb"([\w.-]+)")
 
 
@@ -65,8 +68,13 @@ class Drafts:
         self._directory: Final = directory
 
     def read(self, user: str) -> Draft | None:
-        """Return the user's draft, or None if there is none."""
-        data, names = self._file(user).read(), tuple(self.secrets(user).values)
+        """Return the user's draft, or None if there is none. A damaged one is set aside."""
+        names = tuple(self.secrets(user).values)
+        try:
+            data = self._file(user).read()
+        except CorruptFileError as error:
+            self._set_aside(user, error)
+            return None
         if data is None:
             return Draft(files={}, based_on={}, secrets=names) if names else None
         return msgspec.structs.replace(msgspec.json.decode(data, type=Draft), secrets=names)
@@ -82,7 +90,11 @@ class Drafts:
 
     def secrets(self, user: str) -> DraftSecrets:
         """Return the secrets of the user's draft."""
-        return self._secrets_file(user).read_json(DraftSecrets, default=DraftSecrets())
+        try:
+            return self._secrets_file(user).read_json(DraftSecrets, default=DraftSecrets())
+        except CorruptFileError as error:
+            self._set_aside(user, error)  # without them, the draft would be applied with the old secrets
+            return DraftSecrets()
 
     def save_secrets(self, user: str, secrets: DraftSecrets) -> None:
         """Replace the secrets of the user's draft."""
@@ -98,6 +110,19 @@ class Drafts:
         """Delete the user's draft and its secrets, if there are any."""
         self._file(user).path.unlink(missing_ok=True)
         self._secrets_file(user).path.unlink(missing_ok=True)
+
+    def _set_aside(self, user: str, damage: CorruptFileError) -> None:
+        """Keep the draft's text under another name, and delete its secrets."""
+        path = self._file(user).path
+        kept = path.with_suffix(".damaged")
+        try:
+            with contextlib.suppress(FileNotFoundError):  # the draft has only secrets
+                self._filesystem.rename(path, kept)
+            self.discard(user)
+        except OSError as error:
+            raise StorageError(f"{damage}, and cannot be set aside: {error.strerror or error}") from error
+        facts = {"user": user, "reason": str(damage), "kept_aside": str(kept)}
+        _log.warning("a draft of the configuration is damaged: repeat its edits", extra=facts)
 
     def _make_directory(self, path: Path, mode: int | None = None) -> None:
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import secrets
 from collections.abc import Mapping, Sequence
@@ -28,9 +29,11 @@ from gateway.config.parsing.bounded_read import read_bounded
 from gateway.config.permissions import describe_os_error
 from gateway.config.plugins.features import features
 from gateway.core.errors import StorageError
-from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.atomic_file import AtomicFile, CorruptFileError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
+
+_log = logging.getLogger("gateway.state")
 
 FILES_MAX: Final = 1000
 # total size of files changed together: about 40,000 tags, checked in seconds
@@ -297,7 +300,13 @@ def _too_large(names: str, size: int) -> ApiError:
 
 def _key(filesystem: FileSystem, path: Path) -> bytes:
     file = AtomicFile(filesystem, path)
-    key = file.read()
+    try:
+        key = file.read()
+    except CorruptFileError as error:  # only the placeholders in drafts depend on it
+        _log.warning(
+            "replacing the editor's key: enter the secrets in drafts again", extra={"reason": str(error)}
+        )
+        key = None
     if key is None:
         try:
             filesystem.make_directory(path.parent)

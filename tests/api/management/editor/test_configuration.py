@@ -18,6 +18,8 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.aio.tasks.threads import Worker
 from gateway.api.management.auth.access_log import AccessLog
+from gateway.api.management.editor.configuration_confirmed import draft_store
+from gateway.api.management.editor.configuration_drafts import DraftSecrets
 from gateway.api.management.editor.configuration_files import ConfigurationFiles
 from gateway.api.management.editor.configuration_setup import configuration_resource
 from gateway.api.management.router import Router
@@ -164,6 +166,26 @@ def test_drafts_are_per_user(rig: Rig) -> None:
     assert rig.request("GET", "/draft", user="anna")[0] == 404
     assert rig.request("PUT", "/draft", {"files": {}, "based_on": {}})[0] == 204
     assert rig.request("GET", "/draft")[0] == 404
+
+
+@pytest.mark.parametrize("pattern", ["drafts/[0-9a-f]*", "drafts/secrets/*", "hidden.key", "reverted"])
+def test_the_editor_opens_despite_a_damaged_file(
+    rig: Rig, pattern: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    draft = {"files": {"gateway.yaml": "half"}, "based_on": {"gateway.yaml": "1"}}
+    assert rig.request("PUT", "/draft", draft)[0] == 204
+    draft_store(RealFileSystem(), rig.state).save_secrets("erik", DraftSecrets(values={"broker": b"new"}))
+    if pattern == "reverted":
+        (rig.state / "configuration" / pattern).touch()
+    (path,) = (rig.state / "configuration").glob(pattern)
+    path.write_bytes(b"damaged")
+    ConfigurationFiles(RealFileSystem(), rig.home, rig.state)  # as at a start
+    for _ in range(2):
+        code, body, _ = rig.request("GET", "")
+        assert (code, body["has_draft"]) == (200, not pattern.startswith("drafts"))
+    assert sum(f"{path}: is corrupt" in str(vars(record)) for record in caplog.records) == 1
+    assert rig.request("PUT", "/draft", draft)[0] == 204
+    assert rig.request("GET", "/draft")[1]["files"] == draft["files"]
 
 
 def test_configuration_routes_require_the_engineer_role() -> None:
