@@ -62,7 +62,7 @@ reports:
     risk: wrong
     proof: [tests/pipeline/flow/calculated/test_replay.py::test_a_counter_of_one_input_counts_a_trip_that_precedes_the_first_response]
     when: "If a device sends its buffer before its current values after the gateway starts, a counter with `prev(tag)` of one of its tags misses the first event. This applies to every driver."
-    remedy: "Count with a `starts` window."
+    remedy: "Count with a `starts` window that has `late`."
   another client's block is never taken: {status: done, proof: *reports}
   a block that stays enabled after a disconnect: {status: todo, kind: not-planned, why: "OpenIEC61850's server leaves `RptEna` set, so the block looks like another client's; its tags are polled until that server restarts"}
   values in order while the relay holds the block:

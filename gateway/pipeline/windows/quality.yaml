@@ -85,6 +85,7 @@ counters:
     risk: wrong
     when: "If you change a scaling key that a driver plug-in defines itself, the step can count as consumption."
     remedy: "Use the common key `scale`, or have the plug-in return its keys from `address_conversion`."
+  starts counts every replayed event: {status: todo, kind: defect, why: "the result is partial, and lacks events that arrive after the outage was filled; with late, a restart ends the correction of finished spans"}
   no unrelated edit costs a step:
     status: todo
     kind: defect
