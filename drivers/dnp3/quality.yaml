@@ -119,12 +119,7 @@ outstation as a server:
   arbitrary requests: {status: done, how: "each request gets a response, is rejected or is counted", proof: [tests/drivers/dnp3/serving/test_dnp3_assemble_server.py]}
   deliberately invalid frames, segments and confirmations from a py1815 master: {status: done, proof: *broken}
   bad points keep their last values: {status: done, proof: [tests/system/protocols/test_dnp3_outstation.py]}
-  changes of a cyclic value while its station flags it as invalid:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "While a station flags a cyclic value as invalid, the DNP3 server does not pass on its changes. The served value is flagged, and follows only events and interrogations."
-    remedy: "If a master needs invalid values, interrogate the station more often."
+  changes of a cyclic value while its station flags it as invalid: {status: done, how: "the path to the server is shared with IEC 104, and tested there", proof: [tests/drivers/iec104/serving/test_iec104_last_values.py::test_changes_of_a_flagged_cyclic_value_pass_only_to_the_centre, tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_a_polled_value_that_is_not_online_is_passed_on_when_it_changes]}
   time from the master: {status: done, how: "the outstation requests the time, uses it for events, or rejects it; the gateway's clock is never set", proof: [*functions]}
   restart, frozen counters, files, reloading the configuration: {status: done, proof: [*functions]}
   TCP in both directions, TLS, UDP, serial ports: {status: done, how: "with opendnp3", proof: *system}

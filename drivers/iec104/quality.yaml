@@ -121,12 +121,7 @@ controlled station:
   clock synchronisation: {status: done, how: "rejected, or confirmed without setting the gateway's clock", proof: *served}
   the time of a control centre for its events and commands: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_group_clock.py]}
   bad points keep their last values: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_last_values.py, tests/system/protocols/test_iec104_server.py]}
-  changes of a cyclic value while its station flags it as invalid:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "While a station flags a cyclic value as invalid, the IEC 104 server does not pass on its changes. The served value is flagged, and follows only events and interrogations."
-    remedy: "If a control centre needs invalid values, interrogate the station more often."
+  changes of a cyclic value while its station flags it as invalid: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_last_values.py::test_changes_of_a_flagged_cyclic_value_pass_only_to_the_centre]}
   reset process: {status: done, how: "rejected, or accepted with qualifier 1", proof: *served}
   direct and select-before-operate commands of every type, confirmed with the device's result: {status: done, proof: [tests/system/protocols/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled_commands.py]}
   selection timeout, deactivation, selections end with their connection: {status: done, proof: &commands [tests/drivers/iec104/test_iec104_controlled_commands.py]}

@@ -12,7 +12,7 @@ from operator import itemgetter
 from typing import Final, TypeVar
 
 from gateway.core import quality as q
-from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence, all_columns
+from gateway.core.batch import ONLY_CHANGES, Batch, BatchCause, BatchKind, Recurrence, all_columns
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
@@ -71,6 +71,8 @@ class EventBatcher(MethodAliases):
         self._times: list[int | None] = []
         self._time_qualities: list[Quality] = []
         self._flagged: dict[int, Value] = {}  # by row
+        self._last_flagged: Final[dict[int, Value]] = {}  # by column
+        self._still_flagged: list[int] = []  # pending columns that have the same bad quality as before
         self._done: list[Batch] = []
 
     def begin(self, cause: BatchCause, *, received_ns: int, monotonic_ns: int) -> None:
@@ -96,9 +98,13 @@ class EventBatcher(MethodAliases):
         has what the device sent where `values` has None; see `Batch.last_values`.
         """
         if flagged:
-            for row, (value, sent) in enumerate(zip(values, flagged, strict=True), len(self._rows)):
+            for row, (value, sent) in enumerate(zip(values, flagged, strict=True)):
                 if value is None and sent is not None:
-                    self._flagged[row] = sent
+                    column, self._flagged[len(self._rows) + row] = columns[row], sent
+                    if self._cause is not BatchCause.HISTORY:
+                        self._last_flagged[column] = sent
+                    if not self.has_changed(column, None, quality[row]):
+                        self._still_flagged.append(column)
         if self._cause is not BatchCause.HISTORY:
             latest = self._latest
             for column, sample in zip(columns, zip(values, quality, native, strict=False), strict=False):
@@ -159,10 +165,17 @@ class EventBatcher(MethodAliases):
         return last is None or last[1] != quality or last[0] != value or column in self._unsure
 
     def changed_rows(
-        self, columns: Sequence[int | None], values: Sequence[Value], quality: Sequence[Quality]
+        self,
+        columns: Sequence[int | None],
+        values: Sequence[Value],
+        quality: Sequence[Quality],
+        flagged: Sequence[Value] = (),
     ) -> list[int]:
-        """Return the rows that have a column and for which `has_changed` is true, without a call for each."""
-        latest, unsure = self._latest, self._unsure
+        """Return the rows that have a column and for which `has_changed` is true, without a call for each.
+
+        A change in `flagged`, which is as for `add`, counts too. The hub reports it only to servers.
+        """
+        latest, unsure, sent = self._latest, self._unsure, self._last_flagged
         return [
             row
             for row, column in enumerate(columns)
@@ -172,6 +185,7 @@ class EventBatcher(MethodAliases):
                 or last[0] != values[row]
                 or last[1] != quality[row]
                 or column in unsure
+                or (flagged and values[row] is None and flagged[row] not in (None, sent.get(column)))
             )
         ]
 
@@ -217,6 +231,10 @@ class EventBatcher(MethodAliases):
             and columns == all_columns(len(rows))
         ):
             columns = all_columns(len(rows))  # the image stores such a batch without merging
+        deadbands = self._deadbands
+        if self._still_flagged:
+            deadbands = (deadbands or {}) | dict.fromkeys(self._still_flagged, ONLY_CHANGES)
+            self._still_flagged = []
         self._done.append(
             Batch(
                 layout=self.layout,
@@ -230,7 +248,7 @@ class EventBatcher(MethodAliases):
                 source_time_ns=_collapse_if_uniform(self._times),
                 time_quality=_collapse_if_uniform(self._time_qualities),
                 native=_collapse_if_uniform(self._native),
-                deadbands=self._deadbands if self._cause is BatchCause.CYCLIC else None,
+                deadbands=deadbands if self._cause is BatchCause.CYCLIC else None,
                 last_values=self._flagged or None,
             )
         )

@@ -141,7 +141,7 @@ class Intake:
                         doubts=[time.time_quality] * len(group),
                     )
         elif None in columns or cause is BatchCause.CYCLIC:
-            rows = self._rows_to_keep(columns, values, quality, cause)
+            rows = self._rows_to_keep(columns, values, quality, cause, flagged=flagged)
         if rows is not None:
             columns, values, quality = (
                 select_rows(columns, rows),
@@ -181,12 +181,14 @@ class Intake:
         values: Sequence[Value],
         quality: Sequence[Quality],
         cause: BatchCause,
+        *,
+        flagged: Sequence[Value],
     ) -> list[int]:
         """Return the rows to pass on: those of mapped points, and for cyclic polls only those
         that changed.
         """
         if cause is BatchCause.CYCLIC:
-            return self.gathered.changed_rows(columns, values, quality)
+            return self.gathered.changed_rows(columns, values, quality, flagged)
         return [row for row, column in enumerate(columns) if column is not None]
 
     def _new_totals(

@@ -303,7 +303,7 @@ class Intake:
                 if column is not None and not (moved and column in moved)
             ]
         self._reported_columns.update(columns)
-        return self.gathered.changed_rows(columns, read.values, quality)
+        return self.gathered.changed_rows(columns, read.values, quality, read.flagged)
 
     def _record_unmapped(self, asdu: Asdu, columns: list[int | None]) -> None:
         unknown = [address for address, column in zip(asdu.addresses, columns, strict=True) if column is None]

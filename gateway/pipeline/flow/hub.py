@@ -136,6 +136,7 @@ class Hub:
             self,
             reports=reports,
             deadbands=self._deadbands,
+            last_values=self._last_values,
             frozen=self._frozen,
             ageing=ageing,
             counters=self.counters,

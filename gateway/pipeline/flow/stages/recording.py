@@ -11,6 +11,7 @@ from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.stages.ageing import Ageing
 from gateway.pipeline.flow.stages.routes import Route, end_of_route
+from gateway.pipeline.flow.streams.last_values import LastValues
 from gateway.pipeline.flow.streams.receipts import COMMITTED, joint_receipt
 from gateway.pipeline.flow.streams.sequencer import Counters
 from gateway.pipeline.flow.streams.stream_reports import StreamReports
@@ -30,6 +31,7 @@ class Recording:
         *,
         reports: StreamReports,
         deadbands: EventDeadbands,
+        last_values: LastValues,
         frozen: FrozenValues,
         ageing: Ageing,
         counters: Counters,
@@ -37,6 +39,7 @@ class Recording:
         self._hub: Final = hub
         self._reports: Final = reports
         self._deadbands: Final = deadbands
+        self._last_values: Final = last_values
         self._frozen: Final = frozen
         self._ageing: Final = ageing
         self._counters: Final = counters
@@ -61,6 +64,8 @@ class Recording:
                 reported: Batch | None = batch
                 if batch.deadbands or batch.layout in deadbands.pending:
                     reported = deadbands.select(batch, hub.image.snapshot(batch.layout))
+                    if batch.last_values and reported is not batch:
+                        self._last_values.report_suppressed(batch, reported)
                 hub.image.update(batch)
                 if frozen.is_active:
                     self._ageing.mark_held(batch)

@@ -17,6 +17,7 @@ from gateway.core.batch import Batch, BatchCause, columns_of
 from gateway.core.point import Layout, Value
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.reporting.batch_rows import select_rows
+from gateway.pipeline.flow.reporting.deadbands import deadband_of
 from gateway.pipeline.flow.streams.sequencer import Sequencer
 from gateway.pipeline.flow.streams.stream import ReportStream
 from gateway.pipeline.flow.values.image import Image
@@ -51,6 +52,7 @@ class LayoutLastValues:
         self.columns: Final = columns
         self.saved: Final[dict[int, Value]] = {}  # by column; valid while the image has no value
         self.outdated: Final[set[int]] = set()  # columns whose value in the image has an earlier origin
+        self.reported: Final[dict[int, Value]] = {}  # by column, while `saved` differs within the deadband
         self.feeds: Final[list[ReportStream]] = []
         snapshot.last_values = self.saved
         snapshot.watchers += (self._on_batch,)
@@ -70,6 +72,8 @@ class LayoutLastValues:
         """Return `Batch.last_values` for a report to a server."""
         if None not in batch.values:
             return None
+        for column in columns_of(batch) if self.reported else ():
+            self.reported.pop(column, None)
         recorded = batch.last_values or {}
         return {
             row: last
@@ -99,6 +103,12 @@ class LayoutLastValues:
                 latest[column] = self.saved[column] = by_row.setdefault(row, previous)
         if batch.columns is not None:  # events can repeat a point, so each row needs its own value
             batch.last_values = by_row
+
+
+def _differs(value: Value, last: Value, deadband: float) -> bool:
+    if isinstance(value, int | float) and isinstance(last, int | float):
+        return abs(value - last) > deadband
+    return value != last
 
 
 class LastValues:
@@ -161,6 +171,18 @@ class LastValues:
             if tracker.snapshot.values[column] is None and tracker.saved.get(column) != value:
                 tracker.saved[column] = value
                 self._report(tracker, column, source, row)
+
+    def report_suppressed(self, batch: Batch, reported: Batch | None) -> None:
+        """Report the flagged values that `reported` omits. The image must not have the batch yet."""
+        if (tracker := self._layouts.get(batch.layout)) is None:
+            return
+        columns, done = columns_of(batch), set(() if reported is None else columns_of(reported))
+        for row, value in (batch.last_values or {}).items():
+            if (column := columns[row]) in tracker.columns and column not in done:
+                last = tracker.reported.setdefault(column, tracker.saved.get(column))
+                tracker.saved[column] = value
+                if _differs(value, last, deadband_of(batch.layout, column)):
+                    self._report(tracker, column, batch, row)
 
     def _converted(self, source: Batch) -> dict[tuple[Layout, int], tuple[int, Value]]:
         """Return the source row and the result of each expression whose input ends with a flagged value."""

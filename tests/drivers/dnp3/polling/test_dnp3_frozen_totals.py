@@ -9,7 +9,7 @@ import pytest
 from drivers.dnp3.wire.events import RequestReceived
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Function, Indications
-from gateway.core.batch import Recurrence
+from gateway.core.batch import ONLY_CHANGES, Recurrence
 from tests.drivers.dnp3.plant import ONLINE, point_event
 from tests.drivers.dnp3.remote_end import LOST, Rig, run_driver
 from tests.support.virtual_time import now_ns
@@ -74,3 +74,14 @@ def test_value_that_is_not_online_is_only_a_last_value() -> None:
         assert (batch.values, batch.last_values) == ((None, None), {0: 230, 1: 7})
 
     run_driver(SITE.replace("KEYS", 'tags: {a: {at: "ai:1"}, b: {at: "ai:2", type: int}}'), script)
+
+
+def test_a_polled_value_that_is_not_online_is_passed_on_when_it_changes() -> None:
+    async def script(rig: Rig) -> None:
+        for value in 230.0, 231.0, 231.0, 232.0:
+            rig.station.plant.points[30] = [LOST], [value], [0]
+            await asyncio.sleep(10)
+        assert [batch.last_values for batch in rig.shown.batches] == [{0: 230}, {0: 231}, {0: 232}]
+        assert rig.shown.batches[-1].deadbands == {0: ONLY_CHANGES}
+
+    run_driver(SITE.replace("KEYS", 'read: [{points: "ai:0", every: 3s}], tags: {a: {at: "ai:0"}}'), script)

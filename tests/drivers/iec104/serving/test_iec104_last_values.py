@@ -34,10 +34,10 @@ async def interrogated(site: ControlledSite, *addresses: int) -> list[tuple[floa
     return [reading for address in addresses for reading in received(master, address)]
 
 
-async def send(site: StationSite, *readings: tuple[float, int]) -> None:
+async def send(site: StationSite, *readings: tuple[float, int], cause: Cause = Cause.SPONTANEOUS) -> None:
     await asyncio.sleep(1)
     columns = tuple(zip(*readings, strict=True))
-    site.station.peer.send(Asdu(TypeId.M_ME_NC_1, Cause.SPONTANEOUS, 3, (1,) * len(readings), columns))
+    site.station.peer.send(Asdu(TypeId.M_ME_NC_1, cause, 3, (1,) * len(readings), columns))
     await asyncio.sleep(1)
 
 
@@ -54,6 +54,26 @@ def test_flagged_values_pass_with_their_conversions_but_only_to_the_centre(tmp_p
             assert received(master, 11) == [(11, 0), (21, IV), (31, IV)]
             assert await interrogated(site, 10, 11) == [(30, IV), (31, IV)]
         assert [row["v"]["volts"] for row in site.subscriber.rows if "volts" in row["v"]] == [10, None, None]
+
+    run(main())
+
+
+@pytest.mark.parametrize(("deadband", "events"), [(0, [20, 30, 40, 50]), (15, [20, 40])])
+def test_changes_of_a_flagged_cyclic_value_pass_only_to_the_centre(
+    tmp_path: Path, deadband: int, events: list[int]
+) -> None:
+    async def main() -> None:
+        site = StationSite(tmp_path)
+        site.subscriber.is_keeping = True
+        site.edit("scale: 10}", f"scale: 10, deadband: {deadband}}}")
+        async with site.serving():
+            master = Master(site)
+            await master.start()
+            for reading in (1.0, 0), (2.0, IV), (3.0, IV), (3.0, IV), (4.0, IV), (5.0, IV):
+                await send(site, reading, cause=Cause(1))
+            assert received(master, 10) == [(10, 0), *((value, IV) for value in events)]
+            assert await interrogated(site, 10, 11) == [(50, IV), (51, IV)]
+        assert [row["v"]["volts"] for row in site.subscriber.rows if "volts" in row["v"]] == [10, None]
 
     run(main())
 
