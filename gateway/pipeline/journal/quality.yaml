@@ -15,7 +15,7 @@ compaction:
   a few waiting records stop neither compaction nor expiry: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_backlog.py]}
   history behind a waiting record gives way on a completely full disk: {status: todo, kind: defect, why: "copying the record needs free space; polling pauses instead"}
   removed uplinks leave nothing in memory: {status: todo, kind: defect, why: "one that nothing replaces keeps its entry in the stored assignment"}
-  the plant demo allows for values that only the history records again: {status: todo, kind: defect, why: "they take sequence numbers, so a run with `--for` above 90 minutes can count them as missing"}
+  the plant demo allows for values that only the history records again: {status: done, proof: [tests/features/demo/test_plant_run.py::test_values_that_only_the_history_records_again_are_not_missing]}
   a removed rule without records gives no warning: {status: todo, kind: defect, why: "if its uplink is removed too, the log can warn of a backlog with `records_max=0`"}
   mostly undelivered segments are not compacted: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_safety.py::test_undelivered_segments_are_not_compacted]}
   nothing is compacted while an update can roll back: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_process.py::test_probation_of_a_fleet_release_ends_when_it_is_confirmed]}

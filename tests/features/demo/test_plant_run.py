@@ -73,6 +73,19 @@ def test_demo_exits_with_1_if_the_gateway_alters_a_value(tmp_path: Path) -> None
     assert "logs are kept in" in output.read_text()
 
 
+def test_values_that_only_the_history_records_again_are_not_missing(tmp_path: Path) -> None:
+    """With a history of one minute, that happens every 15 s."""
+    shutil.copytree(demo_config("plant"), tmp_path / "plant")
+    file = tmp_path / "plant/gateway.yaml"
+    text, count = re.subn(r"keep: 1d, keep_aggregates: \w+", "keep: 1m", file.read_text())
+    assert count == 1
+    file.write_text(text)
+    program = "import sys, pathlib, gateway.features.demo.whole_plant.run as run; "
+    program += "sys.exit(run.run_whole_plant(40, config=pathlib.Path(sys.argv[1])))"
+    with start_command(tmp_path, sys.executable, "-c", program, str(tmp_path / "plant")) as plant:
+        assert plant.wait() == 0, (tmp_path / "output").read_text()
+
+
 def test_the_plant_loses_no_events_at_its_start_and_a_held_queue_is_no_failure(tmp_path: Path) -> None:
     output = tmp_path / "output"
     with start_command(tmp_path, *COMMAND) as plant:

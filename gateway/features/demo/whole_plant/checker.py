@@ -80,6 +80,7 @@ class Checker:
         self._highest: Final[dict[int, int]] = {}  # highest sequence number by epoch
         self._skipped: Final[dict[int, int]] = {}  # by epoch: the unused numbers before a random start
         self._last_numbers: Mapping[int, int] = {}
+        self.unpublished = 0  # records that no publish rule selects, such as the history's repetitions
         self._due_items: set[tuple[str, str]] = set()
         self._alarm_sequence = 0
         self._routes: Final = () if (documents := site.section(DocumentsSpec)) is None else documents.routes
@@ -255,7 +256,7 @@ class Checker:
         missing = Counter(f"{destination}: {_ITEMS_MISSING}" for destination, _ in late)
         # alarms use sequence numbers too
         alarms = self.alarms.right + self.alarms.wrong + self.alarms.unchecked
-        missing["broker: numbered records did not arrive"] = self.absent_numbers - alarms
+        missing["broker: numbered records did not arrive"] = self.absent_numbers - alarms - self.unpublished
         now_ms = self._clock.wall_ns() // 10**6
         for name, readings in self._readings.items():
             last = self._last.get(name)

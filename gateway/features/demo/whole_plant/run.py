@@ -25,6 +25,7 @@ from gateway.config.site import Site
 from gateway.core.clock import TrustedClock
 from gateway.core.errors import GatewayError, LinkError, first_exception
 from gateway.core.formatting import count, duration
+from gateway.core.health.accounting import ReceiverKind
 from gateway.features.demo import broker as brokers
 from gateway.features.demo.changes import UserChanges
 from gateway.features.demo.child import Child, ChildFailedError
@@ -233,8 +234,13 @@ class _Plant:
         self.checker.close_at({status.epoch: status.seq})
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(TIMEOUT_S):
-                while self.checker.outstanding():  # noqa: ASYNC110 - the condition also depends on the time
-                    await asyncio.sleep(0.1)
+                while True:
+                    rules = [account for account in status.receivers if account.kind is ReceiverKind.RULE]
+                    self.checker.unpublished = max(0, status.seq - sum(rule.accepted for rule in rules))
+                    if not self.checker.outstanding():
+                        break
+                    await asyncio.sleep(POLL_S)
+                    status = await asyncio.to_thread(self._client.status)
         self.checker.finish()
 
     def stop(self) -> list[str]:
