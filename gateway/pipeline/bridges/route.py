@@ -63,7 +63,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     repeats: bool = False  # unchanged values are written too, for `heartbeat` or `on: scan`
     has_true_events: bool = True  # false if the source also sends its state as an event when it connects
     has_buffered_inputs: bool = False  # the source is calculated from a tag that has true events
-    sends_backlog_first: bool = False  # as in `Tag`
+    sends_backlog_first: bool = False  # as in `Tag`, for the source or a tag from which it is calculated
     takes_equal_events: bool = True  # an event that repeats the previous value is written
     pauses: frozenset[Quality] = frozenset()  # such an event is also written if it ends one of these
     is_trigger: bool = False  # as in `PointTraits`

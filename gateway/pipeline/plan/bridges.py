@@ -134,7 +134,7 @@ def route_of(
         repeats=repeats and kind.is_repeatable,
         has_true_events=_has_true_events(site, links, origin),
         has_buffered_inputs=any(_has_true_events(site, links, name) for name in inputs),
-        sends_backlog_first=_tag(site, origin).sends_backlog_first,
+        sends_backlog_first=any(_sends_backlog_first(site, name) for name in (origin, *inputs)),
         takes_equal_events=events == "every",
         pauses=_pauses(model, source),
         is_trigger=traits[1].is_trigger and not target.has_expression,
@@ -147,6 +147,12 @@ def _has_true_events(site: Site, links: Mapping[str, CompiledLink], name: str) -
     device = site.devices.get(name.partition("/")[0])
     link = None if device is None else links.get(device.link)
     return link is not None and not getattr(link, "reports_current_values", False)  # see `CurrentValueLink`
+
+
+def _sends_backlog_first(site: Site, name: str) -> bool:
+    device, _, tag = name.partition("/")
+    spec = site.devices[device].tags.get(tag) if device in site.devices else None
+    return spec is not None and spec.model.sends_backlog_first
 
 
 def _device_inputs(name: str, virtual: VirtualPlan) -> set[str]:

@@ -160,6 +160,12 @@ class Links(LinkMonitor):
         for name, parts in self._compiled.links.items():
             is_current = bool(getattr(parts, "reports_current_values", False))  # `CurrentValueLink`
             has_messages = bool(getattr(parts, "delivers_messages", False))  # `MessageLink`
+            sends_backlog_first = any(
+                tag.model.sends_backlog_first
+                for layout in parts.layouts[:1]  # the tags of a link are of one kind
+                if layout.device in site.devices
+                for tag in site.devices[layout.device].tags.values()
+            )
             by_device, by_gateway = (
                 TimePolicy(
                     link=name,
@@ -167,6 +173,7 @@ class Links(LinkMonitor):
                     is_always_current=is_current,
                     has_messages=has_messages,
                     replays_events=not choice and bool(getattr(parts, "replays_events", False)),
+                    sends_backlog_first=sends_backlog_first,
                 )
                 for choice in (False, True)
             )

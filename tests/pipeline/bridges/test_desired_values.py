@@ -51,7 +51,11 @@ devices:
   a: {link: station, common_address: 1, use: t}
   b: {link: station, common_address: 2, use: t}
   o: {link: outstation, remote: 10, tags: {input: {at: "bi:0"}}}
-  c: {tags: {alone: {expr: not not a/switch, result: bool}, group: {expr: "any(a/switch, o/input)"}}}
+  c:
+    tags:
+      alone: {expr: not not a/switch, result: bool}
+      group: {expr: "any(a/switch, o/input)"}
+      untimed: {expr: not not o/input, result: bool}
   m: {link: broker, topic: m, tags: {field: {type: bool}}}
   u:
     link: server
@@ -360,6 +364,15 @@ def test_buffered_events_are_not_replayed_through_a_calculated_tag(bridged, sour
             plant.put("a/switch", value, source_time_ns=plant.clock.wall_ns() - (30 - number) * 10**9)
         assert await plant.wait(12) == written
         assert await plant.after("a/switch", not value, source_time_ns=plant.clock.wall_ns()) == [not value]
+
+
+def test_a_buffer_without_times_is_not_replayed_through_a_tag_with_one_input(bridged):
+    @bridged("c/untimed", "switch")
+    async def _(plant):
+        await plant.after("o/input", False, cause=BatchCause.INTERROGATION)
+        await plant.after("o/input", None)
+        assert await plant.after("o/input", True, False, True, False) == []
+        assert await plant.after("o/input", True, False) == [True, False]
 
 
 def test_an_event_that_arrives_twice_is_one_pulse(bridged):

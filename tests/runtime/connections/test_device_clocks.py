@@ -49,6 +49,8 @@ def test_timestamps_key_selects_the_time_and_a_wrong_clock_is_reported(tmp_path:
             gateway.hub.put(batch)
             times[layout.device] = gateway.hub.image.snapshot(layout).view().source_ns
         assert times == {"default": (now_ns + HOUR_NS,), "own-key": (None,), "link-key": (None,)}
+        policies = map(gateway.hub.source_times.policy_of, gateway.compiled.layouts)
+        assert {each.link for each in policies if each.sends_backlog_first} == {"b"}
         a, b = gateway.status.status().links
         assert a.warning.startswith("the clock of default is 60 min ahead")
         assert not b.warning

@@ -79,15 +79,26 @@ class DerivedTags:
             from gateway.pipeline.flow.calculated.virtual import VirtualTags
 
             self.calculated = self._spans or VirtualTags(plan, now_ns=now_ns)
-            policies = {layout: self._times.policy_of(layout) for layout in plan.read}
-            if layouts := [layout for layout, policy in policies.items() if policy and policy.replays_events]:
-                self._start_replay().follow(layouts, replays=True)
+            self._follow_buffering_devices(plan)
             if replay is not None:
                 self._start_replay().adopt(replay)
         self._hub.reroute()
         self.resume(replace(before, totals={**before.totals, **by_identity(map(Total, counts))}), cause)
         if self.calculated is not None and replay is not None:
             self.calculated.forget_inputs(self._start_replay().withheld())
+
+    def _follow_buffering_devices(self, plan: VirtualPlan) -> None:
+        policies = {
+            layout: policy
+            for layout in plan.read
+            if (policy := self._times.policy_of(layout))
+            and (policy.replays_events or policy.sends_backlog_first)
+        }
+        if policies:
+            self._start_replay().follow(policies, replays=True)
+        for layout, policy in policies.items():
+            if policy.sends_backlog_first:
+                self._start_replay().expect_backlog_first(layout)
 
     def _start_replay(self) -> Replay:
         if self._replay is None:

@@ -33,6 +33,7 @@ class TimePolicy(msgspec.Struct, frozen=True, kw_only=True):
     is_always_current: bool = False  # as `CurrentValueLink.reports_current_values`
     has_messages: bool = False  # as `MessageLink.delivers_messages`: late messages are normal
     replays_events: bool = False  # as `ReplayingLink.replays_events`
+    sends_backlog_first: bool = False  # as in `Tag`
 
 
 class SourceTimes:

@@ -9,6 +9,7 @@ from tests.pipeline.flow.hub_rig import MS, S
 
 X, Y = {"x/a": False, "x/b": False, "x/u": 1.0}, {"y/a": False, "y/b": False}
 PULSES = [True, False, True, False]
+PARTIAL = q.UNCERTAIN | q.PARTIAL
 
 
 def started(text=SITE, **policy):
@@ -216,6 +217,39 @@ def test_a_count_uses_the_earlier_state_of_its_condition():
     rig.put([("y/a", False, rig.now)])
     rig.put([("x/a", True, on), ("x/a", False, on + S)], BatchCause.HISTORY)
     assert rig.current("armed") == (1, 0)
+
+
+def live(rig, tag):
+    return [record.value for record in rig.records(tag) if record.cause is not BatchCause.HISTORY]
+
+
+@pytest.mark.parametrize("size", [1, 8])
+@pytest.mark.parametrize("replays_events", [True, False])
+def test_a_buffer_without_times_gives_no_live_trip_and_a_marked_count(size, replays_events):
+    rig = started(sends_backlog_first=True, replays_events=replays_events)
+    rig.lose(X)
+    rig.wait(8000)
+    events = [(name, value, None) for name in ("x/a", "x/b") for value in PULSES]
+    for start in range(0, len(events), size):
+        rig.put(events[start : start + size])
+    rig.respond(X)
+    rig.wait(4000)
+    assert True not in live(rig, "own")
+    assert True in [value for _, value, _ in rig.late("own")]
+    count, quality = rig.current("trips")
+    assert (count == 4 or size == 1, quality) == (True, PARTIAL)
+    rig.put([("x/a", True, None)])
+    assert (rig.current("own"), rig.current("trips")) == ((True, 0), (count + 1, 0))
+
+
+def test_an_event_without_a_time_leaves_the_state_during_the_outage_unknown():
+    rig = started(sends_backlog_first=True)
+    rig.lose(Y)
+    on, off = replay(rig, [True, False])
+    rig.put([("y/a", True, None), ("y/a", False, None)])
+    rig.respond(Y)
+    rig.wait(4000)
+    assert rig.late("group")[:2] == [(on, True, 0), (off, None, LOST)]
 
 
 def test_a_site_without_device_times_records_nothing():

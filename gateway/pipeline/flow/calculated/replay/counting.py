@@ -38,6 +38,7 @@ def take_uncounted(graph: Graph, group: Result, since_ns: int) -> Uncounted:
         # After a start, the tags know only the current state, and the signal may have been true all along.
         is_exact &= not before.state[0] and _rises_at(graph, group, known[0].time_ns)
     is_exact &= not _may_hide_pulse([before, *record, last])
+    is_exact &= not any(change.is_late and change.time_quality for change in record)  # trips may overlap
     seen = _pulses([before, *counted.changes[first + 1 :]])
     pulses = _pulses([before, *known, last])
     seen_ns = {change.time_ns for pulse in seen for change in pulse}

@@ -17,13 +17,14 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence, columns_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
+from gateway.pipeline.flow.calculated.replay.backlog import date_by_arrival
 from gateway.pipeline.flow.calculated.replay.counting import take_uncounted
 from gateway.pipeline.flow.calculated.replay.dating import date_results
 from gateway.pipeline.flow.calculated.replay.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of
 from gateway.pipeline.flow.calculated.replay.memories import for_memories, past_states
 from gateway.pipeline.flow.calculated.replay.review import Moment, Review
-from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, Change, change_at
+from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, OUTAGE, Change, change_at
 from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_evaluation import IN_TRANSIT_NS
 from gateway.pipeline.flow.calculated.virtual_parts import PastStates, UpdateContext
@@ -34,6 +35,7 @@ QUIET_NS: Final = 3 * NS_PER_S // 2  # without a replayed event: the replay has 
 WAIT_NS_MAX: Final = 60 * NS_PER_S  # for devices that never become quiet
 _WITHHOLD_NS_MAX: Final = 10 * NS_PER_S  # after a return; later, an old event means a slow clock
 _CHANGES_KEPT_ALONE: Final = 10  # of a tag that is combined with no other
+_EVENT: Final = BatchCause.EVENT  # looking up an enum member is slow in Python 3.11
 
 
 class Replay:
@@ -66,6 +68,10 @@ class Replay:
                 for row, leaf in self._leaves_of(batch):
                     leaf.track.add_current(batch, row, leaf.column)
                     leaf.track.lose(batch.received_ns)  # its earlier changes were not recorded
+
+    def expect_backlog_first(self, layout: Layout) -> None:
+        """Take the events that precede the current values of a followed layout for past ones."""
+        self.graph.origins[layout].sends_backlog_first = True
 
     def adopt(self, before: Replay) -> None:
         """Keep the tracks of unchanged tags over a reload, and the events that wait to be combined."""
@@ -114,19 +120,21 @@ class Replay:
     def after(self, batch: Batch) -> Iterator[Batch]:
         """As `VirtualTags.after`, but a result has the time of the event that changed it."""
         self._record_results(batch)
-        for step in self._steps(batch):
+        for step in self._steps(self._date_backlog(batch) if batch.cause is _EVENT else batch):
             events, past, is_replay = dict[Leaf, Change](), dict[int, tuple[Leaf, Change]](), False
             for row, leaf in self._leaves_of(step):
                 track, was_out = leaf.track, leaf.track.is_out
+                is_backlog = track.origin.sends_backlog_first and self._lacks_current_value(leaf)
                 event = track.add_current(step, row, leaf.column)
                 self._withheld.discard(leaf)
                 if was_out and not track.is_out:
                     self._on_return(leaf, step.monotonic_ns)
                 if event is not None:
-                    if track.origin.replays and (was_out or event.time_ns < track.returned_ns):
+                    if track.origin.replays and (was_out or is_backlog or event.time_ns < track.returned_ns):
                         self._await_review(leaf, event, step.monotonic_ns)
                         is_replay = True
-                        if _is_past(step, leaf, event):
+                        is_past = is_backlog or step.received_ns - event.time_ns > IN_TRANSIT_NS
+                        if is_past and _can_withhold(step, row, leaf):
                             past[row] = leaf, event
                     elif track.origin.replays:
                         self._await_return(leaf, event)
@@ -145,6 +153,25 @@ class Replay:
                     aware = self._calculated.plan.quality_aware
                     date_results(result, events, self.graph, aware, is_replay=is_replay)
                 yield result
+
+    def _lacks_current_value(self, leaf: Leaf) -> bool:
+        return leaf.track.is_out or leaf in self._withheld
+
+    def _date_backlog(self, batch: Batch) -> Batch:
+        """Give a time to the events without one that `after` will withhold."""
+        origin = self.graph.origins.get(batch.layout)
+        if origin is None or not origin.sends_backlog_first or batch.kind is not BatchKind.EVENT:
+            return batch
+        rows = {
+            row: leaf
+            for row, leaf in self._leaves_of(batch)
+            if self._lacks_current_value(leaf)
+            and item_at(batch.source_time_ns, row) is None
+            and item_at(batch.recurrence, row) is Recurrence.NEW
+            and not item_at(batch.quality, row) & OUTAGE
+            and _can_withhold(batch, row, leaf)
+        }
+        return date_by_arrival(batch, rows, origin) if rows else batch
 
     def _release(self, leaves: Iterable[Leaf], wall_ns: int, now_ns: int) -> Iterator[Batch]:
         """Pass withheld values to the live calculation, like a response that the device did not send."""
@@ -401,13 +428,12 @@ class Replay:
             yield batch
 
 
-def _is_past(batch: Batch, leaf: Leaf, event: Change) -> bool:
-    """Return whether a replayed event is too old to be combined with the current state of other inputs."""
+def _can_withhold(batch: Batch, row: int, leaf: Leaf) -> bool:
+    """Return whether a past event is kept from being combined with the current state of other inputs."""
     return (
-        batch.received_ns - event.time_ns > IN_TRANSIT_NS
-        and 0 <= batch.received_ns - leaf.track.returned_ns < _WITHHOLD_NS_MAX
+        (leaf.track.is_out or 0 <= batch.received_ns - leaf.track.returned_ns < _WITHHOLD_NS_MAX)
         and not (batch.is_message or batch.part)
-        and leaf.is_countable(event.state[0])
+        and leaf.is_countable(batch.values[row])
         and any(len(user.leaves) > 1 for user in leaf.users)
     )
 

@@ -15,7 +15,8 @@ from gateway.pipeline.flow.conversion.expressions import CLASSES, ValueAndQualit
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 CHANGES_KEPT: Final = 100  # of each tag, in addition to those that wait to be combined
-_OUTAGE: Final = q.COMM_LOST | q.NOT_YET_READ | q.STALE
+ARRIVAL_TIME: Final = q.UNCERTAIN | q.SUBSTITUTED  # the quality of a time that only gives an event's order
+OUTAGE: Final = q.COMM_LOST | q.NOT_YET_READ | q.STALE
 _TIME: Final = itemgetter(0)
 
 
@@ -49,6 +50,8 @@ class Origin(msgspec.Struct):
 
     is_timed: bool = False  # its events can have the device's time
     replays: bool = False  # it delivers the events of an outage afterwards
+    sends_backlog_first: bool = False  # as in `Tag`
+    dated_ns: int = 0  # the last time that `date_by_arrival` has given
     busy_ns: int = 0  # monotonic: when it last replayed an event or returned from an outage
 
 
@@ -97,7 +100,7 @@ class ResultTrack(Track):
         """Return whether the live result was that of an outage at a time."""
         earlier = (self.changes[index] for index in range(self.index_at(time_ns), -1, -1))
         live = next((change for change in earlier if not change.is_late), None)
-        return live is None or bool(live.state[1] & _OUTAGE)
+        return live is None or bool(live.state[1] & OUTAGE)
 
     def add(self, change: Change) -> None:
         """Record a result."""
@@ -135,7 +138,7 @@ class InputTrack(Track):
         """Record a current value, and return it if it is an event."""
         change, changes, was_out = change_at(batch, row, column), self.changes, self.is_out
         is_new = not changes or changes[-1].state != change.state
-        self.is_out = not change.is_event and bool(change.state[1] & _OUTAGE)
+        self.is_out = not change.is_event and bool(change.state[1] & OUTAGE)
         if self.is_out and self.origin.is_timed:
             return None
         if was_out and not self.is_out:
@@ -144,7 +147,8 @@ class InputTrack(Track):
             del changes[self.index_at(change.time_ns) + 1 :]
             self.add_event(change, batch.received_ns)
             return change
-        if batch.cause is BatchCause.CYCLIC or (batch.cause is BatchCause.EVENT and is_new and not was_out):
+        is_untimed = batch.cause is BatchCause.EVENT and is_new and not was_out
+        if batch.cause is BatchCause.CYCLIC or (is_untimed and not self.origin.sends_backlog_first):
             self._is_sampled = True
         if is_new or was_out != self.is_out or changes[-1].time_ns < self.complete_ns:
             changes.append(
@@ -163,7 +167,8 @@ class InputTrack(Track):
     def add_event(self, event: Change, received_ns: int) -> None:
         """Record an event, unless it repeats the last one of its time."""
         self._is_sampled = False
-        if event.time_quality:  # its order among the events of other tags is unknown
+        is_in_order = self.origin.sends_backlog_first and event.time_quality == ARRIVAL_TIME
+        if event.time_quality and not is_in_order:  # its order among the events of other tags is unknown
             self.lose(received_ns)
         before = self.at(event.time_ns)
         if before is None or before[:3] != event[:3]:
@@ -172,6 +177,12 @@ class InputTrack(Track):
     def lose(self, wall_ns: int) -> None:
         """Record that events up to this time may be missing."""
         self.complete_ns = max(self.complete_ns, wall_ns)
+
+    def skip_to(self, time_ns: int) -> None:
+        """Record that the events of an outage follow this time, because their own times are unknown."""
+        if self.changes and self.changes[-1].time_ns >= self.complete_ns:
+            self.insert(Change(time_ns, self.changes[-1].state))
+        self.lose(time_ns)
 
     def state_after(self, index: int) -> ValueAndQuality | None:
         """Return the state between a change and the next one, or None if that is unknown."""
