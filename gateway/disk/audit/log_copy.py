@@ -11,6 +11,8 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.disk.audit.private_text import are_public, public_reason
+
 LOGGER: Final = "gateway.audit"
 _log = logging.getLogger(LOGGER)
 
@@ -87,12 +89,11 @@ def _public_fields(record: dict[str, Any], names: tuple[str, ...]) -> dict[str, 
     fields = {name: record[name] for name in names if record.get(name) not in (None, "")}
     values = [record.get("value"), record.get("result")]
     values += [part.get(name) for part in record.get("values", ()) for name in ("value", "result")]
-    if not all(value is None or isinstance(value, bool | int | float) for value in values):
-        # A text for a tag can be a PIN or a patient's name, and a reason may quote it.
+    if not are_public(values):
         fields.pop("value", None)
-        fields.pop("reason", None)
-    if not any(name in record for name in ("value", "operation", "values")):
-        fields.pop("reason", None)  # the request was not understood, so the reason may quote any part of it
+    is_understood = any(name in record for name in ("value", "operation", "values"))
+    if reason := public_reason(fields.pop("reason", ""), values, is_understood=is_understood):
+        fields["reason"] = reason
     if record.get("is_unknown_user"):
         fields["by"] = UNKNOWN_USER
     return {name: _printable(value) if isinstance(value, str) else value for name, value in fields.items()}

@@ -12,6 +12,7 @@ import msgspec
 from gateway.core.command import CommandResult, Outcome, RejectionCause
 from gateway.core.point import Value
 from gateway.core.quality import STALE, SUBSTITUTED, Quality, of_value
+from gateway.disk.audit.private_text import public_reason
 from gateway.pipeline.bridges.loop_detector import LoopDetector
 from gateway.pipeline.bridges.route import BAD_CODE, Route, TargetKind
 
@@ -352,7 +353,9 @@ class ActiveRoute:
     def set_outcome(self, outcome: str, failure: str = "") -> None:
         """Record the outcome of the last value, and log the start and the end of a failure."""
         if failure and not self.failure:
-            facts = {"bridge": self.name, "outcome": outcome, "reason": failure}
+            values = [item.value for item in (self.desired, self._sent) if item is not None]
+            reason = public_reason(failure, values, is_understood=True) or "may quote a text: see the status"
+            facts = {"bridge": self.name, "outcome": outcome, "reason": reason}
             _log.warning("bridge cannot write to its target", extra=facts)
         elif self.failure and not failure:
             _log.info("bridge can write to its target again", extra={"bridge": self.name})

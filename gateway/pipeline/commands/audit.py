@@ -13,6 +13,7 @@ from gateway.core.command import Command, CommandResult, Operation, Outcome, Par
 from gateway.core.errors import StorageError
 from gateway.core.formatting import format_count
 from gateway.core.point import Value
+from gateway.disk.audit.private_text import are_public
 from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.failed_disk import UNWRITABLE_ERRNOS, disk_errno
 from gateway.disk.filesystem import FileSystem
@@ -111,11 +112,12 @@ def request_target(request: bytes) -> str:
 
 
 def describe_request(request: bytes) -> str:
-    """Describe an encoded request for a message."""
+    """Describe an encoded request for the reason of another command, which may be logged."""
     fields = msgspec.json.decode(request)
     if isinstance(fields[0], list):
         return f"a command with {_group_target(len(fields))}"
-    return " as a ".join([f"{fields[0]} = {fields[1]}", *fields[2:]])
+    value = fields[1] if are_public([fields[1]]) else "a text"
+    return " as a ".join([f"{fields[0]} = {value}", *fields[2:]])
 
 
 def _request(target: str, value: Value, operation: str) -> tuple[Value, ...]:

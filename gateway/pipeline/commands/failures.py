@@ -13,6 +13,7 @@ from gateway.core.command import Command, CommandResult, Operation, Outcome, Rej
 from gateway.core.formatting import truncate
 from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.timing.token_bucket import TokenBucket
+from gateway.disk.audit.private_text import are_public, public_reason
 from gateway.pipeline.translate.command_value import describe_input
 from gateway.pipeline.translate.payload import rfc3339
 from gateway.pipeline.views.source import FailedCommand
@@ -30,6 +31,7 @@ REPEAT_NS: Final = 60 * NS_PER_S  # minimum time between log lines with the same
 _TEXT_LENGTH: Final = 400
 _UNCONFIRMED: Final = "unconfirmed"
 _OTHER: Final = "other"
+REASON_IN_AUDIT: Final = "may quote a text: see the audit file"
 _CAUSES: Final = (
     *(cause.value for cause in RejectionCause if cause is not RejectionCause.SKIPPED),
     _UNCONFIRMED,
@@ -74,25 +76,30 @@ class Failures:
         entry = self._recent[key] = _Entry(failure, now_ns, earlier.next_log_ns if earlier else now_ns)
         if len(self._recent) > RECENT_MAX:
             del self._recent[next(iter(self._recent))]
-        # A slider supersedes its own values in normal use.
-        self._write_log(entry, logging.INFO if result.cause is RejectionCause.OVERTAKEN else logging.WARNING)
+        self._write_log(entry, command, result, cause)
 
-    def _write_log(self, entry: _Entry, level: int) -> None:
+    def _write_log(self, entry: _Entry, command: Command, result: CommandResult, cause: str) -> None:
         if entry.failed_ns < entry.next_log_ns or self._log_lines.refill(entry.failed_ns) < 1:
             self._unlogged += 1
             return
         self._log_lines.spend(1)
         entry.next_log_ns = entry.failed_ns + REPEAT_NS
         failure = entry.failure
+        values = (command.value, result.value, *(part.result.value for part in result.parts))
+        is_understood = command.value is not None or command.action.operation is not Operation.SET
+        reason = public_reason(failure.reason, values, is_understood=is_understood)
         facts = {
             "target": failure.tag,
-            "request": failure.request,
+            "request": failure.request if are_public(values) else "",
             "issuer": failure.issuer,
             "outcome": failure.outcome,
-            "reason": failure.reason,
+            "cause": cause,
+            "reason": REASON_IN_AUDIT if reason is None else reason,
             "not_logged": self._unlogged,
         }
         self._unlogged = 0
+        # A slider supersedes its own values in normal use.
+        level = logging.INFO if result.cause is RejectionCause.OVERTAKEN else logging.WARNING
         _log.log(level, "command failed", extra={name: fact for name, fact in facts.items() if fact})
 
     def recent(self) -> tuple[FailedCommand, ...]:

@@ -67,7 +67,10 @@ class Intervention(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         return self.kind is not Kind.SUBSTITUTED
 
     def describe(self) -> str:
-        """Return a description such as `inhibited by anna since 2026-05-01T07:00:00Z: valve is open`."""
+        """Return a description such as `inhibited by anna since 2026-05-01T07:00:00Z: valve is open`.
+
+        `public_reason` relies on this format to keep the comment out of the log.
+        """
         until = "" if self.until_ns is None else f" until {format_time(self.until_ns)}"
         reason = f": {self.why}" if self.why else ""
         return f"{self.kind.value} by {self.by} since {format_time(self.since_ns)}{until}{reason}"
