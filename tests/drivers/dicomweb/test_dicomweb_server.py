@@ -319,7 +319,7 @@ def test_a_range_of_bulk_data(site, field, part) -> None:
         assert [data for _, data in site.get(path, **fields).parts()] == [pixels]
 
 
-def test_a_range_of_several_compressed_frames_is_refused(site) -> None:
+def test_a_range_of_several_compressed_frames_is_rejected(site) -> None:
     data, path = sample("SC_rgb_rle_2frame.dcm")
     site.store(data)
     assert len(site.get(f"{path}/bulk/7FE00010", Range="bytes=0-").parts()) == 2
