@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.core.point import Priority
 from gateway.core.samples import EPOCHS_SPARE, UNSTORED_SEQ_MIN, GapReason
 from gateway.disk.state_directory import SKIPPED_EPOCHS
 from gateway.features.backup.restore import restore
@@ -144,3 +145,50 @@ def test_restore_keeps_only_a_state_that_had_the_run_of_the_backup(tmp_path: Pat
     plan = restore(file, config=tmp_path / "config", state=tmp_path / "state", force=True).plan
     assert ("journal" in plan.untouched) == (state != "old image")
     assert any("is corrupt" in warning for warning in plan.warnings) == (state == "damaged")
+
+
+def test_a_later_backup_replaces_the_data_of_an_earlier_one(tmp_path: Path) -> None:
+    files = [tmp_path / "earlier.backup", tmp_path / "later.backup"]
+
+    async def main() -> None:
+        site = FailingDiskSite(tmp_path)
+        for file in files:
+            async with site.running():
+                await asyncio.sleep(2.5)
+            save(file, config=site.config, state=site.state, with_secrets=False, version="0.6.0")
+            await asyncio.sleep(60)
+
+    run(main())
+    shutil.rmtree(tmp_path / "state")
+    plans = [
+        restore(file, config=tmp_path / "config", state=tmp_path / "state", force=True).plan
+        for file in (*files, *files)
+    ]
+    assert [plan.is_continued for plan in plans] == [False, False, True, True]
+    assert not [warning for plan in plans for warning in plan.warnings]
+
+
+@pytest.mark.parametrize(
+    "has_new_segment",
+    [True, pytest.param(False, marks=pytest.mark.xfail(strict=True, reason="only names are compared"))],
+)
+def test_restore_warns_on_a_snapshot_of_the_same_run(tmp_path: Path, *, has_new_segment: bool) -> None:
+    file = tmp_path / "gw.backup"
+
+    async def main() -> None:
+        site = FailingDiskSite(tmp_path)
+        async with site.running() as gateway:
+            await asyncio.sleep(2.5)
+            shutil.copytree(site.state, tmp_path / "image")
+            if has_new_segment:
+                gateway._store.journal.seal(Priority.NORMAL)
+            await asyncio.sleep(2.5)
+            save(file, config=site.config, state=site.state, with_secrets=False, version="0.6.0")
+        restore_image(site)
+        await asyncio.sleep(60)
+        async with site.running():
+            await asyncio.sleep(2.5)
+
+    run(main())
+    plan = restore(file, config=tmp_path / "config", state=tmp_path / "state", force=True).plan
+    assert any("never had the backup's journal/normal/" in warning for warning in plan.warnings)

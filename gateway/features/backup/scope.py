@@ -16,6 +16,7 @@ from gateway.disk import state_directory as names
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.number import NumberFile
+from gateway.disk.segment import parse_cover, parse_name
 from gateway.disk.skipped_epochs import SkippedEpochs
 from gateway.disk.state_directory import JOURNAL
 from gateway.features.backup.archive import BackupMetadata, Manifest
@@ -64,6 +65,10 @@ _SETTINGS: Final[dict[str, tuple[str, ...]]] = {
     "earlier configurations and drafts": (names.CONFIGURATION,),
 }
 _TRANSIENT: Final = frozenset({names.JOBS, names.RESTORE_REQUEST})
+_IF_OLDER_IMAGE: Final = (
+    "if this state comes from an image older than the backup, move the directory `journal` away, "
+    "and restore again"
+)
 
 
 class Scope(enum.StrEnum):
@@ -110,7 +115,9 @@ def plan_restore(
     try:
         is_continued = is_continued and not SkippedEpochs(RealFileSystem(), journal).includes(head.epoch)
     except StorageError as error:
-        doubts = (f"{error}: if this state comes from an image older than the backup, move it away first",)
+        doubts = (f"{error}: {_IF_OLDER_IMAGE}",)
+    if is_continued and scope is Scope.FULL and (unknown := _unknown_segment(manifest, journal)):
+        doubts += (f"this machine never had the backup's {unknown}: {_IF_OLDER_IMAGE}",)
     if scope is Scope.CONFIGURATION:
         staying = (present | (saved - {names.OUTLINE})) - {CREDENTIALS}
     elif is_continued:
@@ -132,6 +139,27 @@ def plan_restore(
         is_continued=is_continued,
         rewinds_consensus="cluster" in saved and _member("cluster") not in untouched,
     )
+
+
+def _unknown_segment(manifest: Manifest, journal: Path) -> str | None:
+    """Return a lane's newest segment in the backup if this journal has not reached it, or has another.
+
+    An image of a running gateway has the same epoch as a later backup of that run. This is not proof,
+    because a power cut can lose a new segment.
+    """
+    newest: dict[str, str] = {}
+    for name in sorted(item.name for item in manifest.files if item.name.startswith(f"{JOURNAL}/")):
+        lane, _, file = name.rpartition("/")
+        if parse_name(file):
+            newest[lane] = file
+    for lane, file in newest.items():
+        saved, directory = parse_cover(file), journal.parent / lane
+        here = {path.name: cover for path in directory.glob("*.log") if (cover := parse_cover(path.name))}
+        if saved is None or saved.generation or not here or file in here:
+            continue
+        if saved in here.values() or all(cover.upto < saved.index for cover in here.values()):
+            return f"{lane}/{file}"
+    return None
 
 
 def _expiring_history(head: BackupMetadata, manifest: Manifest, state: Path) -> tuple[str, ...]:

@@ -16,7 +16,8 @@ from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.segment import HEADER_BYTES, parse_name, read_header
-from gateway.disk.state_directory import DOCUMENTS, JOURNAL, storage_dir
+from gateway.disk.skipped_epochs import SkippedEpochs
+from gateway.disk.state_directory import DOCUMENTS, JOURNAL, SKIPPED_EPOCHS, storage_dir
 from gateway.features.backup.archive import ArchiveReader, BackupError, BackupMetadata, Manifest, Member
 from gateway.features.backup.hashing import write_all
 from gateway.features.backup.layout import CONFIG, CONSOLE, Layout
@@ -86,6 +87,8 @@ class Staging:
         for log in (JOURNAL, f"{JOURNAL}/{DOCUMENTS}"):
             if JOURNAL in layout.targets and layout.staging_path(log).is_dir():
                 self._write_epoch(f"{log}/epoch", epoch - 1)
+        if JOURNAL in layout.targets and layout.staging_path(JOURNAL).is_dir():
+            self._skip_epochs(range(self._head.epoch + 1, epoch))
 
     def read(self, name: str) -> bytes:
         """Return the content of a staged file."""
@@ -173,6 +176,18 @@ class Staging:
             NumberFile(draft, filesystem=_files).write(epoch)
             remove_tree(self._layout.staging_path(name))
             self._write(name, (draft.read_bytes(),), stat.S_IMODE(draft.stat().st_mode))
+
+    def _skip_epochs(self, epochs: range) -> None:
+        """Record that this state lacks the original's later runs, so that a later backup can replace it."""
+        name = f"{JOURNAL}/{SKIPPED_EPOCHS}"
+        with tempfile.TemporaryDirectory() as private:
+            draft = Path(private, SKIPPED_EPOCHS)
+            if name in self._layout.files.values():
+                draft.write_bytes(self.read(name))
+            SkippedEpochs(_files, draft.parent).add(epochs)
+            if draft.exists():
+                remove_tree(self._layout.staging_path(name))
+                self._write(name, (draft.read_bytes(),), stat.S_IMODE(draft.stat().st_mode))
 
     def _owner(self, name: str) -> tuple[int, int]:
         """Return the owner for `name`. Only the configuration has files of several users."""

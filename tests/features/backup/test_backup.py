@@ -67,6 +67,7 @@ def test_restore_reproduces_the_saved_files(box: Box, other: Box, file: Path) ->
     assert {name: data for name, data in restored.items() if name not in outside} == config
     state, restored = tree(box.state), tree(other.state)
     assert state.pop("journal/epoch") != restored.pop("journal/epoch")
+    del restored["journal/skipped-epochs"]  # the jump of that epoch
     assert restored == state
     assert seqs(other.state) == list(range(6, 41)), "all behind the cursor, nothing before it"
     assert done.head.secrets == {
