@@ -109,7 +109,11 @@ def test_object_is_rejected_only_if_others_succeed(
 
     archive = AE(ae_title="ARCHIVE")
     archive.add_supported_context(read_file_meta_info(IMAGE).MediaStorageSOPClassUID)
-    handlers = [(evt.EVT_C_STORE, store)]
+    sockets = []  # pynetdicom does not close one that its peer has reset
+    handlers = [
+        (evt.EVT_C_STORE, store),
+        (evt.EVT_CONN_OPEN, lambda event: sockets.append(event.assoc.dul.socket.socket)),
+    ]
     archive.maximum_associations = 20
     server = archive.start_server(("127.0.0.1", 0), block=False, evt_handlers=handlers)
     data = IMAGE.read_bytes()
@@ -146,7 +150,9 @@ def test_object_is_rejected_only_if_others_succeed(
             assert asyncio.run(send_all("aaaa", "hold")) == ["waits"] * 4
     finally:
         over.set()
-        server.shutdown()
+        archive.shutdown()
+        for each in sockets:
+            each.close()
 
 
 def test_full_archive_rejects_nothing_and_postponed_objects_are_bounded() -> None:
