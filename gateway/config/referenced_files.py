@@ -55,6 +55,7 @@ class ReferencedFile(msgspec.Struct, frozen=True, kw_only=True):
     key: str = ""  # the key that names it; empty for the configuration's own files
     name: str = ""  # as written
     connection: Connection | None = None  # set if it is a key, certificate or password of one
+    key_file: Path | None = None  # for a `cert`, the key that is named with it
     error: str = ""  # why it was unreadable at loading, which `MayStop` has allowed
 
     @property
@@ -73,6 +74,14 @@ class ReadFailure(NamedTuple):
 
     file: ReferencedFile
     reason: str  # with the remedy, if one is known
+
+
+def paired(files: Sequence[ReferencedFile]) -> list[ReferencedFile]:
+    """Return the files of one section, with its `key_file` attached to its `cert`."""
+    key_file = next((file.path for file in files if file.key == "key_file"), None)
+    return [
+        msgspec.structs.replace(file, key_file=key_file) if file.key == "cert" else file for file in files
+    ]
 
 
 def check_readable(path: Path) -> os.stat_result:

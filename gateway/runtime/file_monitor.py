@@ -18,7 +18,7 @@ from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.service import MonitoredPart, ServiceHealth
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.stopped_connections import file_digests
-from gateway.runtime.renewed_files import Renewal, check_renewals
+from gateway.runtime.renewed_files import Renewals, check_renewals
 
 _log = logging.getLogger("gateway")
 
@@ -33,7 +33,7 @@ class _Sample(NamedTuple):
     failures: list[ReadFailure]
     changed: dict[Connection, tuple[str, ...]]  # the digests of stopped connections whose files have changed
     is_edited: bool  # the configuration on disk is not the running one; only checked if files have changed
-    renewals: dict[Connection, Renewal]
+    renewals: Renewals
     time_ns: int  # monotonic
 
 
@@ -58,7 +58,7 @@ class FileMonitor(MonitoredPart):
         self._configuration = object()  # replaced at each reload
         self._files: list[ReferencedFile] | None = None
         self._warnings: tuple[str, ...] = ()
-        self._renewals: dict[Connection, Renewal] = {}
+        self._renewals: Renewals = {}
         self._tried: object = None  # the state of the files at the last retry
         self._is_checking = False
         self._next_ns = clock.monotonic_ns() + (0 if compiled().stopped else EVERY_NS)
@@ -134,7 +134,7 @@ def _take_sample(
     compiled: CompiledSite,
     configuration: object,
     files: list[ReferencedFile] | None,
-    renewals: dict[Connection, Renewal],
+    renewals: Renewals,
     now_ns: int,
 ) -> _Sample:
     files = compiled.site.needed_files() if files is None else files

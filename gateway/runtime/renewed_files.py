@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
+from gateway.aio.tls_check import TlsReference, tls_references
 from gateway.config.referenced_files import Connection
 from gateway.config.resolve.links import named_files
 from gateway.core.clock import NS_PER_S
@@ -16,7 +18,7 @@ SETTLE_NS: Final = 20 * NS_PER_S  # a renewal writes the certificate and its key
 
 
 class Renewal(NamedTuple):
-    """The result of loading the changed files of a link or uplink."""
+    """The result of loading some files."""
 
     digests: tuple[str, ...]
     warning: str | None  # None if the files are usable
@@ -27,11 +29,16 @@ class Renewal(NamedTuple):
         return self.warning if now_ns - self.since_ns >= SETTLE_NS else None
 
 
-def check_renewals(
-    compiled: CompiledSite, before: Mapping[Connection, Renewal], now_ns: int
-) -> dict[Connection, Renewal]:
-    """Return the connections whose files have changed. Load only files that differ from `before`. Blocks."""
-    renewals = {}
+Renewals: TypeAlias = dict[Connection | TlsReference, Renewal]
+
+
+def check_renewals(compiled: CompiledSite, before: Renewals, now_ns: int) -> Renewals:
+    """Check the connections whose files have changed, and then all other certificates and keys.
+
+    Load only files that differ from `before`. Blocks.
+    """
+    renewals: Renewals = {}
+    reported = [set(stopped.files) for stopped in compiled.stopped.values()]
     for connection, paths in _files_by_connection(compiled):
         digests = file_digests(paths)
         # Stopped connections and unreadable files have warnings of their own.
@@ -39,13 +46,28 @@ def check_renewals(
             continue
         if digests == tuple([compiled.credentials[path] for path in paths]):
             continue
-        last = before.get(connection)
-        if last is not None and last.digests == digests:
-            renewals[connection] = last
-        else:
-            since_ns = last.since_ns if last is not None and last.warning else now_ns
-            renewals[connection] = Renewal(digests, _warning(compiled, connection, paths), since_ns)
+        check = partial(_warning, compiled, connection, paths)
+        renewals[connection] = _renewal(before.get(connection), digests, check, now_ns)
+        if renewals[connection].warning:
+            reported.append(set(paths))
+    for reference in tls_references(compiled.site.files):
+        if not any(files.issuperset(reference.paths) for files in reported):
+            digests, check = file_digests(reference.paths), partial(_file_warning, reference)
+            renewals[reference] = _renewal(before.get(reference), digests, check, now_ns)
     return renewals
+
+
+def _renewal(
+    last: Renewal | None, digests: tuple[str, ...], check: Callable[[], str | None], now_ns: int
+) -> Renewal:
+    if last is not None and last.digests == digests:
+        return last
+    return Renewal(digests, check(), last.since_ns if last is not None and last.warning else now_ns)
+
+
+def _file_warning(reference: TlsReference) -> str | None:
+    fault = reference.fault()
+    return fault and f"the next start cannot use a file named at {reference.place}: {fault}"
 
 
 def _files_by_connection(compiled: CompiledSite) -> Iterator[tuple[Connection, list[Path]]]:

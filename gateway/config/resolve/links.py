@@ -26,6 +26,7 @@ from gateway.config.referenced_files import (
     ReferencedFile,
     check_readable,
     describe_failure,
+    paired,
 )
 from gateway.config.site import LinkSpec, UplinkSpec
 from gateway.config.values import FileRef, expected_name, is_name
@@ -339,6 +340,7 @@ def resolve_file_paths(
                 )
                 for entry, value in getattr(model, name).items()
             }
+    first = len(errors.referenced_files)
     for name, key, reference in _file_fields(type(model)):
         value = getattr(model, name)
         if value is None:
@@ -353,6 +355,7 @@ def resolve_file_paths(
             update[name] = _absolute(
                 value, reference, locate(node, (key,), position), errors, key=key, connection=connection
             )
+    errors.referenced_files[first:] = paired(errors.referenced_files[first:])
     return model.model_copy(update=update) if update else model
 
 

@@ -139,11 +139,12 @@ def test_half_a_renewal_is_reported_after_a_delay(tmp_path: Path, monkeypatch: p
     compiled, link = start(tmp_path), Connection("link", "scada")
     loader = Mock(wraps=renewed_files.current_problems)
     monkeypatch.setattr(renewed_files, "current_problems", loader)
-    assert check_renewals(compiled, {}, 0) == {}
+    assert link not in check_renewals(compiled, {}, 0)
 
     cert.write_bytes(new_cert.read_bytes())
     half = check_renewals(compiled, {}, SETTLE_NS)
     assert half[link].due_warning(2 * SETTLE_NS - 1) is None
+    assert sum(renewal.warning is not None for renewal in half.values()) == 1
     warning = check_renewals(compiled, half, 2 * SETTLE_NS)[link].due_warning(2 * SETTLE_NS)
     assert f"the gateway would not run: found {cert} with {key}, which are not a valid pair" in str(warning)
     assert loader.call_count == 1, "unchanged files are not loaded"

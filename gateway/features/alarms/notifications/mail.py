@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from gateway.aio.bounded_smtp import BoundedSmtp
-from gateway.aio.tls import verifying_context
+from gateway.aio.tls import TlsFileError, TlsFiles, client_context
 from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import GatewayError
 from gateway.features.alarms.notifications.config import MailServer
@@ -93,7 +93,7 @@ def _session(server: MailServer, timeout_s: float | None = None) -> Iterator[smt
     host, port = server.server.host, server.server.port
     password = None if server.password_file is None else read_secret(Path(server.password_file))
     try:
-        context = verifying_context(file=server.ca)
+        context = client_context(TlsFiles(ca=Path(server.ca) if server.ca else None))
         implicit = context if server.tls == "always" else None
         smtp = BoundedSmtp(host, port, timeout_s=timeout_s or TIMEOUT_S, tls=implicit)
         with contextlib.closing(smtp):
@@ -105,6 +105,8 @@ def _session(server: MailServer, timeout_s: float | None = None) -> Iterator[smt
             yield smtp
             with contextlib.suppress(OSError):  # the mail is accepted; a retry would duplicate it
                 smtp.quit()
+    except TlsFileError as error:
+        raise DeliveryError(f"{server.server}: {error}") from error
     except (OSError, UnicodeError) as error:  # SMTPException is an OSError
         failure = ContentRejectedError if _is_about_content(error) else DeliveryError
         raise failure(f"{server.server}: {_reason(error)}") from error
