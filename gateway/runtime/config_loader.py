@@ -11,9 +11,10 @@ import msgspec
 
 from gateway.aio.tasks.threads import Worker
 from gateway.config.files import main_file
-from gateway.config.load import load
-from gateway.config.referenced_files import MayStop, no_connection
+from gateway.config.load import ConfigErrors, load
+from gateway.config.referenced_files import MayStop, any_connection, no_connection
 from gateway.config.resolve.provisional_uids import with_provisional_uids
+from gateway.config.site import Site
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
 from gateway.pipeline.plan.kinds import kinds
@@ -70,10 +71,32 @@ class ConfigLoader:
         """
         available = kinds(state=self._state, tried=tried)
         site = load(self._path, available, before=self._active.site, may_stop=may_stop)
+        return self._compile(site, reused)
+
+    def load_unasked(self, *, reused: Collection[str] = ()) -> CompiledSite:
+        """Like `load`, for a reload that nobody has requested. Stopped connections may stay stopped.
+
+        An unusable file of a running connection does not keep a repaired one from starting.
+        """
+        active = self._active.compiled
+        may_stop = active.keeping_stopped()
+        try:
+            return self.load(reused=reused, may_stop=may_stop)
+        except ConfigErrors:
+            if not active.stopped:
+                raise
+            site = load(self._path, kinds(state=self._state), before=active.site, may_stop=any_connection)
+            if not active.sources.is_unchanged() or site.version != active.site.version:
+                raise
+        return self._compile(msgspec.structs.replace(site, may_stop=may_stop), reused, kept=active)
+
+    def _compile(self, site: Site, reused: Collection[str], kept: CompiledSite | None = None) -> CompiledSite:
         site = site.beside(self._active.site)
         if reused:
             site = with_provisional_uids(site, reused)
-        compiled = compile_site(site, known=self._links.running, layouts_known=self._active.own_layouts)
+        compiled = compile_site(
+            site, known=self._links.running, layouts_known=self._active.own_layouts, kept=kept
+        )
         compiled.site = compiled.site.without_text()
         return compiled
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from gateway.aio.tasks.threads import Worker
@@ -35,6 +36,11 @@ class _Sample(NamedTuple):
     is_edited: bool  # the configuration on disk is not the running one; only checked if files have changed
     renewals: Renewals
     time_ns: int  # monotonic
+
+    @property
+    def blocking_file(self) -> Path | None:
+        """An unreadable file without which no configuration can be loaded, or None."""
+        return next((file.path for file, _reason in self.failures if file.connection is None), None)
 
 
 class FileMonitor(MonitoredPart):
@@ -99,7 +105,7 @@ class FileMonitor(MonitoredPart):
                     _log.warning(warning)
             self._warnings, self._renewals = warnings, sample.renewals
             state = (sample.changed, sample.failures)
-            if sample.changed and not sample.is_edited and state != self._tried:
+            if sample.changed and not (sample.is_edited or sample.blocking_file) and state != self._tried:
                 self._tried = state
                 self._retry()
         self._schedule()
@@ -113,7 +119,13 @@ class FileMonitor(MonitoredPart):
             if f"cannot read {file.path}: " not in reasons
         ]
         warnings += filter(None, [item.due_warning(sample.time_ns) for item in sample.renewals.values()])
-        if sample.is_edited:  # a retry would apply edits that nobody has asked it to apply
+        if sample.blocking_file:
+            warnings += [
+                f"the files of {connection} have changed, but it cannot start until {sample.blocking_file} "
+                "is readable"
+                for connection in sample.changed
+            ]
+        elif sample.is_edited:  # a retry would apply edits that nobody has asked it to apply
             warnings += [
                 f"the files of {connection} have changed, but so has the configuration: reload to start it"
                 for connection in sample.changed

@@ -16,7 +16,7 @@ from gateway.change.plan_text import log_plan, one_line, rejection_reasons
 from gateway.change.restart_state import RestartState
 from gateway.config.load import ConfigErrors
 from gateway.config.parsing.sources import Sources
-from gateway.config.referenced_files import any_connection, no_connection
+from gateway.config.referenced_files import any_connection
 from gateway.config.resolve.served_tables import served_version
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.errors import ConfigError
@@ -233,11 +233,14 @@ class Reloader:
 
     async def _load(self, reused: Collection[str] = ()) -> CompiledSite | None:
         """Compile the files, which takes seconds with many tags, or reject them."""
-        may_stop = no_connection if self.repeats_discovery else self._active.compiled.keeping_stopped()
         if self._probation.is_change_rolling_back:  # as at a start: the rejected change must not stay active
-            may_stop = any_connection
+            load = partial(self._loader.load, reused=reused, may_stop=any_connection)
+        else:
+            load = partial(
+                self._loader.load if self.repeats_discovery else self._loader.load_unasked, reused=reused
+            )
         try:
-            return await self._worker.run(partial(self._loader.load, reused=reused, may_stop=may_stop))
+            return await self._worker.run(load)
         except ConfigError as error:
             self._reject(error.errors if isinstance(error, ConfigErrors) else (str(error),))
             return None

@@ -116,6 +116,47 @@ def test_connections_stop_alone_and_start_when_repaired(
     assert gateway.uplink()["reconnects_total"] <= 1
 
 
+@pytest.mark.parametrize("running", ["link", "uplink"])
+def test_repaired_connection_starts_despite_the_file_of_a_running_one(site: Site, running: str) -> None:
+    gateway, passwords = site.gateway, (site.link_password, site.uplink_password)
+    later, first = passwords if running == "link" else reversed(passwords)
+    first.chmod(0)
+    gateway.start(*UNPRIVILEGED)
+
+    def states() -> list[str]:
+        return [
+            item["state"] for item in gateway.status()["components"] if item["name"] in {"sensors", "broker"}
+        ]
+
+    until(lambda: "ok" in states(), "the other connection runs")
+    later.chmod(0)
+    first.chmod(0o600)
+    until(lambda: states() == ["ok", "ok"], lambda: f"both run, found {states()}")
+    site.await_warning(f"the next start cannot read {later}")
+    assert "is stopped" not in site.warnings()
+    assert "the previous one stays active" in gateway.reload()
+    later.chmod(0o600)
+    assert "configuration unchanged" in gateway.reload(), "its file is the one that it has loaded"
+
+
+def test_health_names_the_file_that_blocks_a_repaired_connection(site: Site) -> None:
+    token = site.gateway.config_dir / "token"
+    token.write_text("a" * 64)
+    site.config["http"]["commands"] = {"hmi": {"token_file": "token"}}
+    site.config["links"]["m"] = {"driver": "memory"}
+    site.config["devices"]["m"] = {"link": "m", "tags": {"n": {"type": "int", "write": {"min": 0, "max": 9}}}}
+    site.gateway.configure(site.config)
+    site.uplink_password.chmod(0)
+    site.gateway.start(*UNPRIVILEGED)
+    token.chmod(0)
+    site.uplink_password.chmod(0o600)
+    site.await_warning(
+        f"the files of uplink broker have changed, but it cannot start until {token} is readable"
+    )
+    token.chmod(0o600)
+    site.gateway.await_connected()
+
+
 def test_password_of_the_mail_server_stops_only_the_mail(site: Site) -> None:
     password = site.gateway.config_dir / "mail"
     password.touch(0)

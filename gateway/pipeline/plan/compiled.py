@@ -153,6 +153,14 @@ class CompiledSite(msgspec.Struct):
         """Return the `MayStop` of a reload that nobody has requested: only stopped connections stay so."""
         return frozenset(self.stopped).__contains__
 
+    def credentials_in_use(self) -> dict[Path, str]:
+        """Return the `credentials` of the connections that are not stopped."""
+        return {
+            file.path: self.credentials[file.path]
+            for file in self.site.files
+            if file.connection is not None and file.connection not in self.stopped
+        }
+
     def link_of(self, device: str) -> CompiledLink:
         """Return the compiled link that has a device, even if the device is disabled."""
         spec = self.site.devices[device]
@@ -197,16 +205,23 @@ class CompiledSite(msgspec.Struct):
 
 
 def compile_site(
-    site: Site, *, known: Mapping[str, Link] | None = None, layouts_known: Iterable[Layout] = ()
+    site: Site,
+    *,
+    known: Mapping[str, Link] | None = None,
+    layouts_known: Iterable[Layout] = (),
+    kept: CompiledSite | None = None,
 ) -> CompiledSite:
     """Compile a site, reusing the compiled parts of unchanged links. Raises `ConfigErrors`.
 
-    `layouts_known` are the previous non-driver layouts, which are reused if unchanged.
+    `layouts_known` are the previous non-driver layouts, which are reused if unchanged. `kept` is the running
+    site, with the same configuration: its running connections keep the files that they have loaded.
     """
     problems: list[Problem] = []
     layouts_known = tuple(layouts_known)
-    files = _digests(site)  # hash before reading, so that a concurrent change is detected next time
+    in_use = {} if kept is None else kept.credentials_in_use()
+    files = _digests(site, in_use)  # hash before reading, so that a concurrent change is detected next time
     credentials = {file.path: digest_of_file(str(file.path)) for file in site.files if file.is_for_login}
+    credentials |= in_use
     stopped = StoppedConnections(site)
     links: dict[str, CompiledLink] = {}
     adapted: set[str] = set()
@@ -222,7 +237,7 @@ def compile_site(
         if (
             before is not None
             and not before.is_stopped
-            and (reused := _reuse(before, site, spec)) is not None
+            and (reused := _reuse(before, site, spec) if kept is None else before.parts) is not None
         ):
             links[name] = reused
             problems.extend(reused.problems)
@@ -276,7 +291,12 @@ def compile_site(
         if spec.is_server:
             servers[name] = load_server_compiler(spec.driver)(site, spec, [*layouts, *notes])
             problems.extend(servers[name].problems)
-    uplinks = {name: compile_uplink(site, spec) for name, spec in site.uplinks.items()}
+    uplinks = {
+        name: compile_uplink(site, spec)
+        if kept is None or Connection("uplink", name) in kept.stopped
+        else kept.uplinks[name]
+        for name, spec in site.uplinks.items()
+    }
     problems.extend(problem for uplink in uplinks.values() for problem in uplink.problems)
     for uplink in uplinks.values():
         if isinstance(uplink, ChecksLayouts):
@@ -301,7 +321,7 @@ def compile_site(
                 "part of the configuration failed to compile and is disabled", extra={"reason": line}
             )
         site = planners.remaining_site()
-        files = _digests(site)
+        files = _digests(site, in_use)
     return CompiledSite(
         site=site,
         links=links,
@@ -376,7 +396,7 @@ def _grouped_windows(site: Site, previous: Iterable[Layout]) -> Sequence[Grouped
 def is_unchanged_on_disk(compiled: CompiledSite) -> bool:
     """Return whether the configuration's source files and the files it refers to are unchanged."""
     site = compiled.site
-    if not compiled.sources.is_unchanged() or _digests(site) != compiled.files:
+    if not compiled.sources.is_unchanged() or _digests(site, {}) != compiled.files:
         return False
     uplinks = {name: compile_uplink(site, spec) for name, spec in site.uplinks.items()}
     return have_same_uplinks(uplinks, compiled.uplinks)
@@ -388,7 +408,7 @@ def describe_change_on_disk(compiled: CompiledSite) -> str | None:
         return None
     files = [file for file in compiled.site.needed_files() if file.connection not in compiled.stopped]
     if failures := read_failures(files):
-        return f"{failures[0].file.path} cannot be read: repair it, then reload the gateway"
+        return f"{failures[0].file.path} cannot be read: repair it"
     if compiled.sources.is_unchanged():
         return "a file that the configuration refers to has changed: reload the gateway"
     return CONFIGURATION_CHANGED
@@ -440,12 +460,13 @@ def _reuse(link: Link, site: Site, spec: LinkSpec) -> CompiledLink | None:
     return None if adapted is None else _ignoring_disabled(adapted, site)
 
 
-def _digests(site: Site) -> tuple[str, ...]:
+def _digests(site: Site, in_use: Mapping[Path, str]) -> tuple[str, ...]:
     links = [file for spec in site.links.values() for file in spec.model.files()]
     devices = sorted({file for spec in site.devices.values() for file in spec.model.files()})
     tokens = [caller.model.token_file for caller in site.callers.values()]
     services = [str(site.directory / file) for item in site.feature_sections.values() for file in item.files]
-    return tuple(map(digest_of_file, [*links, *devices, *tokens, *services]))
+    files = (*links, *devices, *tokens, *services)
+    return tuple([in_use.get(Path(file)) or digest_of_file(file) for file in files])
 
 
 def supplied_layouts(site: Site, previous: Iterable[Layout]) -> Iterator[Layout]:

@@ -161,9 +161,9 @@ def test_discovery_is_told_what_differs_on_disk(tmp_path: Path) -> None:
     compiled = start(tmp_path)
     assert describe_change_on_disk(compiled) is None
     password.unlink()
-    assert (
-        describe_change_on_disk(compiled) == f"{password} cannot be read: repair it, then reload the gateway"
-    )
+    assert describe_change_on_disk(compiled) == f"{password} cannot be read: repair it"
+    password.write_text("secret")
+    assert describe_change_on_disk(compiled) is None, "no reload is needed"
     password.write_text("another")
     assert "a file that the configuration refers to has changed" in str(describe_change_on_disk(compiled))
     (tmp_path / "gateway.yaml").write_text(yaml.safe_dump(config) + "# edited\n")
