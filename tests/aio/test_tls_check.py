@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, pkcs12
 
+from gateway.aio.http.single_request import send
 from gateway.aio.tls import TlsFiles
 from gateway.aio.tls_check import TlsReference
 from gateway.cli.planning.check import check
@@ -102,8 +103,10 @@ def test_other_forms_of_a_pair_pass(tmp_path: Path) -> None:
     assert "the key of another certificate" in str(reference.fault())
 
 
-def test_mail_names_its_empty_ca(tmp_path: Path) -> None:
+def test_mail_and_webhook_name_their_empty_ca(tmp_path: Path) -> None:
     (ca := tmp_path / "ca.pem").touch()
     server = MailServer.model_validate({"server": "127.0.0.1:587", "from": "g@plant.example", "ca": str(ca)})
     with pytest.raises(DeliveryError, match=f"found {ca}, which contains no certificate"):
         check_server(server)
+    with pytest.raises(OSError, match=f"found {ca}, which contains no certificate"):
+        send("POST", "https://127.0.0.1", b"", {}, timeout_s=1, bytes_max=1, ca=str(ca))

@@ -5,15 +5,17 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Mapping
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from gateway.aio.http.blocking import BoundedHttp, Reply
-from gateway.aio.tls import verifying_context
+from gateway.aio.tls import TlsFileError, TlsFiles, client_context
 from gateway.aio.transport.exchange import Exchange
 
 if TYPE_CHECKING:
     import socket
+    import ssl
 
     from gateway.config.keys.proxy import HttpProxy
 
@@ -37,7 +39,7 @@ def send(
     """
     parts = urlsplit(url)
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    context = verifying_context(file=ca) if parts.scheme == "https" else None
+    context = _tls_context(ca) if parts.scheme == "https" else None
     port = parts.port or (80 if context is None else 443)
     connect: Callable[[Exchange, str, int], socket.socket] = Exchange.connect
     if proxy is not None:
@@ -49,3 +51,10 @@ def send(
     )
     with contextlib.closing(connection):
         return connection.fetch(method, target, body, headers, truncate_at=bytes_max)
+
+
+def _tls_context(ca: str | None) -> ssl.SSLContext:
+    try:
+        return client_context(TlsFiles(ca=Path(ca) if ca else None))
+    except TlsFileError as error:
+        raise OSError(str(error)) from error
