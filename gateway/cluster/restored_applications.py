@@ -1,7 +1,8 @@
 """Carries a gateway's current applications over into the older store that a restore puts in place.
 
 The restore cannot write to a store that is not running. It leaves the changes in the member's directory, and
-the gateway applies them before it lets the storage platform read the store.
+the gateway applies them before it lets the storage platform read the store. A move of the store is kept in
+the same way.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ from gateway.cluster.storage.applications.pending_records import (
 )
 from gateway.cluster.storage.applications.records import Application, decode
 from gateway.cluster.storage.entries import APPLICATIONS
+from gateway.cluster.storage.move.record import Stage
+from gateway.cluster.storage.move.restored_move import complete_move, keep_move
 from gateway.cluster.wire.changes import end_of
 from gateway.core.access import ANYTHING, Grant, regained
 from gateway.core.errors import GatewayError
@@ -44,10 +47,16 @@ def keep_access(staged: Mapping[str, Path], state: Path) -> Iterator[str]:
         yield f"cannot list the applications in the backup ({error}): check `gateway app list`"
         return
     try:
-        current = _records_since(folder, store.revision, state)
+        later = _store_since(folder, store.revision, state)
+        move = None if later is None else complete_move(later, state / DIRECTORY)
+        current = None if later is None else _with_pending(later, state / DIRECTORY)
         newer = _grants(current or {})
     except _READ_ERRORS:  # the newer state is lost, which is a common reason for a restore
-        current, newer = None, []
+        move, current, newer = None, None, []
+    if move is not None:
+        yield from keep_move(move, store, folder)
+        if move.stage is Stage.DELETED:  # its applications were deleted with the old copy, not withdrawn
+            return
     names = ", ".join(regained(older, newer))
     if current is None:
         if names:
@@ -76,8 +85,8 @@ def returning_warning(names: str, source: str) -> str:
     )
 
 
-def _records_since(restored: Path, revision: int, state: Path) -> dict[str, bytes] | None:
-    """Return the current records, or None unless that store is a later state of the restored one."""
+def _store_since(restored: Path, revision: int, state: Path) -> Store | None:
+    """Return the current store, or None unless it is a later state of the restored one."""
     older, newer = (
         runs_file(RealFileSystem(), folder).read_json(SavedRuns, default=SavedRuns()).runs
         for folder in (restored, state / DIRECTORY)
@@ -85,7 +94,7 @@ def _records_since(restored: Path, revision: int, state: Path) -> dict[str, byte
     if not older or older[-1] not in newer:
         return None
     store = read_store(state / DIRECTORY, state)
-    return _with_pending(store, state / DIRECTORY) if store.revision >= revision else None
+    return store if store.revision >= revision else None
 
 
 def _with_pending(store: Store, folder: Path) -> dict[str, bytes]:

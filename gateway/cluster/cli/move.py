@@ -20,12 +20,14 @@ _STATE: Final = state_option()
 @click.option(
     "--return", "is_return", is_flag=True, help="Return to the old copy, without the writes since the move."
 )
+@click.option("--yes", is_flag=True, help="Confirm a return, or the use of an earlier move after a return.")
 @_STATE
-def move(config: Path | None, state: Path | None, *, delete_old: bool, is_return: bool) -> None:
+def move(config: Path | None, state: Path | None, *, delete_old: bool, is_return: bool, yes: bool) -> None:
     """Copy keys, objects and applications to the empty etcd or NATS that is configured in DIR.
 
     Run this on one gateway. DIR is its configuration, or a copy of it, with the new `storage.engine`. From
     then on, only storage platforms with that engine serve programs. If the command is interrupted, repeat it.
+    Repeat it also to undo --return.
     """
     if is_return and delete_old:
         raise click.UsageError("Specify either --delete-old or --return, not both.")
@@ -34,17 +36,27 @@ def move(config: Path | None, state: Path | None, *, delete_old: bool, is_return
     if advice := missing_library_message("grpc"):
         raise GatewayError(advice)
     from gateway.cluster.cli.move_steps import delete_old_copy, move_store, return_store
+    from gateway.cluster.storage.move.procedure import UnconfirmedError
     from gateway.terminal.access_audit import audited
     from gateway.terminal.http_client import default_state_dir
 
     state = state or default_state_dir()
-    with audited(state, "move-store", "return" if is_return else "delete-old" if delete_old else "copy"):
+
+    def run(*, is_confirmed: bool) -> None:
         if is_return or config is None:
-            return_store(state)
+            return_store(config, state, is_confirmed=is_confirmed)
         elif delete_old:
             delete_old_copy(config, state)
         else:
-            move_store(config, state)
+            move_store(config, state, is_confirmed=is_confirmed)
+
+    with audited(state, "move-store", "return" if is_return else "delete-old" if delete_old else "copy"):
+        try:
+            run(is_confirmed=yes)
+        except UnconfirmedError as warning:
+            if not click.confirm(f"{warning}\nContinue?", err=True):
+                raise GatewayError("nothing was changed") from None
+            run(is_confirmed=True)
 
 
 COMMANDS: Final = (move,)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 
@@ -33,7 +34,7 @@ from gateway.terminal.control_client import call
 from gateway.terminal.text import echo
 
 
-def move_store(config: Path, state: Path) -> None:
+def move_store(config: Path, state: Path, *, is_confirmed: bool) -> None:
     """Move the store to the engine of a configuration. Raises `GatewayError`."""
     running = _running_storage(state)
     settings = _target_settings(config, state, running)
@@ -48,7 +49,7 @@ def move_store(config: Path, state: Path) -> None:
         )
     _require_no_probation(running)
     _require_same_release(state)
-    asyncio.run(_run(Move.run, settings, running, state))
+    asyncio.run(_run(partial(Move.run, is_confirmed=is_confirmed), settings, running, state))
     echo(f"the store has moved to {engine_title(settings.engine)}, and the old copy is kept")
     echo(f"set `storage.engine: {settings.engine}` on every gateway, and start their storage platforms")
 
@@ -61,17 +62,22 @@ def delete_old_copy(config: Path, state: Path) -> None:
     echo("the old copy is deleted")
 
 
-def return_store(state: Path) -> None:
+def return_store(config: Path | None, state: Path, *, is_confirmed: bool) -> None:
     """Let programs use the embedded store again. Raises `GatewayError`."""
+    running = _running_storage(state)
+    settings = None if config is None else _external_settings(config, state, running)
 
-    async def run(running: RunningStorage) -> str:
-        embedded = _open_embedded(running)
-        try:
-            return await return_to_embedded(OldCopy(embedded))
-        finally:
-            await embedded.close()
+    async def run() -> str:
+        async with AsyncExitStack() as stack:
+            embedded, target = _open_embedded(running), None
+            stack.push_async_callback(embedded.close)
+            if settings is not None:
+                external = open_engine(settings, SystemClock())
+                stack.push_async_callback(external.close)
+                target = Target(external, engine_title(settings.engine))
+            return await return_to_embedded(OldCopy(embedded), target, is_confirmed=is_confirmed)
 
-    echo(asyncio.run(run(_running_storage(state))))
+    echo(asyncio.run(run()))
 
 
 async def _run(
@@ -113,10 +119,16 @@ def _running_storage(state: Path) -> RunningStorage:
 
 
 def _target_settings(config: Path, state: Path, running: RunningStorage) -> StorageSettings:
+    if (settings := _external_settings(config, state, running)) is None:
+        raise ConfigError(f"{config}: found no external engine, expected `storage.engine`: etcd or nats")
+    return settings
+
+
+def _external_settings(config: Path, state: Path, running: RunningStorage) -> StorageSettings | None:
     site = load(config, kinds(state=state))
     section = site.section(StorageSection)
     if section is None or section.engine == "embedded":
-        raise ConfigError(f"{config}: found no external engine, expected `storage.engine`: etcd or nats")
+        return None
     settings = load_settings(site, Path(running.socket))
     if settings.cluster != running.cluster:
         raise ConfigError(f"{config}: found the cluster {settings.cluster}, expected {running.cluster}")

@@ -37,7 +37,7 @@ from gateway.api.request import ApiError, ProblemDetails, Response
 from gateway.cluster.settings.storage import StorageSection
 from gateway.cluster.storage.api.removal import MOVE_PATH, RUNNING_PATH, MoveProgress, RunningStorage
 from gateway.cluster.storage.application_metrics import application_metrics
-from gateway.cluster.storage.applications.pending_records import PENDING
+from gateway.cluster.storage.applications.pending_records import PENDING, has_pending
 from gateway.cluster.storage.components import (
     SITE_DOWN_AFTER_S,
     SiteProgress,
@@ -169,7 +169,7 @@ class StorageAccess(Service[StorageSetup]):
         """
         self._missing_since_ns = self._clock.monotonic_ns()
         await self._apply_settings(section[0])
-        if self._restored is not None and await self._run_in_thread(self._restored.exists):
+        if self._restored is not None and await self._run_in_thread(partial(has_pending, self._restored)):
             from gateway.cluster.storage.applications.pending_restore import PendingRestore  # rarely needed
 
             self._restore = PendingRestore(self._restored, self._member, self._settings, self._clock)
@@ -184,7 +184,7 @@ class StorageAccess(Service[StorageSetup]):
         self._send(self._settings)  # it may have ended in the meantime
 
     def _serving_member(self) -> StoreMember | None:
-        """Return the member, unless its store still has applications that a restore must withdraw."""
+        """Return the member, unless its store still lacks the changes that a restore has left."""
         return self._member() if self._restore is None or self._restore.is_done else None
 
     async def reload(self, section: StorageSetup) -> bool:

@@ -14,6 +14,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
 
 PENDING: Final = Path("cluster/applications")  # in the member's directory, so that it stays with its store
+PENDING_MOVE: Final = PENDING.with_name("move")  # see `restored_move`
 
 
 class PendingRecord(msgspec.Struct, frozen=True):
@@ -28,6 +29,11 @@ class PendingRecord(msgspec.Struct, frozen=True):
         key = APPLICATIONS + self.id.encode()
         check = Check(key, revision=0) if self.old is None else Check(key, value=self.old)
         return Transaction((check,), (Delete(key) if self.new is None else Put(key, self.new),))
+
+
+def has_pending(path: Path) -> bool:
+    """Return whether a restore has left changes in this file, or a move beside it. Blocks."""
+    return path.exists() or path.with_name(PENDING_MOVE.name).exists()
 
 
 def read_pending(path: Path) -> list[PendingRecord]:

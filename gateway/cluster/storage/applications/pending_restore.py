@@ -1,4 +1,4 @@
-"""Applies the changes to applications that a restore has left, through the gateway's own member."""
+"""Applies the changes that a restore has left for the store, through the gateway's own member."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from gateway.cluster.client import ClusterClient
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.remote.link import Link, handshake
-from gateway.cluster.storage.applications.pending_records import read_pending
+from gateway.cluster.storage.applications.pending_records import PENDING_MOVE, read_pending
+from gateway.cluster.storage.move.restored_move import pending_move
 from gateway.cluster.store_member import StoreMember
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
@@ -25,7 +26,7 @@ RETRY_S: Final = 1.0
 
 
 class PendingRestore:
-    """The changes in one file. Until `is_done`, the store must not be used to authorise applications."""
+    """The changes in `file` and `PENDING_MOVE`. Until `is_done`, the store must not serve applications."""
 
     def __init__(
         self, file: Path, member: Callable[[], StoreMember | None], settings: StorageSettings, clock: Clock
@@ -43,17 +44,19 @@ class PendingRestore:
         self._is_stopped = True
 
     async def run(self, run_in_thread: RunInThread) -> None:
-        """Apply the changes and remove the file, retrying until that succeeds."""
+        """Apply the changes and remove the files, retrying until that succeeds."""
         members = {self._settings.member: MemberAddress("local", 0)}
         while not self._is_stopped:
             try:
                 changes = await run_in_thread(partial(read_pending, self._file))
+                moves = await run_in_thread(partial(pending_move, self._file.parent))
                 async with ClusterClient(
                     self._settings.cluster, members, clock=self._clock, connect=self._connect
                 ) as client:
-                    for change in changes:
-                        await client.change(change.operation())
-                await run_in_thread(partial(self._file.unlink, missing_ok=True))
+                    for operation in (*moves, *(change.operation() for change in changes)):
+                        await client.change(operation)
+                for file in (self._file, self._file.with_name(PENDING_MOVE.name)):
+                    await run_in_thread(partial(file.unlink, missing_ok=True))
             except (GatewayError, OSError) as error:
                 self.error = f"applications are not served, because the restore cannot be completed: {error}"
                 await asyncio.sleep(RETRY_S)

@@ -5,17 +5,15 @@ from __future__ import annotations
 from itertools import groupby
 from typing import Final
 
-import msgspec
-
 from gateway.cluster.keyvalue.reserved_keys import MOVE_GUARD, STORAGE_MOVE
 from gateway.cluster.keyvalue.shadow_keys import is_shadow_state
 from gateway.cluster.storage.engine import Engine, WriteIdentity
-from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, LEASES
+from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, IDENTITY, KEYS, LEASES
 from gateway.cluster.storage.move.content import FIRST_KEY, LAST_KEY, MOVED_PREFIXES, read_range
 from gateway.cluster.storage.move.record import MoveRecord, Stage, decode_move
 from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.cluster.wire.commands import Check, Delete, Transaction
 from gateway.core.errors import GatewayError
 
 _NO_SESSION: Final = WriteIdentity(0, 0)  # opening one would change the revision; every write is conditional
@@ -36,15 +34,26 @@ class OldCopy:
 
     async def write(self, record: MoveRecord) -> None:
         """Replace the record, and lock or unlock the programs' keys in the same step."""
-        lock: Put | Delete = Put(MOVE_GUARD, f"{record.summary}, and this is the old copy".encode())
-        if record.stage is Stage.RETURNED:
-            lock = Delete(MOVE_GUARD)
-        steps = Put(STORAGE_MOVE, msgspec.json.encode(record)), lock
-        unchanged = Check(STORAGE_MOVE, revision=self.revision)
-        outcome = await self.engine.change(Transaction((unchanged,), steps), _NO_SESSION)
+        outcome = await self.engine.change(record.update(self.revision), _NO_SESSION)
         if not outcome.is_done:
             raise GatewayError("the record of the move has changed: is the command running twice? Repeat it")
         self.record, self.revision = record, outcome.revision
+
+    async def is_source_of(self, target: Engine, mark: MoveRecord) -> bool:
+        """Return whether a target has a complete move of this store that the record lacks or has left.
+
+        A state from before the move is recognised by a random value that the target has too. A store
+        without any has never served programs, so the cluster's name is enough.
+        """
+        record = self.record
+        if mark.stage is not Stage.MOVED:
+            return False
+        if record is not None and record.stage is not Stage.RETURNED:
+            return False
+        if record is not None and mark.base <= record.base:
+            return mark.id == record.id
+        own = await _random_values(self.engine)
+        return not own or not own.isdisjoint(await _random_values(target))
 
     async def has_changed(self, applications: dict[bytes, bytes]) -> bool:
         """Return whether the data may have changed since `write`. The lock does not cover `applications`."""
@@ -74,3 +83,12 @@ class OldCopy:
                     if not (await self.engine.change(deletion, _NO_SESSION)).is_done:
                         raise GatewayError("the record of the move has changed during the deletion")
             first = held[-1].key + b"\0"
+
+
+async def _random_values(engine: Engine) -> set[bytes]:
+    """Return the store's identity, its secret keys, and the applications with their secrets' digests."""
+    return {
+        item.value
+        for prefix in (IDENTITY, KEYS, APPLICATIONS)
+        for item in (await read_range(engine, prefix, end_of(prefix))).values()
+    }

@@ -27,7 +27,10 @@ from gateway.core.formatting import format_count
 
 PROGRESS_STEPS: Final = 10  # lines for each phase
 _NAMES_MAX: Final = 5
-_COMPLETE: Final = frozenset({Stage.MOVED, Stage.DELETED})
+
+
+class UnconfirmedError(GatewayError):
+    """Nothing was changed, because the user must confirm the step. The message says what it would do."""
 
 
 class Move:
@@ -51,15 +54,22 @@ class Move:
         self._report: Final = report
         self._clock: Final = clock
 
-    async def run(self) -> None:
-        """Move the store, or complete an interrupted move."""
+    async def run(self, *, is_confirmed: bool = False) -> None:
+        """Move the store, complete an interrupted move, or use a complete one again if that is confirmed."""
         old, target = self._old, self._target
         await old.read()
         await target.read()
-        if old.record is not None and old.record.stage in _COMPLETE:
+        if old.record is not None and old.record.is_complete:
             self._require_moved_store()
             return
-        if old.record is None or old.record.stage is Stage.RETURNED or not self._has_own_mark(Stage.MOVED):
+        if target.mark is not None and await old.is_source_of(target.engine, target.mark):
+            if not is_confirmed:
+                raise UnconfirmedError(
+                    f"{target.name} already has a complete move of this store. Programs will use it as it "
+                    "is, and nothing is copied: they lose what they have written to the embedded store "
+                    "since that move, including any revocation of an application."
+                )
+        elif old.record is None or old.record.stage is Stage.RETURNED or not self._has_own_mark(Stage.MOVED):
             await self._copy()
         assert target.mark is not None
         await old.write(target.mark)
@@ -78,7 +88,7 @@ class Move:
 
     def _require_moved_store(self) -> MoveRecord:
         record = self._old.record
-        if record is None or record.stage not in _COMPLETE:
+        if record is None or not record.is_complete:
             raise GatewayError("there is no old copy: no move of this store is complete")
         if not self._has_own_mark(Stage.MOVED):
             raise GatewayError(f"{record.summary}, but the configured {self._target.name} does not have it")
@@ -180,12 +190,26 @@ class Move:
         return on_page
 
 
-async def return_to_embedded(old: OldCopy) -> str:
-    """Let programs use the embedded store again. Return what they will find there."""
+async def return_to_embedded(
+    old: OldCopy, target: Target | None = None, *, is_confirmed: bool = False
+) -> str:
+    """Let programs use the embedded store again. Return what they will find there.
+
+    `target` is needed once the old copy is deleted. Raises `UnconfirmedError` and other `GatewayError`s.
+    """
     await old.read()
     record = old.record
     if record is None or record.stage is Stage.RETURNED:
         return "the store has not moved, so nothing was changed"
+    name = engine_title(record.engine)
+    if record.stage is Stage.DELETED:
+        await _require_lost_target(record, target)
+    if record.is_complete and not is_confirmed:
+        raise UnconfirmedError(
+            "The old copy is deleted, so programs will get an empty store, without any application."
+            if record.stage is Stage.DELETED
+            else f"Programs will get the old copy, without anything written to {name} since the move."
+        )
     if record.stage is Stage.DELETED:
         await old.delete()  # an interrupted deletion must not leave a part of the data
     await old.write(replace(record, stage=Stage.RETURNED))
@@ -195,5 +219,22 @@ async def return_to_embedded(old: OldCopy) -> str:
         return "programs use the embedded store again. It is empty, because the old copy was deleted"
     return (
         "programs use the embedded store again, as it was before the move. Later writes stay in "
-        f"{engine_title(record.engine)}: repeat any revocation of an application"
+        f"{name}: repeat any revocation of an application"
     )
+
+
+async def _require_lost_target(record: MoveRecord, target: Target | None) -> None:
+    """Raise `GatewayError` unless the target responds, and no longer has the store."""
+    name = engine_title(record.engine)
+    refusal = f"cannot return: the old copy is deleted, so only {name} has the programs' data"
+    if target is None or target.name != name:
+        raise GatewayError(f"{refusal}. If it has lost them, specify DIR, the configuration with that {name}")
+    try:
+        await target.read()
+    except GatewayError as error:
+        raise GatewayError(
+            f"{refusal}, and it may still have them ({error}). If it is lost for good, specify a DIR with "
+            f"a new, empty {name}"
+        ) from error
+    if (target.mark is not None and target.mark.id == record.id) or await target.first_data():
+        raise GatewayError(f"{refusal}, and it is not empty")

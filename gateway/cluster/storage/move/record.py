@@ -1,7 +1,8 @@
 """The replicated record that says whether programs still use the embedded store.
 
-Only `gateway cluster move` writes it. It is in the embedded store, so it also holds for a gateway that was
-off during the move, or whose configuration is rolled back.
+`gateway cluster move` writes it. It is in the embedded store, so it also holds for a gateway that was off
+during the move, or whose configuration is rolled back. If a restore loses it, it is written again: see
+`restored_move` and `StoreGate`.
 """
 
 from __future__ import annotations
@@ -12,11 +13,22 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.keyvalue.reserved_keys import STORAGE_MOVE
+from gateway.cluster.keyvalue.reserved_keys import MOVE_GUARD, STORAGE_MOVE
 from gateway.cluster.wire.changes import Item
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.encoding.decoding import DECODE_ERRORS
 
-__all__ = ["STORAGE_MOVE", "MoveRecord", "Stage", "current_move", "decode_move", "engine_title"]
+__all__ = [
+    "STORAGE_MOVE",
+    "MoveRecord",
+    "Stage",
+    "current_move",
+    "decode_move",
+    "engine_title",
+    "finished_return",
+]
+
+RETURN_REMEDY: Final = "remove `storage.engine`, or repeat `gateway cluster move`"
 
 
 class Stage(StrEnum):
@@ -39,11 +51,26 @@ class MoveRecord(msgspec.Struct, frozen=True, kw_only=True):
     started_ms: int = 0
 
     @property
+    def is_complete(self) -> bool:
+        """Whether programs use the engine."""
+        return self.stage in {Stage.MOVED, Stage.DELETED}
+
+    @property
     def summary(self) -> str:
         """Where the programs' data is, as a clause for messages."""
         if self.stage is Stage.COPYING:
             return f"the store is being moved to {engine_title(self.engine)}"
+        if self.stage is Stage.RETURNED:
+            return f"the site has returned from {engine_title(self.engine)} to the embedded store"
         return f"the store has moved to {engine_title(self.engine)}"
+
+    def update(self, revision: int) -> Transaction:
+        """Return the write that replaces the record of this revision, and locks or unlocks programs' keys."""
+        lock: Put | Delete = Put(MOVE_GUARD, f"{self.summary}, and this is the old copy".encode())
+        if self.stage is Stage.RETURNED:
+            lock = Delete(MOVE_GUARD)
+        steps = Put(STORAGE_MOVE, msgspec.json.encode(self)), lock
+        return Transaction((Check(STORAGE_MOVE, revision=revision),), steps)
 
     def refusal(self, engine: str) -> str | None:
         """Return why a platform with this engine ("" is the embedded one) must not serve programs."""
@@ -77,6 +104,13 @@ def current_move(get: Callable[[bytes], Item | None]) -> MoveRecord | None:
     item = get(STORAGE_MOVE)
     record = None if item is None else decode_move(item.value)
     return None if record is None or record.stage is Stage.RETURNED else record
+
+
+def finished_return(get: Callable[[bytes], Item | None]) -> MoveRecord | None:
+    """Return the record if the site has returned after a complete move, whose target may have newer data."""
+    item = get(STORAGE_MOVE)
+    record = None if item is None else decode_move(item.value)
+    return record if record is not None and record.stage is Stage.RETURNED and record.copied_upto else None
 
 
 def engine_title(engine: str) -> str:

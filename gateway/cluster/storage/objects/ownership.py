@@ -20,6 +20,7 @@ from gateway.aio.environment import current_environment
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import IDENTITY, STAMPS
+from gateway.cluster.storage.move.record import engine_title, finished_return
 from gateway.cluster.storage.objects.census import GROUPS, Census
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError
 from gateway.cluster.storage.objects.replicas import Replicas
@@ -136,10 +137,13 @@ class Ownership:
         place, remedy = "on this gateway's disk", "Restore the newest state of the store"
         if self._bucket is not None:
             place, remedy = "in the S3 bucket", "Give each cluster its own bucket or name"
-        return (
-            f"unused object chunks {place} are not deleted: {_CAUSES[self._objection]}. {remedy}; if no "
-            "other store or backup needs these chunks, run `gateway cluster adopt-chunks`"
-        )
+        remedy += "; if no other store or backup needs these chunks, run `gateway cluster adopt-chunks`"
+        if (record := finished_return(self._copy.get)) is not None:
+            remedy = (
+                f"The objects in {engine_title(record.engine)}, from which the site has returned, may need "
+                "them: see 'Return' in docs/gateways/moving-the-store.md"
+            )
+        return f"unused object chunks {place} are not deleted: {_CAUSES[self._objection]}. {remedy}"
 
     async def run(self) -> None:
         """Advance the stamp when objects change, and watch for another store, until cancelled."""

@@ -97,7 +97,7 @@ class MovingSite:
         command = [sys.executable, "-m", "gateway.cli.main", "cluster", "move", str(self.draft), *options]
         return subprocess.Popen(
             [*command, "--state", str(self.members.gateways[1].state)],
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=ROOT,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=ROOT,
         )  # fmt: skip
 
     def move(self, *options: str, exit_code: int = 0) -> str:

@@ -213,14 +213,15 @@ def test_return_and_deletion_of_the_old_copy(stack: ExitStack, tmp_path: Path) -
     moved_revision = client.write("recipe", "after")
     client.delete("drawing")
 
-    assert "as it was before the move" in site.move("--return")
+    assert "Continue?" in site.move("--return", exit_code=1)
+    assert "as it was before the move" in site.move("--return", "--yes")
     site.await_warning(1, "has returned from etcd")
     site.configure(1, {})
     assert client.read("recipe").text == "before"
     assert content(client, "drawing", tmp_path) == picture(3)
     client.write("recipe", "returned")
 
-    assert "found the copy from another move in etcd" in site.move(exit_code=1)
+    assert "etcd already has a complete move of this store" in site.move(exit_code=1)
     etcd.control("del", "--prefix", "edge-gateway/plant/")
     site.move()
     assert "the old copy is deleted" in site.move("--delete-old")
@@ -229,7 +230,12 @@ def test_return_and_deletion_of_the_old_copy(stack: ExitStack, tmp_path: Path) -
     assert client.read("recipe").revision > moved_revision
     assert content(client, "drawing", tmp_path) == picture(3)
     until(lambda: site.members.view(1)["keys"] == 3, "only the record, the lock and the member's engine")
+    assert "cannot return" in site.move("--return", "--yes", exit_code=1)
 
     etcd.control("del", "--prefix", "edge-gateway/plant/")
     site.await_warning(1, "this etcd does not have it")
+    assert "It is empty" in site.move("--return", "--yes")
+    site.configure(1, {})
+    site.await_warning(1, "from which the site has returned, may need them")
+    assert "adopt-chunks" not in str(site.members.gateways[1].get("/healthz").json)
     assert "Traceback" not in site.storages[1].log

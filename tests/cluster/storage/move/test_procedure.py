@@ -18,9 +18,9 @@ from gateway.cluster.keyvalue.shadow_keys import past_move_guard
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.engines.choice import open_engine
 from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, IDENTITY, LEASES, MOVE_MARK
-from gateway.cluster.storage.move import content
+from gateway.cluster.storage.move import content, gate
 from gateway.cluster.storage.move.old_copy import OldCopy
-from gateway.cluster.storage.move.procedure import Move, return_to_embedded
+from gateway.cluster.storage.move.procedure import Move, UnconfirmedError, return_to_embedded
 from gateway.cluster.storage.move.record import Stage, current_move
 from gateway.cluster.storage.move.target import Target
 from gateway.cluster.wire.commands import Delete, Grant, Put, Transaction
@@ -158,10 +158,77 @@ def test_the_old_copy_is_locked_and_deleted_without_the_gateways_own_keys(etcd: 
             site.kill_after(2)
             with pytest.raises(KilledError):
                 await site.command().delete_old_copy()
-            assert "It is empty" in await return_to_embedded(OldCopy(site.embedded))
+            lost = Target(StoreEngine(), "etcd")
+            assert "It is empty" in await return_to_embedded(OldCopy(site.embedded), lost, is_confirmed=True)
             left = dict(site.embedded.store.range(b"\x00", content.LAST_KEY, limit=100))
             assert left.keys() - {RESERVED + b"storage-move"} == OWN_KEYS.keys()
             assert await site.copied() == site.expected
+
+    asyncio.run(run())
+
+
+def test_a_return_is_confirmed_and_can_be_undone(etcd: EtcdMembers) -> None:
+    async def run() -> None:
+        async with Site(etcd=etcd.settings()) as site:
+            await site.command().run()
+            await site.target.change(Put(b"later", b"1"))
+            with pytest.raises(UnconfirmedError, match="without anything written to etcd"):
+                await return_to_embedded(OldCopy(site.embedded))
+            assert site.stage is Stage.MOVED
+            await return_to_embedded(OldCopy(site.embedded), is_confirmed=True)
+            await site.embedded.change(Put(b"returned", b"1"))
+            await assert_refused(site, "already has a complete move of this store")
+            await site.command().run(is_confirmed=True)
+            assert (site.stage, await site.copied()) == (Stage.MOVED, site.expected | {b"later": b"1"})
+
+    asyncio.run(run())
+
+
+def test_no_return_cuts_a_site_off_from_its_only_data(etcd: EtcdMembers) -> None:
+    async def run() -> None:
+        async with Site(etcd=etcd.settings()) as site:
+            await site.command().run()
+            await site.command().delete_old_copy()
+            down = StoreEngine()
+            down.failure = "no response"
+            for target, message in (
+                (None, "specify DIR"),
+                (Target(StoreEngine(), "NATS"), "specify DIR"),
+                (Target(down, "etcd"), "may still have them"),
+                (Target(site.target, "etcd"), "is not empty"),
+            ):
+                with pytest.raises(GatewayError, match=f"cannot return: .*{message}"):
+                    await return_to_embedded(OldCopy(site.embedded), target, is_confirmed=True)
+            with pytest.raises(UnconfirmedError, match="an empty store"):
+                await return_to_embedded(OldCopy(site.embedded), Target(StoreEngine(), "etcd"))
+            assert site.stage is Stage.DELETED
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("state", ["restored", "returned", "another store"])
+def test_a_platform_locks_only_a_state_of_this_store_from_before_the_move(
+    state: str, etcd: EtcdMembers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def run() -> None:
+        async with Site(etcd=etcd.settings()) as site, Site(etcd=etcd.settings()) as earlier:
+            await site.command().run()
+            if state == "returned":
+                await return_to_embedded(OldCopy(site.embedded), is_confirmed=True)
+            else:
+                if state == "another store":
+                    await earlier.write({APPLICATIONS + b"mes": b"other"}, {IDENTITY: b"another"})
+                site.embedded = earlier.embedded
+            monkeypatch.setattr(
+                gate, "open_engine", lambda s, clock: open_engine(s, clock) if s.engine else site.embedded
+            )
+            with suppress(gate.StoreRefusedError):
+                await (await gate.StoreGate(SystemClock(), restart=lambda: None).open(site.settings)).close()
+            assert site.stage is (Stage.MOVED if state == "restored" else None)
+            if state == "restored":
+                await site.command().delete_old_copy()
+            elif state == "another store":
+                await assert_refused(site, "found the copy from another move")
 
     asyncio.run(run())
 
