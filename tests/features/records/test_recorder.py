@@ -374,7 +374,7 @@ async def test_a_failed_disk_is_never_acknowledged(rig):
 @with_rig()
 async def test_a_reload_keeps_an_edge_that_happens_during_it(rig):
     old = rig.compiled
-    link = SimpleNamespace(spec=old.site.links["plc"], devices=fingerprint(old.site, "plc"))
+    link = SimpleNamespace(spec=old.site.links["plc"], devices=fingerprint(old.site, "plc"), is_stopped=False)
     link.parts = old.links["plc"]
     known = {"known": {"plc": link}, "layouts_known": old.internal_layouts}
     assert await rig.service.release(plan_records(compiled_site(rig.folder, site(), **known))) == 0
