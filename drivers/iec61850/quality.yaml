@@ -56,13 +56,14 @@ reports:
     proof: [tests/pipeline/flow/calculated/test_replay.py::test_the_trip_of_a_group_is_stored_together_with_its_event]
     when: "If the gateway is killed or loses power within about 2 s after a device has replayed events, calculated tags with several inputs lack their late results. This applies to every driver. The events themselves are stored."
     remedy: "Give the inputs of a group signal their own alarms."
-  a counter of one input counts the first trip after a start:
+  a counter of edges is right or marked after an outage or a restart: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py, tests/runtime/test_saved_counts.py]}
+  a counter of edges outlasts a kill:
     status: todo
     kind: defect
     risk: wrong
-    proof: [tests/pipeline/flow/calculated/test_replay.py::test_a_counter_of_one_input_counts_a_trip_that_precedes_the_first_response]
-    when: "If a device sends its buffer before its current values after the gateway starts, a counter with `prev(tag)` of one of its tags misses the first event. This applies to every driver."
-    remedy: "Count with a `starts` window that has `late`."
+    proof: [tests/pipeline/delivery/test_counters.py::test_a_count_after_many_events_is_right_or_marked_after_a_kill]
+    when: "After a kill or a power cut, a counter with `prev(tag)` lacks the events of about the last second, and stays good. It can lack a minute if its input is polled, or if such counters have together changed in more than about ten seconds of the last ten minutes. This applies to every driver."
+    remedy: "Read the device's own counter, or count the events in the history."
   another client's block is never taken: {status: done, proof: *reports}
   a block that stays enabled after a disconnect: {status: todo, kind: not-planned, why: "OpenIEC61850's server leaves `RptEna` set, so the block looks like another client's; its tags are polled until that server restarts"}
   values in order while the relay holds the block:

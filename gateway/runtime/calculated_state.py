@@ -46,6 +46,7 @@ class CalculatedState(MonitoredPart):
         self._kept: Final = KeptCounts()
         self.is_started = False  # a start that fails has no final save
         self._has_totals = False
+        self._counted_events: object = None
         self._may_count_unsaved = False
         self.windows: TimeWindows | None = None  # has no groups if it only keeps spans without an owner
         segments = [segment for lane in LANES for segment in store.journal.segments(lane)[-2:]]
@@ -137,6 +138,9 @@ class CalculatedState(MonitoredPart):
             self._counters.suspect_disk(str(self._store.journal.failure))  # they may be on another disk
         if self.is_started:
             self._counters.expect_final_save(is_expected=self._has_totals and self._may_count_unsaved)
+        before, self._counted_events = self._counted_events, self._hub.derived.counted_events()
+        if before is not None and before != self._counted_events:
+            self._counters.save_event()
         self._counters.maintain(self._counts)
         self._refresh_quality()
         if self.windows is not None:

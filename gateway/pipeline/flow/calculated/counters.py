@@ -30,8 +30,9 @@ class Count(msgspec.Struct, frozen=True, omit_defaults=True):
     merged: Count | None = None  # this total at the time when it was added to one of `follows`
     span_ns: int | None = None  # of a total of spans: the start of the last one that it includes
     before: bool | int | float | str | None = None  # the value before that span, in case it is corrected
-    # each polled `prev(tag)`, by `VirtualPoint.input_keys`, so that the step across a restart counts
+    # each `prev(tag)`, by `VirtualPoint.input_keys`, so that the step across a restart counts
     readings: tuple[tuple[tuple[str, str, str], bool | int | float | str], ...] = ()
+    is_partial: bool = False  # it may lack edges, or have too many
 
 
 class CounterFile:

@@ -131,7 +131,8 @@ def add_interim(point: VirtualPoint, count: Count, interim: Count) -> Count | No
         return None
     if not isinstance(start, int | float) or not _is_sum(point.shown.expression.tree):
         return None
-    return replace(count_of(point, before + since - start), follows=count.follows, merged=count.merged)
+    total, is_partial = count_of(point, before + since - start), count.is_partial or interim.is_partial
+    return replace(total, follows=count.follows, merged=count.merged, is_partial=is_partial)
 
 
 def _has_moved(interim: Count, point: VirtualPoint, points: Iterable[VirtualPoint]) -> bool:

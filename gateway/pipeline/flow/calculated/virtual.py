@@ -14,6 +14,7 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, STALE, UNCERTAIN, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.virtual_evaluation import NEVER_READ
+from gateway.pipeline.flow.calculated.virtual_memory import Sample
 from gateway.pipeline.flow.calculated.virtual_parts import (
     CalculatedTag,
     PastStates,
@@ -41,6 +42,24 @@ class VirtualTags(RestorableEvaluator):
             if isinstance(source, str)
         }
         self._stale_check_ns = now_ns + STALE_CHECK_NS
+        self._event_counters: Final = [
+            tag
+            for tag in self._tags
+            if (tag.edges or ("prev" in tag.point.names and not tag.point.is_total))
+            and any(isinstance(each, Layout) and each.scan not in plan.every_ns for each in tag.point.sources)
+        ]
+
+    def counted_events(self) -> list[object]:
+        """Return the state of the edge counters and latches that events change, for comparison."""
+        return [
+            (
+                memory.result,
+                memory.is_partial,
+                [old for slot, old in zip(tag.slots, memory.sample.values, strict=True) if slot in tag.edges],
+            )
+            for tag in self._event_counters
+            if (memory := tag.memory) is not None
+        ]
 
     def _end_waiting(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the results that have waited for first readings which are now overdue."""
@@ -132,7 +151,7 @@ class VirtualTags(RestorableEvaluator):
         """Pass late events and then the current values to the tags with a memory, such as a count of starts.
 
         Return the late results, followed by the lasting changes. The totals among the tags `partial` become
-        `uncertain/partial` until they next change.
+        `uncertain/partial` until a live value changes them.
         """
         values, qualities, times, doubts = self._values, self._quality, self._source_ns, self._time_quality
         tags = self._tags_with_memory()
@@ -140,7 +159,9 @@ class VirtualTags(RestorableEvaluator):
         slots = {self._slot_of[name] for states in past for name in (*states.changed, *states.others)}
         current = {slot: (values[slot], qualities[slot], times[slot], doubts[slot]) for slot in slots}
         self._has_times, batches, touched = True, list[Batch](), set[int]()
+        marked = {tag for tag in tags if tag.point.is_total and tag.point.shown.point.name in partial}
         for states in past:
+            marked.update(tag for tag in tags if tag.is_partial)
             for name, state in (*states.others.items(), *states.changed.items()):
                 values[self._slot_of[name]], qualities[self._slot_of[name]] = state
             inputs = {self._slot_of[name] for name in states.changed}
@@ -159,9 +180,9 @@ class VirtualTags(RestorableEvaluator):
         for slot, (value, quality, _, _) in current.items():  # with the gateway's time, so no time has passed
             values[slot], qualities[slot], times[slot], doubts[slot] = value, quality, None, 0
         context = UpdateContext(context.received_ns, context.monotonic_ns, BatchCause.EVENT, BatchKind.EVENT)
+        marked.update(tag for tag in tags if tag.is_partial)
         self._recalculate_users(tags, touched, context)
-        if partial:
-            self._mark_partial(tags, partial, context)
+        self._mark_partial(tags, marked, context)
         for slot, (_, _, time_ns, doubt) in current.items():
             times[slot], doubts[slot] = time_ns, doubt
         pairs = zip(tags, before, strict=True)
@@ -171,18 +192,26 @@ class VirtualTags(RestorableEvaluator):
         ]
 
     def _mark_partial(
-        self, tags: Sequence[CalculatedTag], names: Collection[str], context: UpdateContext
+        self, tags: Sequence[CalculatedTag], marked: Iterable[CalculatedTag], context: UpdateContext
     ) -> None:
         changed: set[int] = set()
-        for tag in tags:
-            if tag.point.shown.point.name in names and tag.point.is_total and tag.memory is not None:
-                tag.memory.is_partial = True
-                shown = self._values[tag.index], self._quality[tag.index]
-                value, quality = self._calculated.get(tag.index, shown)
-                if not quality & BAD:
-                    self._store(tag, value, worst(quality, UNCERTAIN | PARTIAL), changed)
-                    self._source_ns[tag.index], self._time_quality[tag.index] = None, 0
+        for tag in marked:
+            tag.mark_partial()
+            shown = self._values[tag.index], self._quality[tag.index]
+            value, quality = self._calculated.get(tag.index, shown)
+            if not quality & BAD:
+                self._store(tag, value, worst(quality, UNCERTAIN | PARTIAL), changed)
+                self._source_ns[tag.index], self._time_quality[tag.index] = None, 0
         self._recalculate_users([tag for tag in tags if tag.is_stateless], changed, context)
+
+    def expect_rise(self, name: str) -> None:
+        """Take an input for false until now, so that counters without an earlier sample count its event."""
+        own = self._slot_of[name]
+        for tag in self._tags:
+            others = set(tag.slots) - {own} if own in tag.edges and tag.memory is None else None
+            if others is not None and not any(self._quality[slot] & BAD for slot in others):
+                values = tuple([False if slot == own else self._values[slot] for slot in tag.slots])
+                tag.begin(Sample(values, None, 0, 0, is_held=True))
 
     def forget_inputs(self, names: Iterable[str]) -> None:
         """Treat these inputs as lost until their next values, which then count as changes."""

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.batch import Batch, BatchKind
+from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Value
 from gateway.core.quality import BAD, CONFIG_FAULT, INVALID, NOT_YET_READ, UNCERTAIN, Quality, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
-from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
+from gateway.pipeline.flow.calculated.virtual_edges import count_despite_bad_input, find_edges
+from gateway.pipeline.flow.calculated.virtual_memory import Sample
 from gateway.pipeline.flow.calculated.virtual_parts import (
     CalculatedTag,
     CombinedTags,
@@ -64,6 +65,7 @@ class Evaluator:
             for point in plan.points
         ]
         self._detectors = [(tag, tag.detector) for tag in self._tags if tag.detector is not None]
+        find_edges(plan, self._tags)
         self._arrange()
 
     def _arrange(self) -> None:
@@ -246,6 +248,11 @@ class Evaluator:
             if qualities[slot]:
                 quality = worst(quality, qualities[slot])
         if quality & BAD:
+            if tag.edges and context.cause in {BatchCause.EVENT, BatchCause.HISTORY}:
+                if tag.memory is not None:
+                    count_despite_bad_input(tag, values, qualities, context)
+                elif context.cause is BatchCause.HISTORY:  # a live event may be the input's first value
+                    tag.mark_partial()
             tag.interrupt(context)
             return None, quality
         used = tuple([values[slot] for slot in tag.slots])
@@ -299,14 +306,16 @@ class Evaluator:
             context.monotonic_ns,
             context.is_change_driven,
         )
-        if tag.memory is None:
-            tag.memory = Memory(tag.point, tag.prev, sample)
-            if tag.point.needs_previous_sample:
+        if (memory := tag.memory) is None:
+            memory = tag.begin(sample)
+            # A device that reports changes may send no second sample for months.
+            is_known = sample.is_held and tag.point.is_total and memory.is_at_rest()
+            if tag.point.needs_previous_sample and not is_known:
                 return None, worst(quality, NEVER_READ)
         if self.is_unsaved and tag.point.is_total:
-            value, quality = tag.memory.update(sample, quality)
+            value, quality = memory.update(sample, quality)
             return value, worst(quality, UNCERTAIN)
-        return tag.memory.update(sample, quality)
+        return memory.update(sample, quality)
 
     def _batch(self, block: ResultBlock, changed: set[int], context: UpdateContext) -> Batch | None:
         slots = block.places

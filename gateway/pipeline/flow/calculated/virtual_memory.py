@@ -47,7 +47,7 @@ class Memory:
         self._accumulates = "prev" in point.names and "dt" in point.names
         self._spans_outages = not is_time_a_factor(point.shown.expression.tree)
         self._is_interrupted = False  # an input was unknown at some time since `sample`
-        self.is_partial = False  # `result` may lack replayed edges, or have too many
+        self.is_partial = False  # `result` may lack edges, or have too many
         self.result = result
         self.sample = sample
 
@@ -55,6 +55,10 @@ class Memory:
     def is_interrupted(self) -> bool:
         """Whether an input has been unknown at some time since `sample`."""
         return self._is_interrupted
+
+    def is_at_rest(self) -> bool:
+        """Return whether the result stays the same while no input changes and no time passes."""
+        return self._evaluate(self.sample, self.sample.values, 0.0, 0) == (self.result, 0)
 
     def for_point(self, point: VirtualPoint) -> Memory | None:
         """Return the state for the same tag after a reload, or None if it lacks a `prev(tag)` of `point`."""
@@ -94,8 +98,8 @@ class Memory:
             seconds = 0.0 if self._accumulate_previous(sample) else seconds
         value, result_quality = self._evaluate(sample, sample.values, seconds, quality)
         if not result_quality & BAD:
-            if self.is_partial and value == self.result:
-                result_quality = worst(result_quality, UNCERTAIN | PARTIAL)
+            if self.is_partial and (value == self.result or self._is_interrupted):  # an outage hid the mark
+                self.result, result_quality = value, worst(result_quality, UNCERTAIN | PARTIAL)
             else:
                 self.result, self.is_partial = value, False
         elif not self._accumulates:

@@ -10,7 +10,7 @@ import msgspec
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality, worst
-from gateway.pipeline.flow.calculated.counters import Count, saved_value
+from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import FastPath, is_time_a_factor
@@ -53,6 +53,7 @@ class CalculatedTag:
         "_is_rate",
         "_scanned_ns",
         "detector",
+        "edges",
         "has_scanned_dt",
         "index",
         "is_new",
@@ -82,6 +83,8 @@ class CalculatedTag:
         )
         self._scanned_ns: int | None = None  # the device time of its inputs at the last calculation
         self.is_new = True  # must be evaluated even if no input has changed
+        # Of a total that compares states with `prev(tag)`: the device of each, by slot. None if calculated.
+        self.edges: Mapping[int, str | None] = {}
         self.memory: Memory | None = None
         self.saved: Count | None = None  # from which it continues while it has no memory
         self.detector: DetectorRunner | None = None
@@ -97,6 +100,30 @@ class CalculatedTag:
             return self.memory.result
         value = saved_value(self.point, self.saved)
         return self.point.start if value is None else value
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether `prev` may lack edges, or have too many."""
+        if self.memory is not None:
+            return self.memory.is_partial
+        return (
+            self.saved is not None
+            and self.saved.is_partial
+            and saved_value(self.point, self.saved) is not None
+        )
+
+    def mark_partial(self) -> None:
+        """Set `is_partial` of a total."""
+        if self.memory is not None:
+            self.memory.is_partial = True
+        elif isinstance(value := self.prev, int | float):
+            self.saved = msgspec.structs.replace(count_of(self.point, value), is_partial=True)
+
+    def begin(self, sample: Sample) -> Memory:
+        """Create the memory, which continues from the saved state."""
+        memory = Memory(self.point, self.prev, sample)
+        memory.is_partial, self.memory = self.is_partial, memory
+        return memory
 
     def keeps_device_time(self, source_ns: int | None) -> bool:
         """Return whether the device time of the inputs can measure `dt` for a tag that has a scan class.

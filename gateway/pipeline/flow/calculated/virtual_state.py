@@ -202,11 +202,13 @@ def _total_of(tag: CalculatedTag, cause: Cause, now_ns: int) -> Total | None:
         return Total(count_of(point, tag.detector.saved_state()))
     if point.key is None or not isinstance(value := tag.prev, bool | int | float | str):
         return None
+    count = replace(count_of(point, value), is_partial=True) if tag.is_partial else count_of(point, value)
     if memory is None:
-        return Total(count_of(point, value))
-    count = count_of(point, value)
-    # Events of the time in between are replayed instead, and `dt` omits that time.
-    if cause is Cause.RESTART and not memory.sample.is_held and "dt" not in point.names:
+        return Total(count)
+    # Numeric events of the time in between are replayed instead, and `dt` omits that time.
+    # A partial count may already include the edge that is still open.
+    has_step = (tag.edges or not memory.sample.is_held) and "dt" not in point.names and not count.is_partial
+    if cause is Cause.RESTART and has_step:
         inputs = zip(point.input_keys, point.inputs, memory.sample.values, strict=True)
         readings = [(key, old) for key, source, old in inputs if source.is_before and _is_storable(old)]
         count = replace(count, readings=tuple(readings))
@@ -241,7 +243,7 @@ def _memory_from(total: Total, value: Value, tag: CalculatedTag, now: UpdateCont
     """Return the memory with which a tag continues from the other gateway's total, which has this value."""
     memory, key = tag.memory, tag.point.key
     if memory is not None and not memory.is_interrupted:
-        memory.result = value
+        memory.result, memory.is_partial = value, total.count.is_partial
         if total.is_counting and total.age_ns is not None:  # `dt` continues where the value ends
             sampled_ns = now.monotonic_ns - total.age_ns
             memory.sample = replace(memory.sample, monotonic_ns=sampled_ns, source_ns=total.source_ns)
@@ -252,5 +254,6 @@ def _memory_from(total: Total, value: Value, tag: CalculatedTag, now: UpdateCont
     # With this gateway's older `prev(tag)`, the rise of a counter since then would be added twice.
     sample = Sample(total.inputs, total.source_ns, now.received_ns, now.monotonic_ns, is_held=False)
     memory = Memory(tag.point, value, sample)
+    memory.is_partial = total.count.is_partial
     memory.interrupt(now.received_ns, now.monotonic_ns)
     return memory

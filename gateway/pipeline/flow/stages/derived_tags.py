@@ -304,7 +304,16 @@ class DerivedTags:
         """Return the state of the calculated tags that `cause` passes on."""
         if self.calculated is None:
             return StateSnapshot()
-        return self.calculated.snapshot(cause, self._clock.monotonic_ns())
+        snapshot = self.calculated.snapshot(cause, self._clock.monotonic_ns())
+        if cause is Cause.RESTART and self._replay is not None:  # the events that wait are not saved
+            return snapshot.with_partial(self._replay.unsettled())
+        return snapshot
+
+    def counted_events(self) -> object:
+        """Return something that differs whenever an event has changed the saved state of a counter."""
+        if self.calculated is None:
+            return None
+        return self.calculated.counted_events(), self._replay and self._replay.unsettled()
 
     def resume(self, snapshot: StateSnapshot, cause: Cause) -> None:
         """Let the calculated tags continue from a snapshot."""

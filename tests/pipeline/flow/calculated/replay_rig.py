@@ -5,10 +5,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+import msgspec
+
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.point import Priority
-from gateway.pipeline.flow.hub_plan import HubPlan
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.hub_plan import EarlierState, HubPlan
 from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.flow.times.source_times import TimePolicy
@@ -61,13 +64,21 @@ def compiled(text):
 
 
 class ReplayRig:
-    def __init__(self, text=SITE, *, now_ns=56 * 365 * 86_400 * S, **policy):
+    def __init__(self, text=SITE, *, now_ns=56 * 365 * 86_400 * S, counts=(), **policy):
         self.site, self.policy, self.rig = compiled(text), policy, Rig(layouts=())
         self.hub = self.rig.hub
         self.rig.clock.now_ns = now_ns
-        self.configure()
+        self.text = text
+        self.configure(counts)
 
-    def configure(self):
+    def restarted(self, *, is_killed=False):
+        """Return the next run, which has read nothing yet."""
+        if not is_killed:
+            self.hub.derived.finish_replays()
+        counts = msgspec.json.decode(msgspec.json.encode([*self.hub.counts()]), type=list[Count])
+        return ReplayRig(self.text, now_ns=self.now + 30 * S, counts=counts, **self.policy)
+
+    def configure(self, counts=()):
         site = self.site
         columns = {layout: tuple(range(len(layout))) for layout in site.layouts}
         stream = Stream(name="all", policy=ReportPolicy(), lane=Priority.NORMAL, columns=columns)
@@ -83,7 +94,7 @@ class ReplayRig:
             calculated=site.virtual,
             time_policies=policies,
         )
-        self.hub.configure(plan)
+        self.hub.configure(plan, EarlierState(counts=counts))
 
     @property
     def now(self):

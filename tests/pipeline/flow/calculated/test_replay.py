@@ -275,7 +275,6 @@ def test_the_trip_of_a_group_is_stored_together_with_its_event():
     assert (on, True, 0) in rig.late("own")
 
 
-@pytest.mark.xfail(strict=True, reason="the first event only initialises `prev(x/a)`")
 def test_a_counter_of_one_input_counts_a_trip_that_precedes_the_first_response():
     rig = ReplayRig(SITE + "      n: {expr: prev + (1 if x/a and not prev(x/a) else 0), start: 0}\n")
     rig.put([("x/a", True, rig.now - 20 * S), ("x/a", False, rig.now - 10 * S)])

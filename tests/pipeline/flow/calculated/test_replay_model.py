@@ -188,7 +188,6 @@ def test_after_a_restart_the_history_and_the_counts_are_right_or_marked(seed):
         for time_ns, _, _ in story.truth:
             for shown in [record for record in history if record.time_ns <= time_ns][-1:]:
                 assert shown.quality or shown.value == story.true_at(tag, time_ns), (tag, time_ns)
-    story.rig.respond(story.state_of("x"))  # `prev(tag)` needs a second reading
     for counter, tag in COUNTERS.items():
         count, quality = story.rig.current(counter)
         assert quality & q.PARTIAL or count == story.rises(tag, stop_ns), counter

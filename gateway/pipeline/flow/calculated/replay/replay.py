@@ -100,6 +100,12 @@ class Replay:
         """Return the inputs whose current values the live calculation must not have yet."""
         return [leaf.name for leaf in self._withheld]
 
+    def unsettled(self) -> set[str]:
+        """Return the identities of the totals that may lack events which wait here."""
+        groups = {*self._due, *self._open, *self._uncounted}
+        points = [counter.point for group in groups for counter in group.counters]
+        return {point.key.identity for point in points if point.key and point.is_total}
+
     def follows(self, layout: Layout) -> bool:
         """Return whether `after` must see the batches of a layout."""
         return layout in self.graph.leaves or layout in self.graph.results
@@ -238,6 +244,8 @@ class Replay:
     def _await_review(self, leaf: Leaf, event: Change, now_ns: int) -> None:
         leaf.track.origin.busy_ns = now_ns
         self._replayed.add(event.time_ns)
+        if leaf.feeds_memory and event.is_event and event.state[0] is True and leaf.track.changes == [event]:
+            self._calculated.expect_rise(leaf.name)
         for user in leaf.users:
             self._make_due(user, event.time_ns, now_ns)
 
@@ -355,6 +363,8 @@ class Replay:
 
     def finish(self, wall_ns: int, now_ns: int) -> Iterator[Batch]:
         """Yield the waiting results before a stop. A device that is not quiet may have further events."""
+        for result, oldest_ns in self._open.items():
+            self._make_due(result, oldest_ns, now_ns)
         for leaf in {leaf for result in self._due for leaf in result.leaves}:
             if now_ns - leaf.track.origin.busy_ns < QUIET_NS:
                 leaf.track.lose(wall_ns)

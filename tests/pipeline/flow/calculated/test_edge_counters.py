@@ -1,0 +1,155 @@
+"""A counter of edges has the count of an uninterrupted run, or a marked one."""
+
+import pytest
+from msgspec.structs import replace
+
+from gateway.core.batch import BatchCause
+from tests.pipeline.flow.calculated.replay_rig import LOST, SITE, ReplayRig
+from tests.pipeline.flow.calculated.test_replay import PARTIAL, PULSES, X, Y, replay, started
+from tests.pipeline.flow.hub_rig import S
+
+RISE = "(1 if {0} and not prev({0}) else 0)".format
+COUNTERS = {
+    "one": RISE("x/a"),
+    "stages": f"{RISE('x/a')} + {RISE('x/b')}",
+    "inline": "(1 if (x/a or x/b) and not (prev(x/a) or prev(x/b)) else 0)",
+    "relays": f"{RISE('x/a')} + {RISE('y/a')}",
+    "gated": "(1 if x/a and not prev(x/a) and not y/b else 0)",
+    "weight": "(x/u if y/a and not prev(y/a) else 0)",
+    "n": RISE("group"),
+}
+TEXT = SITE + "".join(f"      {name}: {{expr: prev + {expr}, start: 0}}\n" for name, expr in COUNTERS.items())
+
+
+def happen(rig, name, values):
+    for value in values:
+        rig.wait(200)
+        rig.put([(name, value, rig.now)])
+
+
+def read_all(rig):
+    rig.respond(X)
+    rig.respond(Y)
+    rig.wait(4000)
+
+
+@pytest.mark.parametrize("cause", [BatchCause.HISTORY, BatchCause.EVENT])
+def test_the_stages_of_one_relay_are_counted_exactly(cause):
+    rig = started(TEXT)
+    rig.lose(X)
+    rig.wait(20_000)
+    events = [("x/a", True), ("x/b", True), ("x/a", False), ("x/b", False), ("x/b", True), ("x/b", False)]
+    for number, event in enumerate(events):
+        rig.put([(*event, rig.now - (15 - number) * S)], cause)
+    read_all(rig)
+    assert (rig.current("stages"), rig.current("inline")) == ((3, 0), (2, 0))
+
+
+@pytest.mark.parametrize("tag", ["relays", "gated"])
+@pytest.mark.parametrize("is_live", [True, False])
+def test_trips_while_another_relay_is_down_are_counted_and_marked(tag, is_live):
+    rig = started(TEXT)
+    rig.lose(Y)
+    if is_live:
+        happen(rig, "x/a", PULSES)
+    else:
+        replay(rig, PULSES)
+    rig.wait(4000)
+    assert rig.current(tag) == (None, LOST)
+    read_all(rig)
+    assert rig.current(tag) == (2, PARTIAL)
+    happen(rig, "x/a", [True])
+    assert rig.current(tag) == (3, 0)
+
+
+def test_neither_the_return_nor_the_replay_of_the_other_relay_removes_the_mark():
+    rig = started(TEXT)
+    rig.lose(Y)
+    happen(rig, "x/a", PULSES)
+    rig.wait(8000)
+    rig.respond(Y | {"y/a": True})
+    assert rig.current("relays") == (3, PARTIAL)
+    events = [("y/a", value, rig.now - (7 - number) * S) for number, value in enumerate(PULSES[:3])]
+    rig.put(events, BatchCause.HISTORY)
+    assert rig.current("relays") == (4, PARTIAL)
+
+
+def test_an_unknown_number_is_not_added():
+    rig = started(TEXT)
+    rig.lose(X)
+    happen(rig, "y/a", PULSES)
+    read_all(rig)
+    assert rig.current("weight") == (0, PARTIAL)
+
+
+def test_an_outage_without_events_marks_nothing():
+    rig = started(TEXT)
+    rig.lose(X)
+    rig.lose(Y)
+    read_all(rig)
+    rig = rig.restarted()
+    read_all(rig)
+    assert {rig.current(tag) for tag in COUNTERS} == {(0, 0)}
+
+
+@pytest.mark.parametrize(("is_killed", "count"), [(False, 1), (True, 0)])
+@pytest.mark.parametrize("values", [PULSES, [True]])
+def test_a_restart_while_a_relay_is_down_marks_the_count_of_the_group(is_killed, count, values):
+    rig = started(TEXT)
+    rig.lose(Y)
+    happen(rig, "x/a", values)
+    rig.wait(4000)
+    rig = rig.restarted(is_killed=is_killed).restarted()
+    rig.respond(X | {"x/a": values[-1]})
+    rig.respond(Y)
+    assert rig.current("n") == (count, PARTIAL)
+
+
+def test_the_mark_of_a_stop_during_a_replay_outlasts_the_restart_and_a_reload():
+    rig = started(TEXT)
+    replay(rig, PULSES)
+    rig = rig.restarted()
+    rig.configure()
+    read_all(rig)
+    assert rig.current("trips") == (1, PARTIAL)
+
+
+@pytest.mark.parametrize("has_readings", [True, False])
+def test_the_kept_count_is_shown_after_a_restart(has_readings):
+    rig = started(TEXT)
+    happen(rig, "x/a", PULSES)
+    counts = [count if has_readings else replace(count, readings=()) for count in rig.hub.counts()]
+    rig = ReplayRig(TEXT, counts=counts)
+    read_all(rig)
+    assert {rig.current(tag) for tag in COUNTERS.keys() - {"weight"}} == {(2, 0)}
+
+
+def test_trips_while_the_gateway_was_off_are_counted():
+    rig = started(TEXT).restarted()
+    rig.put([("x/a", value, rig.now - (20 - number) * S) for number, value in enumerate(PULSES[:3])])
+    rig.respond(X | {"x/a": True})
+    rig.respond(Y)
+    rig.wait(4000)
+    assert {rig.current(tag) for tag in ("one", "stages", "inline")} == {(2, 0)}
+    assert rig.current("n")[0] == 2
+
+
+def test_a_buffer_before_the_very_first_response_marks_a_counter_of_several_inputs():
+    rig = ReplayRig(TEXT)
+    rig.put([("x/a", True, rig.now - 20 * S), ("x/a", False, rig.now - 10 * S)])
+    read_all(rig)
+    assert rig.current("stages") == (0, PARTIAL)
+
+
+def test_only_a_counted_event_asks_for_a_save():
+    rig = started(
+        TEXT
+        + "      sum: {expr: prev + x/u, start: 0}\n"
+        + f"      polled: {{expr: prev + {RISE('plc/on')}, start: 0}}\n"
+    )
+    before = rig.hub.derived.counted_events()
+    happen(rig, "x/u", [2.0, 3.0])
+    rig.scan(on=True)
+    assert rig.hub.derived.counted_events() == before
+    happen(rig, "x/a", [True])
+    assert rig.hub.derived.counted_events() != before
