@@ -304,7 +304,8 @@ def test_the_partner_follows_each_confirmation_and_rollback(tmp_path):
 
             transaction = await begin_change(rig, 500, confirm_s=5)
             await rig[1].call(lambda: transaction.confirm("anna"))
-            await rig.until(lambda: not rig.ports(2).host(Configuration).is_changing(), 4)
+            await rig.until(lambda: not transaction.is_open, 10)  # the verdict needs a delivered value
+            await rig.until(lambda: not rig.ports(2).host(Configuration).is_changing(), 2)
             assert (limits(rig), difference(rig, 1) + difference(rig, 2)) == ([500, 500], "")
 
     run(main())

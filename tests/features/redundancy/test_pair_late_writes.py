@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 
 from gateway.cluster.embedded.service import EmbeddedMember
+from gateway.cluster.embedded.shared_store import StoreUnavailableError
 from gateway.cluster.keyvalue.reserved_keys import RESERVED_ERROR
 from gateway.cluster.service import CLIENTS_GROUP
 from gateway.cluster.wire.commands import Grant, Put, Revoke
@@ -252,7 +254,9 @@ def test_a_successor_waits_out_a_lease_that_another_program_has_revoked(tmp_path
             revoking = asyncio.create_task(rig[3].call(lambda: store.change_lease(revocation)))
             if not standby_saw_claim:
                 await rig[2].start()
-            await revoking
+            with suppress(StoreUnavailableError):  # the leader may resign first, and commit it later
+                await revoking
+            await rig.until(lambda: (item := store.get(ROLE_KEY)) is None or item.lease != revocation.lease)
             assert rig.active() == 1
             assert await rig.until_active(2) < 9  # `active` fails while both are
 
