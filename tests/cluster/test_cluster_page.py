@@ -50,6 +50,7 @@ def test_pages_name_the_stores_that_programs_use(tmp_path):
     external = (
         ExternalStoreView(name="etcd", holds="keys", survives=0, trouble=trouble),
         ExternalStoreView(name="S3", holds="objects", move="still to move: 3 chunks on member 1"),
+        ExternalStoreView(name="NATS", holds="keys", is_in_use=False),
     )
     view = ClusterView(name="plant", member=1, state="leader", leader=1, survives=1, external=external)
     omission = "the backup omits the content of objects: back up the S3 bucket separately"
@@ -77,6 +78,7 @@ def test_pages_name_the_stores_that_programs_use(tmp_path):
         "only the gateways' own store",
         trouble,
         "3 chunks",
+        "Programs do not use NATS.",
     ):
         assert text in html
     backup = run(render("/system/backup"))

@@ -334,6 +334,7 @@ class ObjectState(msgspec.Struct, frozen=True, array_like=True):
     unmoved: tuple[tuple[str, int], ...] | None = None
     move_obstacle: str = ""  # why this member's chunks stay on its disk, apart from a probation
     is_move_paused: bool = False  # a probation keeps them there
+    without_s3: tuple[str, ...] = ()  # with an S3 store: the members that still store chunks on their disks
 
 
 LATENCY_BOUNDS_S: Final[tuple[float, ...]] = (0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30)

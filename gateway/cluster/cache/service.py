@@ -285,7 +285,10 @@ class CacheService(Service[CacheSection]):
             for number, at in sorted(self._section.members.items())
         )
         programs = self._store.programs
-        external = () if programs is None else (ExternalStoreView(name=programs.engine, holds="keys"),)
+        external: tuple[ExternalStoreView, ...] = ()
+        if programs is not None:
+            move = f"the store is being moved to {programs.engine}" if programs.is_copying else ""
+            external = (ExternalStoreView(name=programs.engine, holds="keys", move=move, is_in_use=not move),)
         return ClusterView(
             name=view.cluster, member=0, state="outside", reason=view.reason, keys=view.keys,
             revision=self._store.revision, members=members, external=external,

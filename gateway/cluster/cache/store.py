@@ -26,6 +26,7 @@ from gateway.cluster.cache.subscriber import Subscriber
 from gateway.cluster.cache.write_queue import WriteQueue, operation_for, size_of
 from gateway.cluster.client import NoAnswer, end_of
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
+from gateway.cluster.keyvalue.shadow_keys import is_shadow_state
 from gateway.cluster.wire.caching import ProgramsStore
 from gateway.cluster.wire.changes import prefix_start
 from gateway.cluster.wire.commands import operation_error
@@ -231,12 +232,18 @@ class CachedStore:
         """Set a key, or delete it if `value` is None. Return the revision, or 0 if the change is queued.
 
         Raises `StoreUnreachableError` if the store is unreachable in write-through mode, or if the queue is
-        full.
+        full. Raises `GatewayError` instead of queueing a change that the lock of a move would reject.
         """
         if problem := operation_error(operation_for(key, value)):
             raise GatewayError(problem)
         if not self.settings.is_back:
             return await self._write_through(key, value)
+        programs = self.programs
+        if programs is not None and programs.has_moved and not (value and is_shadow_state(value)):
+            raise GatewayError(
+                f"{key.decode(errors='backslashreplace')} is locked: the store has moved, or is being moved, "
+                f"to {programs.engine}: write it with a storage client"
+            )
         queue = self.queue
         reason = self.last_error or f"{len(queue.set_aside)} are rejected, and the rest are being sent"
         earlier = queue.change_to(key)

@@ -132,7 +132,7 @@ def _from_platform(key: str, reason: str, state: Path | None) -> ContentPiece:
     try:
         return read_piece(ContentRequest(key=key), state)
     except GatewayError as error:
-        raise GatewayError(f"{reason}; the storage platform cannot provide it: {error}") from error
+        raise GatewayError(f"cannot read {key} through the storage platform: {error}\n{reason}") from error
 
 
 def show_file(key: str, line: str, state: Path | None) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -267,7 +268,7 @@ def remove(member: int, state: Path | None) -> None:
 @click.option("--from-disk", is_flag=True, help="Read the disk of a stopped gateway, if no majority is left.")
 @_STATE
 def snapshot(file: Path, state: Path | None, *, from_disk: bool) -> None:
-    """Save the whole store to FILE.
+    """Save the whole embedded store to FILE. It lacks what programs keep in etcd or NATS.
 
     If more members are lost than the cluster can tolerate, stop the remaining ones and save the store of each
     with --from-disk. `gateway cluster restore` starts a new cluster from the newest file.
@@ -275,7 +276,7 @@ def snapshot(file: Path, state: Path | None, *, from_disk: bool) -> None:
     if from_disk:
         from gateway.cluster.embedded.from_disk import save_from_disk
 
-        echo(save_from_disk(file, state or machine_state_dir()))
+        echo(save_from_disk(file, state or machine_state_dir(), warn=partial(echo, err=True)))
         return
     from gateway.cluster.cli.store import save_snapshot
 

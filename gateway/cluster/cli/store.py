@@ -54,7 +54,8 @@ def _status_lines(view: ClusterView) -> list[str]:
     if view.state == "stopped":
         return [f"{view.name}: member {view.member} is not participating: {view.reason}"]
     leader_text = "no leader" if view.leader is None else f"the leader is member {view.leader}"
-    is_own = any(store.holds == "keys" for store in view.external)
+    is_own = any(store.holds == "keys" and store.is_in_use for store in view.external)
+    included = " including metadata" if view.objects is not None or view.external else ""
     lines = [
         *_external_lines(view),
         (
@@ -62,7 +63,7 @@ def _status_lines(view: ClusterView) -> list[str]:
             f"{leader_text} (term {view.term}), failures tolerated: {view.survives}"
         ),
         (
-            f"{format_count(view.keys, 'key')} at revision {view.revision}; "
+            f"{format_count(view.keys, 'key')}{included} at revision {view.revision}; "
             f"{view.applied} of {view.committed} entries applied here; size: {view.size_bytes / 1e6:.1f} MB"
         ),
         *_object_lines(view),
@@ -88,7 +89,10 @@ def _status_lines(view: ClusterView) -> list[str]:
 def _external_lines(view: ClusterView) -> Iterator[str]:
     for store in view.external:
         tolerated = "" if store.survives is None else f", failures tolerated: {store.survives}"
-        yield f"programs keep their {store.holds} in {store.name}{tolerated}"
+        if store.is_in_use:
+            yield f"programs keep their {store.holds} in {store.name}{tolerated}"
+        else:
+            yield f"programs do not use {store.name}"
         yield from (f"  {text}" for text in (store.trouble, store.move) if text)
 
 
@@ -255,8 +259,13 @@ def format_result(done: Applied) -> str:
 
 
 def save_snapshot(file: Path, state: Path | None) -> str:
-    """Make the gateway write a snapshot, and copy it to `file`."""
+    """Make the gateway write a snapshot, and copy it to `file`. Warn if programs use another store."""
+    from gateway.cluster.programs_store import snapshot_warning  # the other commands do not need it
+
     shutil.copyfile(write_snapshot(state), file)
+    for store in msgspec.json.decode(call("GET", PATH, state, {}), type=ClusterView).external:
+        if store.holds == "keys" and store.is_in_use:
+            echo(snapshot_warning(store.name), err=True)
     return f"{file}: {file.stat().st_size} bytes"
 
 

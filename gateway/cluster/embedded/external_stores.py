@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from gateway.api.management.wire import ExternalStore, ObjectState
 from gateway.cluster.embedded.object_copies import with_object_copies
+from gateway.cluster.programs_store import name_members
 from gateway.cluster.storage.components import store_warning
 from gateway.core.formatting import format_count
 from gateway.pipeline.views.source import ClusterView, ExternalStoreView
@@ -37,8 +38,11 @@ def _store_view(store: ExternalStore, state: ObjectState) -> ExternalStoreView:
 def _describe_move(state: ObjectState) -> str:
     if state.unmoved is None:
         return "the chunks on the members' disks are not counted yet"
+    missing = f"{name_members(state.without_s3)} not use S3 yet" if state.without_s3 else ""
     if not state.unmoved:
+        if missing:
+            return f"the move is incomplete: {missing}"
         return "the move is complete: no member that uses S3 has chunks on its disk"
     left = ", ".join(f"{format_count(count, 'chunk')} on member {member}" for member, count in state.unmoved)
     reason = state.move_obstacle or ("they stay until the probation ends" if state.is_move_paused else "")
-    return f"still to move: {left}{reason and f'; {reason}'}"
+    return "; ".join(filter(None, (f"still to move: {left}", reason, missing)))

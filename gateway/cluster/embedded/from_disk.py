@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +16,7 @@ from gateway.cluster.embedded.initialise import locked
 from gateway.cluster.embedded.member_record import DIRECTORY, MemberRecord, member_record_file
 from gateway.cluster.embedded.settings import GROUP
 from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.programs_store import programs_store, snapshot_warning
 from gateway.cluster.server.byzantine_member import replay
 from gateway.cluster.server.log import MemberLog, RecoveredRecord
 from gateway.cluster.server.snapshots import Snapshots, decode_snapshot, encode_snapshot
@@ -43,10 +45,10 @@ class _Entries:
                 del self.by_index[index]
 
 
-def save_from_disk(file: Path, state: Path) -> str:
+def save_from_disk(file: Path, state: Path, *, warn: Callable[[str], None] = lambda _text: None) -> str:
     """Write a snapshot of all of this member's entries, committed or not, and return a summary.
 
-    Nothing in `state` is changed. Raises `GatewayError`.
+    `warn` is called if programs use another store. Nothing in `state` is changed. Raises `GatewayError`.
     """
     filesystem = RealFileSystem()
     data = member_record_file(filesystem, state).read()
@@ -60,6 +62,8 @@ def save_from_disk(file: Path, state: Path) -> str:
     if not store.applied_index:
         raise GatewayError("this member has no committed entries: use the state of another member")
     file.write_bytes(encode_snapshot(Snapshot(store.applied_index, 0, Members(members)), store.encode()))
+    if (programs := programs_store(store)) is not None and not programs.is_copying:
+        warn(snapshot_warning(programs.engine))
     return f"{file}: {summary}"
 
 

@@ -52,7 +52,14 @@ from gateway.cluster.keyvalue.write_requests import COMMANDS
 from gateway.cluster.membership.absence import describe_absence
 from gateway.cluster.metrics import cluster_families
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.programs_store import EMBEDDED, engine_update, engine_warnings, programs_store
+from gateway.cluster.programs_store import (
+    EMBEDDED,
+    engine_update,
+    engine_warnings,
+    move_obstacle,
+    programs_store,
+    s3_warnings,
+)
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.node import GroupSpec
 from gateway.cluster.service import ClusterMember
@@ -73,6 +80,7 @@ if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
     from gateway.cluster.keyvalue.store import Store
     from gateway.cluster.rule_guards import RuleGuards
+    from gateway.cluster.settings.storage import StorageSection
     from gateway.cluster.wire.caching import ProgramsStore
     from gateway.cluster.write_rules import WriteRules
 
@@ -100,6 +108,7 @@ class EmbeddedMember(Service[ClusterSection]):
         removed_cache: Callable[[], EarlierWriter | None] = lambda: None,
         keeper: Callable[[], ObjectKeeper | None] = lambda: None,
         engine: Callable[[], str | None] = lambda: None,
+        uses_s3: Callable[[], bool] = lambda: False,
     ) -> None:
         """Initialise the service.
 
@@ -108,6 +117,7 @@ class EmbeddedMember(Service[ClusterSection]):
         `storage.engine`, or None without that section.
         """
         self._engine: Final = engine
+        self._uses_s3: Final = uses_s3
         self._is_stating_engine = False
         self._keeper: Final = keeper
         self._gate: Final = gate or OutputGate(clock)
@@ -220,12 +230,12 @@ class EmbeddedMember(Service[ClusterSection]):
         return True
 
     def each_second(self) -> None:
-        """Keep this member's engine stated in the store."""
+        """Keep this member's external stores stated in the store."""
         members = self.membership()
         if self._is_stating_engine or not members or self._service is None or self._service.health.is_removed:
             return
         member = self._member()
-        change = engine_update(member.store, member.node, self._engine(), members)
+        change = engine_update(member.store, member.node, self._engine(), members, uses_s3=self._uses_s3())
         if change is None or member.leader == NOBODY or member.node not in members:
             return
 
@@ -308,6 +318,9 @@ class EmbeddedMember(Service[ClusterSection]):
         assert service is not None
         view = self._with_objects(member_view(section, service, member, self._clock.monotonic_ns()))
         programs = programs_store(member.store)
+        if programs is not None and (obstacle := move_obstacle(member.store, self._engine())):
+            unused = ExternalStoreView(name=programs.engine, holds="keys", move=obstacle, is_in_use=False)
+            return replace(view, external=(unused, *(s for s in view.external if s.holds != "keys")))
         if programs is None or any(store.holds == "keys" for store in view.external):
             return view
         if not programs.has_moved and self._engine() == EMBEDDED:  # health reports the disagreement
@@ -361,10 +374,15 @@ class EmbeddedMember(Service[ClusterSection]):
     def health(self) -> ServiceHealth:
         """Return the health, which is bad if this member is not working or the cluster has no leader."""
         health, store = member_health(self._section, self._service, self.view()), self._store()
-        warnings = (
-            () if store is None else tuple(engine_warnings(store, self._section.member, self._engine()))
-        )
+        warnings = () if store is None else tuple(self._store_warnings(store))
         return replace(health, warnings=(*health.warnings, *warnings)) if warnings else health
+
+    def _store_warnings(self, store: Store) -> Iterable[str]:
+        member, engine, keeper = self._section.member, self._engine(), self._keeper()
+        yield from engine_warnings(store, member, engine)
+        if engine is not None:
+            without_s3 = () if keeper is None else keeper.object_state().without_s3
+            yield from s3_warnings(store, member, uses_s3=self._uses_s3(), without_s3=without_s3)
 
     def execute(
         self,
@@ -476,7 +494,8 @@ def create(ports: Ports) -> EmbeddedMember:
         return cached[1]
 
     return EmbeddedMember(
-        engine=lambda: _engine_of(ports.site()),
+        engine=lambda: storage.engine if (storage := _storage_of(ports.site())) else None,
+        uses_s3=lambda: (storage := _storage_of(ports.site())) is not None and storage.s3 is not None,
         guards=guards,
         keeper=partial(ports.service, ObjectKeeper),
         gate=ports.host(OutputGate),
@@ -489,13 +508,12 @@ def create(ports: Ports) -> EmbeddedMember:
     )
 
 
-def _engine_of(site: Site) -> str | None:
+def _storage_of(site: Site) -> StorageSection | None:
     if "storage" not in site.sections:
         return None
     from gateway.cluster.settings.storage import StorageSection  # already loaded if the section exists
 
-    storage = site.section(StorageSection)
-    return None if storage is None else storage.engine
+    return site.section(StorageSection)
 
 
 def _guards_of(site: Site) -> RuleGuards | None:

@@ -15,6 +15,7 @@ STORAGE_AUTHORITY: Final = RESERVED + b"storage-authority"  # the gateway's stor
 STORAGE_MOVE: Final = RESERVED + b"storage-move"  # `gateway cluster move` may change it
 MOVE_GUARD: Final = guard_of_prefix(b"")  # locks the programs' keys during and after a move
 STORAGE_ENGINES: Final = RESERVED + b"storage-engines/"  # followed by a member that uses etcd or NATS
+STORAGE_S3: Final = RESERVED + b"storage-s3/"  # followed by a member that keeps objects in S3
 _END: Final = end_of(RESERVED)
 
 

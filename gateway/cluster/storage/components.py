@@ -23,6 +23,7 @@ from gateway.pipeline.views.source import ClusterView
 SITE_DOWN_AFTER_S: Final = 60.0  # a site that is unreachable for a shorter time counts as reconnecting
 SITE_STALL_NS: Final = 300 * NS_PER_S  # lines between sites may be slow
 NAMES_MAX: Final = 5  # lost objects in a warning
+NOT_PROBED: Final = "not probed yet, or the storage platform is not serving"
 OBJECTS_FULL: Final = "no disk space left for objects"
 OBJECTS_NEARLY_FULL: Final = (
     f"objects use {SPACE_SHORT_PERCENT} % or more of their disk space: delete some, or enlarge the disk"
@@ -61,6 +62,8 @@ def object_warnings(objects: ObjectState) -> Iterator[str]:
 
 def store_warning(store: ExternalStore) -> str:
     """Return the warning about an external store's failure or lost redundancy, or an empty string."""
+    if store.error == NOT_PROBED:
+        return NOT_PROBED
     redundancy = store.redundancy
     causes = [store.error] if store.error else []
     if redundancy.absent:

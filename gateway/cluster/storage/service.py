@@ -39,6 +39,7 @@ from gateway.cluster.storage.api.removal import MOVE_PATH, RUNNING_PATH, MovePro
 from gateway.cluster.storage.application_metrics import application_metrics
 from gateway.cluster.storage.applications.pending_records import PENDING, has_pending
 from gateway.cluster.storage.components import (
+    NOT_PROBED,
     SITE_DOWN_AFTER_S,
     SiteProgress,
     member_unreachable_warning,
@@ -78,7 +79,6 @@ RECONNECT_WAIT_S: Final = 3.0  # a running process tries to reconnect once per s
 NOT_RUNNING: Final = (
     "its process is not running: check `systemctl status edge-gateway-storage`, or run `gateway storage`"
 )
-NOT_PROBED: Final = "not probed yet, or the storage platform is not serving"
 HUNG: Final = "its process has stopped responding: `systemctl restart edge-gateway-storage`"
 
 

@@ -49,6 +49,7 @@ class ProgramsStore(msgspec.Struct, frozen=True, array_like=True):
     engine: str  # as it is written in messages
     has_old_copy: bool = False  # the embedded store still has keys that programs wrote
     has_moved: bool = False  # `gateway cluster move` has locked the embedded store's keys
+    is_copying: bool = False  # that move is not complete
 
 
 class Synced(msgspec.Struct, frozen=True, array_like=True):

@@ -306,7 +306,8 @@ class ExternalStoreView(msgspec.Struct, frozen=True, kw_only=True):
     holds: Literal["keys", "objects"]
     survives: int | None = None  # failures of its servers that it tolerates now; null if unknown
     trouble: str = ""  # why it does not accept writes, or which redundancy it has lost
-    move: str = ""  # with S3: the progress or end of the move from the members' disks
+    move: str = ""  # the progress or end of the move from the members
+    is_in_use: bool = True  # false during a move of the keys, and after a return from it
 
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
+import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -85,8 +86,8 @@ def running_site(folder: Path, count: int) -> Iterator[Site]:
 
 
 @contextmanager
-def running_cache(members: Members) -> Iterator[Gateway]:
-    cache = cache_gateway(members, members.folder / "cache", members.addresses)  # type: ignore[arg-type]  # only the ports are used
+def running_cache(members: Members, write: str = "through") -> Iterator[Gateway]:
+    cache = cache_gateway(members, members.folder / write, members.addresses, write=write)  # type: ignore[arg-type]  # only the ports are used
     try:
         cache.start()
         yield cache
@@ -156,6 +157,7 @@ def test_nothing_shows_the_old_copy_after_a_move(tmp_path: Path) -> None:
         etcd = stack.enter_context(EtcdMembers(tmp_path, max_txn_ops=1024))
         site = stack.enter_context(MovingSite(tmp_path / "site"))
         cache = stack.enter_context(running_cache(site.members))
+        queueing = stack.enter_context(running_cache(site.members, "back"))
         client = stack.enter_context(site.program("mes", site.add_application("mes")))
         member, saved = site.members.gateways[1], tmp_path / "saved"
 
@@ -166,6 +168,7 @@ def test_nothing_shows_the_old_copy_after_a_move(tmp_path: Path) -> None:
         client.write("recipe", "old")
         client.upload("drawing", b"old drawing")
         until(lambda: run(cache, "get", "recipe")[1] == "old\n", "the cached recipe")
+        assert run(member, "snapshot", str(saved))[::2] == (0, "")
         site.write_draft(etcd_section(etcd))
         site.move()
         assert run(member, "get", "recipe")[:2] == (1, "")  # its platform still has the old engine
@@ -182,7 +185,12 @@ def test_nothing_shows_the_old_copy_after_a_move(tmp_path: Path) -> None:
         assert run(member, "put", "line/gw1", shadow)[0] == 0
         assert run(member, "get", "line/gw1")[:2] == (0, f"{shadow}\n")
         await_warning(cache, "use etcd, so this cache does not get what they write")
+        await_warning(queueing, "use etcd")
+        assert run(queueing, "put", "line/gw2", shadow)[0] == 0
+        assert "an old copy: back up etcd" in run(member, "snapshot", str(saved))[2]
         for gateway, *command in (
+            (queueing, "put", "recipe", "1"),
+            (queueing, "delete", "recipe"),
             (cache, "get", "recipe"),
             (cache, "get", "recipe", "--output", str(saved)),
             *((gateway, *command) for gateway in (member, cache) for command in OLD_COPY_COMMANDS),
@@ -193,6 +201,31 @@ def test_nothing_shows_the_old_copy_after_a_move(tmp_path: Path) -> None:
             call("GET", f"{PATH}/files/recipe", member.state, {})
         until(lambda: "in etcd, failures tolerated: 0" in run(member, "status")[1], "the probe of etcd")
         until(lambda: "etcd" not in json.dumps(member.get("/healthz").json), "no warning")
+        etcd.kill(0)
+        assert run(member, "get", "recipe")[2].startswith("gateway: cannot read recipe through the storage")
+        member.stop()
+        assert "an old copy: back up etcd" in run(member, "snapshot", str(saved), "--from-disk")[2]
+
+
+def test_members_that_do_not_use_s3_yet_are_named(tmp_path: Path) -> None:
+    with running_site(tmp_path / "site", 2) as site, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))  # no chunk has to be moved, so the bucket need not work
+        (secret := tmp_path / "secret").write_text("secret")
+        secret.chmod(0o600)
+        url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        section = {
+            "objects": "s3",
+            "s3": {"url": url, "bucket": "plant", "access_key": "key", "secret_file": str(secret)},
+        }
+        gateways = site.members.gateways
+        site.reconfigure(1, section)
+        site.await_status(1, "the move is incomplete: member 2 does not use S3 yet")
+        await_warning(gateways[1], "this gateway has `storage.objects: s3`, and member 2 does not")
+        await_warning(gateways[2], "member 1 has `storage.objects: s3`, and this gateway does not")
+        site.reconfigure(2, section)
+        site.await_status(1, "the move is complete")
+        for gateway in gateways.values():
+            assert "storage.objects" not in json.dumps(gateway.get("/healthz").json)
 
 
 @pytest.mark.long

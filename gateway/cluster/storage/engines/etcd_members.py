@@ -33,8 +33,10 @@ class MemberCheck:
         members = dict(zip(addresses, await asyncio.gather(*map(self._member_at, addresses)), strict=True))
         absent = tuple([address for address, member in members.items() if member is None])
         serving = [address for address in addresses if address not in absent]
-        if not serving:
-            return Redundancy(survives=0, absent=absent)
+        if not serving:  # without a majority, the remaining members cannot read either
+            running = await asyncio.gather(*map(self._is_running, addresses))
+            down = [address for address, is_running in zip(addresses, running, strict=True) if not is_running]
+            return Redundancy(survives=0, absent=tuple(down) or absent)
         try:
             listed = await self._clients[serving[0]].request(MEMBERS, m.MembersRequest())
         except GatewayError:  # a proxy or the user's rights may not allow it; the number is then unknown
@@ -44,6 +46,14 @@ class MemberCheck:
         if len(reached) + len(absent) < len(voters):
             return Redundancy(absent=absent)
         return Redundancy(survives=max(0, len(reached) - len(voters) // 2 - 1), absent=absent)
+
+    async def _is_running(self, address: str) -> bool:
+        """A member lists the others without asking them."""
+        try:
+            await self._clients[address].request(MEMBERS, m.MembersRequest())
+        except GatewayError:
+            return False
+        return True
 
     async def _member_at(self, address: str) -> int | None:
         """Return the ID of the member at an address, or None unless it is part of a majority."""

@@ -96,7 +96,7 @@ class NatsEngine:
             return Redundancy(survives=0, absent=self._servers.unreachable)
         replicas = max(1, len(state.servers))
         return Redundancy(
-            survives=max(0, replicas - len(state.absent) - replicas // 2 - 1),
+            survives=max(0, replicas - len(state.absent) - replicas // 2 - 1) if state.has_leader else 0,
             absent=state.absent,
             missing_replicas=max(0, self._addresses - replicas),
         )

@@ -47,6 +47,7 @@ class StreamState(msgspec.Struct, frozen=True):
     last: int
     servers: frozenset[str]  # names of the servers that host the stream
     absent: tuple[str, ...] = ()  # those of them that the leader does not reach
+    has_leader: bool = True
 
 
 class JetStream:
@@ -89,8 +90,12 @@ class JetStream:
         cluster, state = info.get("cluster") or {}, info["state"]
         replicas = cluster.get("replicas") or ()
         servers = frozenset([cluster.get("leader", ""), *(replica["name"] for replica in replicas)]) - {""}
-        absent = tuple(sorted(replica["name"] for replica in replicas if _is_absent(replica)))
-        return StreamState(info["created"], state["first_seq"], state["last_seq"], servers, absent)
+        has_leader = bool(cluster.get("leader")) or not replicas  # otherwise all seem silent, even this one
+        down = filter(_is_absent, replicas) if has_leader else (r for r in replicas if r.get("offline"))
+        absent = tuple(sorted(replica["name"] for replica in down))
+        return StreamState(
+            info["created"], state["first_seq"], state["last_seq"], servers, absent, has_leader
+        )
 
     async def _info(self) -> dict[str, Any] | None:
         try:

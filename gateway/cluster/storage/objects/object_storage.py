@@ -277,6 +277,7 @@ class ObjectStorage:
             unmoved=None if move is None else move.unmoved(self._numbers),
             move_obstacle="" if move is None else move.obstacle,
             is_move_paused=move is not None and move.is_paused,
+            without_s3=() if move is None else tuple(member.name for member in self.members.others()),
         )
 
     async def close(self) -> None:

@@ -90,6 +90,8 @@ def test_etcd_reports_how_many_more_members_may_fail(tmp_path: Path) -> None:
             assert await redundancy_with(engine, absent=0) == Redundancy(1)
             etcd.kill(2)
             assert await redundancy_with(engine, absent=1) == Redundancy(0, etcd.settings().addresses[2:])
+            etcd.kill(1)
+            assert await engine.redundancy() == Redundancy(0, etcd.settings().addresses[1:])
 
     with EtcdMembers(tmp_path, 3) as etcd:
         asyncio.run(run(etcd))

@@ -137,6 +137,11 @@ def test_a_program_continues_after_the_move(
     with site.start_move() as killed:
         assert any("copied" in line for line in killed.stdout)
         killed.kill()
+    site.await_warning(2, "the store is being moved to")  # although its platform is stopped
+    status = site.members.cluster(2, "status")
+    assert "programs do not use" in status
+    assert "if `gateway cluster move` has ended, repeat it" in status
+    assert "keys including metadata" in status
     assert "the store has moved to" in site.move()
     share_plan(cache, site.members.gateways[2], 2)
 
@@ -215,7 +220,11 @@ def test_return_and_deletion_of_the_old_copy(stack: ExitStack, tmp_path: Path) -
 
     assert "Continue?" in site.move("--return", exit_code=1)
     assert "as it was before the move" in site.move("--return", "--yes")
-    site.await_warning(1, "has returned from etcd")
+    site.await_warning(1, "programs are not served, because the site has returned from etcd")
+    status = site.members.cluster(1, "status")
+    assert status.startswith("programs do not use etcd\n  the site has returned")
+    assert "does not accept writes" not in status
+    assert "were not moved" not in str(site.members.gateways[1].get("/healthz").json)
     site.configure(1, {})
     assert client.read("recipe").text == "before"
     assert content(client, "drawing", tmp_path) == picture(3)
