@@ -105,8 +105,8 @@ class Group:
 
     @property
     def cancels_results(self) -> bool:
-        """Whether this is a cancelled report that lists no results, and so cancels all of them."""
-        return self.type_ == REPORT and self.resource.get("status") == CANCELLED and not self.observations
+        """Whether this is a cancelled report, which cancels the results that it does not state."""
+        return self.type_ == REPORT and self.resource.get("status") == CANCELLED
 
     @property
     def replaces_conclusion(self) -> bool:

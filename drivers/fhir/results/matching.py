@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.results.cancellations import cancel_results
 from drivers.fhir.results.evidence import (
     FAR_S,
     NEAR_S,
@@ -83,7 +84,6 @@ from drivers.fhir.results.originals import (
 )
 from drivers.fhir.results.readings import (
     changes_reading,
-    is_in_other_report,
     reading_tokens,
     readings_of_report,
     repeated_reading,
@@ -142,18 +142,12 @@ class Matcher:
         """Decide which of the matched groups are late, and what the others withdraw or cancel."""
         for group in (*of_type[REPORT], *of_type[OBSERVATION]):
             group.is_late = group.is_late or is_overtaken(group)
-            if group.cancels_results and not group.is_late:
-                listed = [await self._lookup.read(path) for path in result_paths(group.stored)]
-                own = [
-                    line
-                    for line in listed
-                    if line and not await is_in_other_report(line, group, self._lookup)
-                ]
-                group.cancelled = await self._available(group, own)
         for group in of_type[OBSERVATION]:
             group.later_status = later_status(group)
             apply_stated_values(group)
         for group in of_type[REPORT]:
+            await cancel_results(group, self._lookup, self._claimed)
+            self._claimed.update(map(path_of, group.cancelled))
             await replace_results(group, self._lookup, self._claimed)
             self._claimed.update(map(path_of, group.obsolete))
         for group in of_type[SPECIMEN]:

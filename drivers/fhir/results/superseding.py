@@ -200,7 +200,7 @@ class _Rewriter:
             }
         else:
             base = _with_former_time(base, group)
-        resource = _in_stored_order(_merge(base, resource, update_instructions(entry)), stored)
+        resource = _in_stored_order(_merge(base, resource, _instructions(group, entry)), stored)
         return {**bare_entry, **update_entry(stored, _stamped(group, entry, stored, resource))}
 
     def _results(self, group: Group, stored: Resource | None, resource: Resource) -> list[dict[str, Any]]:
@@ -227,6 +227,8 @@ class _Rewriter:
         """Apply a message without a value to the stored lines, or services, that it does not repeat."""
         entry = group.entries[0]
         named = {name: value for name, value in entry["resource"].items() if name in {"status", *_TIMES}}
+        if _is_cancelled(group):
+            named["status"] = CANCELLED
         for stored in others:
             if stored.get("status") == WITHDRAWN or is_overtaken_by(group, stored):
                 continue
@@ -237,7 +239,7 @@ class _Rewriter:
                 base, change = stored, {"status": named["status"]}
             else:
                 base, change = _update_line_identifiers(stored, group), named
-            defaults = {"default": update_instructions(entry).get("default", [])}
+            defaults = {"default": _instructions(group, entry).get("default", [])}
             self._add(group, stored, _merge(base, change, defaults))
 
     def _withdraw(self, group: Group, stored: Resource) -> None:
@@ -246,6 +248,18 @@ class _Rewriter:
 
     def _add(self, group: Group, stored: Resource, resource: Resource) -> None:
         self.added.append(update_entry(stored, stamp_message_time(resource, group, stored)))
+
+
+def _is_cancelled(group: Group) -> bool:
+    return group.type_ == OBSERVATION and group.later_status == CANCELLED
+
+
+def _instructions(group: Group, entry: BundleEntry) -> dict[str, list[str]]:
+    """Return an entry's instructions. The status that its report gives a result is more than a default."""
+    instructions = update_instructions(entry)
+    if _is_cancelled(group):
+        instructions["default"] = [part for part in instructions.get("default", ()) if part != "status"]
+    return instructions
 
 
 def _in_stored_order(resource: Resource, stored: Resource) -> Resource:
