@@ -365,6 +365,7 @@ class ResourceDelivery:
         rejected = [
             reason
             for status, outcome in entry_results
+            if status != 200  # the outcome of a successful entry has only hints
             if (reason := self._check_response(HttpResponse(status=status, body=outcome)))
         ]
         if rejected:

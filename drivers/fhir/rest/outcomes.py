@@ -26,18 +26,22 @@ def read_outcome(body: bytes) -> Mapping[str, Any] | None:
     return resource if resource.get("resourceType") == "OperationOutcome" else None
 
 
+def errors_of(outcome: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the issues that say that the request has failed."""
+    issues = outcome.get("issue")
+    return [
+        issue
+        for issue in (issues if isinstance(issues, list) else ())
+        if isinstance(issue, dict) and issue.get("severity") in {"fatal", "error"}
+    ]
+
+
 def summary(outcome: Mapping[str, Any]) -> str:
     """Summarise the errors as codes and paths, such as `invariant at Patient.name[0]`.
 
     Texts may be patient data and are omitted.
     """
-    issues = outcome.get("issue")
-    errors = [
-        issue
-        for issue in (issues if isinstance(issues, list) else ())
-        if isinstance(issue, dict) and issue.get("severity") in {"fatal", "error"}
-    ]
-    texts = list(dict.fromkeys(filter(None, map(_issue_text, errors))))
+    texts = list(dict.fromkeys(filter(None, map(_issue_text, errors_of(outcome)))))
     more = f" and {len(texts) - ISSUES_SHOWN} more" if len(texts) > ISSUES_SHOWN else ""
     return "; ".join(texts[:ISSUES_SHOWN]) + more
 

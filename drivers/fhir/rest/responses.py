@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from drivers.fhir.rest.outcomes import read_outcome, summary
+from drivers.fhir.rest.outcomes import errors_of, read_outcome, summary
 from drivers.fhir.updates.server_state import RequestDeniedError, UnauthorisedError, UnknownPathError
 from gateway.aio.http.client_session import HttpResponse
 from gateway.core.errors import LinkError
@@ -14,6 +14,8 @@ RETRY_STATUSES: Final = frozenset({408, 425, 429, 500, 502, 503, 504, 507})
 # without an OperationOutcome, these suggest that the URL is not a FHIR server
 WRONG_URL_STATUSES: Final = frozenset({404, 405, 410})
 RETRY_S_MAX: Final = 3600.0
+# R4's issue type `transient` and its children
+_TRANSIENT: Final = ("transient", "lock-error", "no-store", "exception", "timeout", "incomplete", "throttled")
 
 
 class RetryLaterError(LinkError):
@@ -37,7 +39,7 @@ def rejection_reason(response: HttpResponse, *, now_s: float) -> str | None:
             raise LinkError(
                 f"received an HTML page ({response.status_text}): is this the URL of a FHIR server?"
             )
-        return None
+        return _failure_despite_success(response, now_s=now_s)
     outcome = read_outcome(response.body)
     details = "" if outcome is None else summary(outcome)
     reason = f"the server responded with {response.status_text}{details and f': {details}'}"
@@ -48,4 +50,19 @@ def rejection_reason(response: HttpResponse, *, now_s: float) -> str | None:
         raise error(f"{reason}: the gateway is not authorised, or not for this resource type")
     if response.status in WRONG_URL_STATUSES and outcome is None:
         raise UnknownPathError(f"{reason}: is this the URL of a FHIR server?")
+    return reason
+
+
+def _failure_despite_success(response: HttpResponse, *, now_s: float) -> str | None:
+    """Return the errors of an OperationOutcome that comes with 200, as from some interface engines."""
+    may_have_error = response.status == 200 and (b'"error"' in response.body or b'"fatal"' in response.body)
+    outcome = read_outcome(response.body) if may_have_error else None
+    if outcome is None or not (errors := errors_of(outcome)):
+        return None
+    details = summary(outcome)
+    reason = (
+        f"the server responded with {response.status_text}, but with an error{details and f': {details}'}"
+    )
+    if all(error.get("code") in _TRANSIENT for error in errors):
+        raise RetryLaterError(reason, min(retry_after_s(response, now_s=now_s), RETRY_S_MAX))
     return reason
