@@ -14,7 +14,7 @@ from drivers.fhir.updates.instructions import BundleEntry, condition_of, update_
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
 from drivers.fhir.updates.sets import CLINICAL_STATUSES, INSURANCE, update_entry, with_part_time
-from drivers.fhir.updates.visit_lookup import event_time
+from drivers.fhir.updates.visit_lookup import event_time, part_time
 
 LIST: Final = "urn:edge-gateway:list"  # its values are `NAME.OWNER`, where OWNER stands for a patient number
 MERGED: Final = "merged"  # in `meta.source`: the time of the merge that gave an entry to its patient
@@ -26,9 +26,9 @@ async def merge_charts(entries: list[BundleEntry], server: ServerState) -> list[
     new: dict[str, str] = {}
     times: dict[str, EventTime | None] = {}
     for entry in entries:
-        for url in _successors(entry["resource"]) if condition_of(entry, "Patient") else ():
+        for url in successors(entry["resource"]) if condition_of(entry, "Patient") else ():
             retired = await lookup.patient_records(str(entry.get("fullUrl")))
-            survivor, *paths = await surviving_record(url, lookup, server)
+            survivor, *paths = await _survivor_of_merge(entry, url, lookup, server)
             new |= dict.fromkeys(retired.difference([survivor], paths), survivor)
             times |= dict.fromkeys(retired, event_time(entry))
     try:
@@ -58,6 +58,18 @@ async def merge_charts(entries: list[BundleEntry], server: ServerState) -> list[
             resource = with_part_time(resource, MERGED, time)
         entries[at] = {**entries[at], "resource": resource}
     return entries
+
+
+async def _survivor_of_merge(
+    retired: BundleEntry, patient: str, lookup: ResultLookup, server: ServerState
+) -> list[str]:
+    """As `surviving_record`, but a newer merge in the opposite direction makes `patient` the survivor."""
+    addresses = await surviving_record(patient, lookup, server)
+    if addresses[0] not in map(path_of, await server.matching("Patient", condition_of(retired, "Patient"))):
+        return addresses
+    records = await server.matching("Patient", lookup.patient_condition(patient))
+    time, merged = event_time(retired), part_time(records[0], "active")
+    return addresses if time and merged and time.is_before(merged) else [patient, *map(path_of, records)]
 
 
 async def _renumbered_lists(
@@ -98,14 +110,15 @@ async def surviving_record(patient: str, lookup: ResultLookup, server: ServerSta
     records = await server.matching("Patient", condition) if condition else []
     own = [patient, *map(path_of, records)]
     chain, record = own[1:], next(iter(records), None)
-    while record is not None and (successors := _successors(record)):
-        if successors[0] in chain:  # merged in both directions
+    while record is not None and (following := successors(record)):
+        if following[0] in chain:  # merged in both directions
             return own
-        if (record := await lookup.read(successors[0])) is not None:
-            chain.append(successors[0])
+        if (record := await lookup.read(following[0])) is not None:
+            chain.append(following[0])
     return chain[-1:] if len(chain) > len(records) else own
 
 
-def _successors(patient: Resource) -> list[str]:
+def successors(patient: Resource) -> list[str]:
+    """Return the references to the records that replace a patient."""
     links = [link for link in objects(patient.get("link")) if link.get("type") == "replaced-by"]
     return [target for link in links for target in targets(link, "other")]

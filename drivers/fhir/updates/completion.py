@@ -42,6 +42,7 @@ from drivers.fhir.updates.pending import PendingState
 from drivers.fhir.updates.separation import require_separate_patients
 from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 from drivers.fhir.updates.sets import as_member, end_omitted, find_sets
+from drivers.fhir.updates.survivors import file_on_survivors
 from drivers.fhir.updates.visit_changes import change_visits
 from drivers.fhir.updates.visits import identify_visits
 from gateway.core.documents.clinical_identity import DoubtfulMatchError
@@ -64,6 +65,7 @@ RULES: Final[Sequence[Callable[[PendingState], Awaitable[None]]]] = (
     present_reports,
     reconcile_diagnoses,
     end_mentions,
+    file_on_survivors,
 )
 """The rules that run after entries are merged, because they depend on the result."""
 

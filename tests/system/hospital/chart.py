@@ -127,6 +127,8 @@ class Chart:
         yield "report", *heading
         for reference in report.get("result", ()):
             result = self.resources[reference["reference"]]
+            if result["subject"]["reference"] != report["subject"]["reference"]:
+                yield "result in another record than its report", *heading
             if result["status"] not in WITHDRAWN:
                 yield from (("in report", *heading, line) for line in _lines(result))
 
