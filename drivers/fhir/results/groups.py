@@ -18,6 +18,7 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
+from drivers.fhir.updates.event_times import EventTime
 from drivers.fhir.updates.instructions import BundleEntry, shared_instructions, update_instructions
 
 OBSERVATION: Final = "Observation"
@@ -64,9 +65,12 @@ class Group:
     siblings: list[Resource] = field(default_factory=list)  # further services that take an order's status
     later_status: str = ""  # the status that a newer message gave it, its whole order or its report
     is_late: bool = False  # the server has a newer version, which is kept
+    # for an older version that was sent again: its OBR-22, which takes the place of MSH-7
+    backdated: EventTime | None = None
     repeats: Resource | None = None  # the stored reading that it only repeats under another number
     effect: Effect = Effect.STATUS
     is_whole: bool = False  # for a report: it replaces all stored results, or all texts
+    is_partial: bool = False  # for a report: it omits stored results that stay
     report: Group | None = None  # the report that refers to it
     members: list[Group] = field(default_factory=list)  # for a report: its observations, specimens and order
 
@@ -112,6 +116,8 @@ class Group:
     def replaces_conclusion(self) -> bool:
         """Whether this is a version of a report whose conclusion replaces the stored one, even if empty."""
         is_final = self.resource.get("status") == "final" or self.revision is Revision.CORRECTION
+        if self.is_partial and not self.resource.get("conclusion"):
+            return False  # the stored comment may be about the results that stay
         is_declared = self.is_whole and bool(self.instruction("set"))
         return self.effect is Effect.REPLACES and (is_final or is_declared)
 

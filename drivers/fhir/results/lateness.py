@@ -42,7 +42,12 @@ _RANKS: Final = {
 
 
 def sent_at(group: Group) -> EventTime | None:
-    """Return the time of the group's message."""
+    """Return the time of the group's message, or of the earlier one that it repeats."""
+    return group.backdated or message_time(group)
+
+
+def message_time(group: Group) -> EventTime | None:
+    """Return the time that the group's message states for itself."""
     return next(map(parse_event_time, group.instruction("sent")), None)
 
 
@@ -75,7 +80,7 @@ def is_overtaken(group: Group) -> bool:
 
 def is_overtaken_by(group: Group, stored: Resource) -> bool:
     """Return whether one stored resource is a later version than the group."""
-    rank = _REVISED if _is_correction(group) else max(_rank(entry["resource"]) for entry in group.entries)
+    rank = _stated_rank(group)
     if is_legacy(stored) and is_corrected(stored) and rank < _REVISED:  # it has no message time
         sent, written = sent_at(group), written_at(stored)
         return not (sent and written and written.is_before(sent))
@@ -83,8 +88,12 @@ def is_overtaken_by(group: Group, stored: Resource) -> bool:
     is_empty = group.type_ == OBSERVATION and stored.get("status") == "final" and not observed_value(stored)
     if is_empty and not was_corrected:
         return False  # only the status has arrived so far
-    stored_rank = _REVISED if was_corrected else _rank(stored)
-    return stored_rank >= rank and is_older(group, stored)
+    return _stored_rank(stored) >= rank and is_older(group, stored)
+
+
+def is_at_same_stage(group: Group, stored: Resource) -> bool:
+    """Return whether the statuses leave open which of two versions is the later one."""
+    return _stated_rank(group) == _stored_rank(stored)
 
 
 def is_before_whole_version(report: Group) -> bool:
@@ -270,6 +279,14 @@ def _meta(stored: Resource, name: str) -> object:
 
 def _times(stored: Resource) -> PartTimes:
     return PartTimes(_meta(stored, "source"))
+
+
+def _stated_rank(group: Group) -> int:
+    return _REVISED if _is_correction(group) else max(_rank(entry["resource"]) for entry in group.entries)
+
+
+def _stored_rank(stored: Resource) -> int:
+    return _REVISED if _times(stored).get(_CORRECTED) is not None else _rank(stored)
 
 
 def _rank(resource: Resource) -> int:

@@ -88,13 +88,16 @@ from drivers.fhir.results.readings import (
     readings_of_report,
     repeated_reading,
 )
+from drivers.fhir.results.resent_versions import backdate, require_certain_order
 from drivers.fhir.results.texts import are_separate_findings, require_one_text
 from drivers.fhir.results.versions import (
     apply_stated_values,
     classify,
     is_declared,
     keep_earlier_addenda,
+    omits_results,
     replace_results,
+    require_all_values,
 )
 from drivers.fhir.updates.server_state import UpdateRejectedError
 
@@ -121,6 +124,12 @@ class Matcher:
         await OrderMatcher(self._lookup).match(list(filter(is_numbered, of_type[ORDER])))
         of_type[ORDER] = [order for order in of_type[ORDER] if not is_numbered(order)]
         for type_, type_groups in of_type.items():
+            await self._load_same_time(type_, type_groups)
+        for group in of_type[REPORT]:
+            token = KEY_AND_TIME, identifier_value(group.resource, KEY_AND_TIME)
+            if "issued" in group.resource:
+                backdate(group, await self._available(group, self._lookup.with_identifiers(REPORT, token)))
+        for type_, type_groups in of_type.items():
             await self._match_same_time(type_, type_groups)
         for group in of_type[REPORT]:
             if not group.stored:
@@ -142,6 +151,7 @@ class Matcher:
         """Decide which of the matched groups are late, and what the others withdraw or cancel."""
         for group in (*of_type[REPORT], *of_type[OBSERVATION]):
             group.is_late = group.is_late or is_overtaken(group)
+            require_certain_order(group)
         for group in of_type[OBSERVATION]:
             group.later_status = later_status(group)
             apply_stated_values(group)
@@ -150,11 +160,14 @@ class Matcher:
             self._claimed.update(map(path_of, group.cancelled))
             await replace_results(group, self._lookup, self._claimed)
             self._claimed.update(map(path_of, group.obsolete))
+        for group in of_type[OBSERVATION]:
+            require_all_values(group)
         for group in of_type[SPECIMEN]:
             group.is_late = bool(group.stored and group.report and group.report.is_late)
         leftovers = Leftovers(self._lookup, self._claimed)
         for group in of_type[REPORT]:
             await leftovers.resolve(group)
+            group.is_partial = await omits_results(group, self._lookup)
 
     def _claim(self, group: Group, resources: Iterable[Resource]) -> None:
         for resource in resources:
@@ -170,8 +183,7 @@ class Matcher:
 
     # The usual case: one search for each type of resource
 
-    async def _match_same_time(self, type_: str, groups: Sequence[Group]) -> None:
-        lookup = self._lookup
+    async def _load_same_time(self, type_: str, groups: Sequence[Group]) -> None:
         tokens = []
         for group in groups:
             tokens += [
@@ -182,7 +194,10 @@ class Matcher:
             tokens += reading_tokens(group)
             if group.instruction("unordered"):
                 tokens.append((KEY, group.key))
-        await lookup.load(type_, tokens)
+        await self._lookup.load(type_, tokens)
+
+    async def _match_same_time(self, type_: str, groups: Sequence[Group]) -> None:
+        lookup = self._lookup
         for group in groups:
             unique_tokens = [(UNIQUE, identifier_value(entry["resource"], UNIQUE)) for entry in group.entries]
             self._claim(group, lookup.with_identifiers(type_, *unique_tokens))

@@ -7,12 +7,13 @@ if the site has declared that the sender repeats whole reports (`set: result`) o
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.evidence import UNFINISHED, has_value, result_paths
-from drivers.fhir.results.groups import OBSERVATION, Effect, Group, Revision
+from drivers.fhir.results.groups import CANCELLED, OBSERVATION, Effect, Group, Revision
 from drivers.fhir.results.identity import (
     KEY,
     TEXT,
@@ -23,6 +24,7 @@ from drivers.fhir.results.identity import (
     is_legacy,
     observed_value,
     path_of,
+    targets,
 )
 from drivers.fhir.results.lateness import (
     is_before_whole_version,
@@ -32,6 +34,7 @@ from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.readings import is_in_other_report
 from drivers.fhir.results.texts import require_no_gaps
 from drivers.fhir.updates.instructions import BundleEntry, update_instructions
+from drivers.fhir.updates.server_state import UpdateRejectedError
 from drivers.fhir.updates.sets import RESULTS, omitted_status
 
 _NUMBER: Final = re.compile(
@@ -160,6 +163,30 @@ def apply_stated_values(group: Group) -> None:
         group.effect = Effect.REPLACES
 
 
+def require_all_values(group: Group) -> None:
+    """Reject a change of only some of the final numbers or codes that nothing but their order tells apart."""
+    if group.is_late or len(group.stored) <= len(group.entries) or not observed_value(group.resource):
+        return
+    if group.report and group.report.is_whole and _declares_reports(group.report):
+        return
+    values = [
+        line
+        for line in group.stored
+        if line.get("status") not in {WITHDRAWN, CANCELLED, *UNFINISHED}
+        if observed_value(line) and not _is_text(line)
+    ]
+    # Each of two merged records can have a copy of one result.
+    copies = Counter(subject for line in values for subject in targets(line, "subject") or [""])
+    is_equal = all(observed_value(line) == observed_value(values[0]) for line in values)
+    if max(copies.values(), default=0) > len(group.entries) and not is_equal:
+        hint = ". If some belong to another organism, number the organisms in OBX-4 and OBR-26.2"
+        raise UpdateRejectedError(
+            "found fewer values than the stored result has with this code, time and OBX-4, so it is unclear "
+            "which are meant: repeat them all in their order, or set `whole_reports` on the route if this "
+            f"sender sends whole reports{hint if group.instruction('parent') else ''}"
+        )
+
+
 async def replace_results(report: Group, lookup: ResultLookup, claimed: Collection[str]) -> None:
     """Fill `Group.obsolete` with the stored results that a whole version omits.
 
@@ -187,6 +214,22 @@ async def replace_results(report: Group, lookup: ResultLookup, claimed: Collecti
     report.obsolete = [line for line in omitted if path_of(line) not in report.unlisted]
     if report.obsolete and not _declares_reports(report):
         require_no_gaps([group for group in report.observations if in_scope(group.resource)], report.obsolete)
+
+
+async def omits_results(report: Group, lookup: ResultLookup) -> bool:
+    """Return whether the stored report lists results that this version neither repeats nor withdraws."""
+    if _declares_reports(report):
+        return False
+    covered = [
+        line
+        for group in report.observations
+        for line in (*group.stored, *group.obsolete, *filter(None, [group.repeats]))
+    ]
+    omitted = set(result_paths(report.stored)).difference(map(path_of, [*covered, *report.obsolete]))
+    if not report.is_whole or report.is_late:
+        return bool(omitted)
+    lines = [await lookup.read(path) for path in sorted(omitted)]  # `replace_results` has read them
+    return any(line and observed_value(line) and line.get("status") != WITHDRAWN for line in lines)
 
 
 def _scope(report: Group) -> Callable[[Resource], bool]:

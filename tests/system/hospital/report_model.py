@@ -111,7 +111,8 @@ class Sender:
         self._results, self._status, comment = kept | sent, status, self._maybe("Comment")
         if has_whole_texts:
             self._addenda = []
-        if comment or status != "P" or is_whole:
+        omits_results = bool(kept.keys() - sent.keys() or self._addenda)  # the comment may be about those
+        if comment or is_whole or (status != "P" and not omits_results):
             self._conclusion = comment
         return self._report(sent, comment)
 
@@ -140,10 +141,12 @@ class Sender:
         is_ended = self._status != "P" and self._random.random() < 0.5
         self._order = "completed" if is_ended else self._order
         status = f"{self._status}^WHOLE" if self._declared is Declared.WHOLE_TEXTS else self._status
+        header = self._header("ORU^R01")
+        issued = header[0].split("|")[6]
         lines = [
-            *self._header("ORU^R01"),
+            *header,
             f"ORC|RE|P1|F1||{'CM' if is_ended else ''}",
-            segment("OBR", {2: "P1", 3: "F1", 4: "CXR", 7: timestamp(600), 25: status}),
+            segment("OBR", {2: "P1", 3: "F1", 4: "CXR", 7: timestamp(600), 22: issued, 25: status}),
             *([f"NTE|1||{comment}"] if comment else []),
         ]
         for code, result in results.items():

@@ -9,6 +9,7 @@ import pytest
 from tests.drivers.fhir.results.result_messages import Records
 from tests.drivers.fhir.validation.map_rig import bundle
 from tests.support.seeds import seeds
+from tests.system.hospital.events import timestamp
 from tests.system.hospital.report_model import Declared, Sender, read_content
 
 pytestmark = pytest.mark.slow
@@ -39,3 +40,8 @@ def test_the_server_has_the_content_of_the_sender(declared: Declared, seed: int)
     assert len(set(unique)) == len(unique), history
     assert records.send(*(translate(lines, declared) for lines in sent)) == [None] * len(sent), history
     assert read_content(records.resources) == sender.content(), f"after a second pass of\n{history}"
+    for minute, (header, *lines) in enumerate(sent[1:-1], 900):
+        resent = header.replace(header.split("|")[6], timestamp(minute))
+        (reason,) = records.send(translate([resent, *lines], declared))
+        assert reason is None or "older OBR-22" in reason, history
+        assert read_content(records.resources) == sender.content(), f"after {header} again, of\n{history}"
