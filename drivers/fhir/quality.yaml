@@ -250,6 +250,32 @@ client: # destinations and `gateway probe fhir`
   "results that end their order, malformed times, and whole reports that are retried": {status: done, proof: [tests/drivers/fhir/results/test_fhir_ordinary_messages.py]}
   an update that replaces a set: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_sets.py]}
   the conclusion of a report that is retried after its addenda or statuses: {status: done, proof: [tests/drivers/fhir/results/test_fhir_ordinary_messages.py]}
+  a cancelled report with OBX segments: {status: done, proof: [tests/drivers/fhir/results/test_fhir_cancelled_reports.py]}
+  an older version with a new MSH-7: {status: done, proof: [tests/drivers/fhir/results/test_fhir_resent_versions.py, tests/system/hospital/test_report_versions.py]}
+  an older version with a new MSH-7 that OBR-22 does not reveal:
+    status: exempt
+    risk: wrong
+    when: "An older version of a report that is sent again with a new `MSH-7` undoes a correction, unless both have an `OBR-22` with a time of day and that of the correction is later."
+    remedy: "Have the sender set `OBR-22` in each version, or keep `MSH-7` when it resends a message."
+    proof:
+      - tests/drivers/fhir/results/test_fhir_resent_versions.py::test_a_resent_version_without_its_time_changes_nothing
+  "partial corrections: the report's comment, and several values with one code": {status: done, proof: [tests/drivers/fhir/results/test_fhir_partial_corrections.py]}
+  a partial version with a comment of its own:
+    status: exempt
+    risk: lost
+    when: "A version of a report with a comment (`NTE` after `OBR`) replaces the stored comment, even if that is about results that it omits, such as \"Sample haemolysed\"."
+    remedy: "Have the sender repeat the comments that still apply, or put them after the `OBX` that they concern."
+    proof:
+      - tests/drivers/fhir/results/test_fhir_partial_corrections.py::test_a_partial_correction_with_a_comment_keeps_the_stored_one
+  "visits, orders and results under a retired patient number": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py, tests/system/hospital/test_histories.py]}
+  patient details under a retired patient number:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "After a merge, an ADT message with the retired number changes the details of the retired record. A new address or a death does not reach the surviving patient."
+    remedy: "Have the sender repeat the update with the surviving number."
+    proof:
+      - tests/drivers/fhir/updates/test_fhir_survivors.py::test_a_death_under_the_retired_number_reaches_the_survivor
   outdated texts of a sender that is not declared:
     status: exempt
     risk: wrong
