@@ -90,6 +90,11 @@ class Intake:
             received = self._pass_on_superseded([*received], behind)
         self._pass_on(received, cause)
 
+    def accept_late(self, samples: Sequence[tuple[Item, DataValue]]) -> None:
+        """Pass on notifications that a read has overtaken, as history."""
+        late, others = self._overtaken.split(samples)  # without those that the server's history had
+        self._pass_on([*others, *late], BatchCause.HISTORY, is_late=True)
+
     def accept_requested(
         self, results: Sequence[tuple[Item, DataValue]], *, filtered: Iterable[Item]
     ) -> None:

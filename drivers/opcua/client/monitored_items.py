@@ -16,6 +16,7 @@ from drivers.opcua.client.finding.locating import locate
 from drivers.opcua.client.items import Item, is_unreadable
 from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.client.nodes import NodeFinder
+from drivers.opcua.client.read_lead import ReadLead
 from drivers.opcua.client.revisions import Revisions
 from drivers.opcua.client.session import BATCH, ServerSession, library_id
 from drivers.opcua.client.subscriptions import (
@@ -28,7 +29,7 @@ from drivers.opcua.client.subscriptions import (
 )
 from drivers.opcua.quality import status_to_quality
 from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of
-from drivers.opcua.wire.values import DataValue, NodeId
+from drivers.opcua.wire.values import NodeId
 from gateway.core import quality as q
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
@@ -113,8 +114,7 @@ class MonitoredItems:
         self.subscriptions: Final[dict[int, Subscription]] = {}  # by id
         self.monitored: Final[dict[Item, Monitored]] = {}
         self.polled: Final[dict[int, dict[Item, None]]] = {}  # by period
-        # The last notification of each tag that shows another value, which was read. See `RequestedReads`.
-        self.behind: Final[dict[Item, DataValue | None]] = {}
+        self.leads: Final[dict[Item, ReadLead]] = {}  # of the tags whose current value comes from a read
         self.filters: Final[dict[Item, ua.EventFilter]] = {}
         self.read_limit = 0
         self._handles = {item: handle for handle, item in self.by_handle.items()}
@@ -152,8 +152,8 @@ class MonitoredItems:
             self._handles[item], self.monitored[item] = old._handles[before], old.monitored[before]
             if item.events:
                 self.filters[item] = old.filters[before]
-            if before in old.behind:
-                self.behind[item] = old.behind[before]
+            if before in old.leads:
+                self.leads[item] = old.leads[before]
         self.by_handle = {handle: item for item, handle in self._handles.items()}
         self._unused = old._unused + [at for item, at in old.monitored.items() if item not in successors]
         for item in self.tags:
@@ -176,7 +176,7 @@ class MonitoredItems:
         for table in (self.subscriptions, self._by_interval, self.monitored, self.polled, self.filters):
             table.clear()
         for state in (
-            self.behind,
+            self.leads,
             self._reasons,
             self._revisions,
             self._pending,
@@ -387,7 +387,7 @@ class MonitoredItems:
             del self.by_handle[self._handles[item]]  # queued notifications may be those of another variable
             self._handles[item], self.by_handle[self._next_handle] = self._next_handle, item
             self._next_handle += 1
-            self.behind.pop(item, None)
+            self.leads.pop(item, None)
             item.last = None
             self._revisions.discard(item)
         await delete_items(session, deleted.values(), self._item_limit)

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, TypeAlias
 
 from asyncua import ua
@@ -170,7 +170,8 @@ class Monitoring:
                 subscription.unconfirmed[item] = data
         if unchanged:
             self._has_received = True
-            await self._pass_on(unchanged, BatchCause.INTEGRITY)
+            await self._prepare(unchanged)
+            self._intake.accept(unchanged, BatchCause.INTEGRITY)
 
     async def _consume(self, subscription: Subscription, response: Any, missed: list[Any | None]) -> None:
         """Pass on the samples of a Publish response and of the missed messages before it."""
@@ -186,16 +187,24 @@ class Monitoring:
         if lost := missed.count(None):
             self._intake.record_overflow(lost)
             self._intake.report_lost_events(self._devices)
+        if samples:
+            await self._prepare(samples)
+        is_backlog = subscription.is_resuming or response.more_notifications
+        current = await self.reads.take_current(samples, is_backlog=is_backlog)
         if not subscription.is_resuming:
-            if samples:
-                await self._pass_on(samples, BatchCause.EVENT)
+            if current:
+                self._intake.accept(current, BatchCause.EVENT)
             return
-        outdated = subscription.confirm(samples[reliable_from:])
+        reliable = {item for item, _ in samples[reliable_from:]}
+        outdated = subscription.confirm(pair for pair in current if pair[0] in reliable)
         is_complete = not outdated and not response.more_notifications
         # the remaining tags have not changed by more than their deadband, or their samples follow
         read = [*subscription.unconfirmed.items()] if is_complete else []
-        if samples or read:
-            await self._pass_on(samples, BatchCause.EVENT, behind=outdated, read=read)
+        if read:
+            await self._prepare(read)
+            self.reads.track(read)
+        if current or read:
+            self._intake.accept(current, BatchCause.EVENT, behind=outdated, read=read)
         if is_complete:
             subscription.is_resuming = False
             subscription.unconfirmed.clear()
@@ -225,20 +234,6 @@ class Monitoring:
             for notification in notifications
             if notification.client_handle in items
         )
-
-    async def _pass_on(
-        self,
-        samples: Samples,
-        cause: BatchCause,
-        *,
-        behind: Container[Item] | None = None,
-        read: Samples = (),
-    ) -> None:
-        await self._prepare([*samples, *read] if read else samples)
-        if cause is BatchCause.EVENT:
-            samples = self.reads.drop_repeated(samples)
-        self.reads.track(read)
-        self._intake.accept(samples, cause, behind=behind, read=read)
 
     async def _prepare(self, samples: Samples) -> None:
         """Wait until these live samples may be passed on."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Item
 from drivers.opcua.client.monitored_items import INTERVAL_MIN_NS, MonitoredItems
+from drivers.opcua.client.read_lead import ReadLead, is_within
 from drivers.opcua.wire.values import DataValue
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.batch import BatchCause
@@ -37,10 +38,10 @@ class RequestedReads:
         self._intake: Final = intake
         self._read: Final = read
         self._check_paths: Final = check_paths
-        self._notified: Final = items.behind
+        self._leads: Final = items.leads
         self._requested: Final[dict[Item, None]] = {}
         self._named: dict[Item, None] = {}  # the requested tags that are passed on even if unchanged
-        self._next_poll: Final[dict[Item, float]] = {}  # of tags in `_notified`, by the event loop's clock
+        self._next_poll: Final[dict[Item, float]] = {}  # of tags in `_leads`, by the event loop's clock
         self._written: Final[set[Item]] = set()  # no deadband applies until the subscription has caught up
         self._unshown: Final[set[Item]] = set()  # written, and not read since
         self._lock: Final = asyncio.Lock()
@@ -70,30 +71,65 @@ class RequestedReads:
     def track(self, samples: _Samples) -> None:
         """Note which of these results are ahead of their subscriptions. Call it before they are passed on."""
         for item, data in samples:
-            if item in self._items.monitored:
-                notified = self._notified.setdefault(item, item.last)
-                if not _is_within(0.0 if item in self._written else item.deadband, data, notified):
-                    self._schedule_poll(item)
-                    continue
-            self._stop_polling(item)
-
-    def drop_repeated(self, notifications: _Samples) -> _Samples:
-        """Return the notifications, except those for changes that a read has already passed on."""
-        if not self._notified:
-            return notifications
-        remaining = []
-        for item, data in notifications:
-            if item in self._notified:
+            if item in self._items.monitored and not is_within(0.0, data, item.last):
+                if item not in self._leads:
+                    self._leads[item] = ReadLead(item.last)
+                self._leads[item].record_read(data)
+            lead = self._leads.get(item)
+            deadband = 0.0 if item in self._written else item.deadband
+            if lead is None or is_within(deadband, data, lead.notified):
                 self._stop_polling(item)
-                if _is_within(0.0, data, item.last):
-                    continue
-            remaining.append((item, data))
-        return remaining
+            else:
+                self._schedule_poll(item)
+
+    async def take_current(self, notifications: _Samples, *, is_backlog: bool) -> _Samples:
+        """Return the notifications that no read has overtaken, and pass on the other changes as history.
+
+        `is_backlog` means that the server may have further samples queued.
+        """
+        if not self._leads:
+            return notifications
+        by_tag = _by_tag(notifications, self._leads)
+        if not self._doubted(by_tag):
+            return self._sort(notifications, {}, is_backlog=is_backlog) if by_tag else notifications
+        async with self._lock:  # a read that was in progress may have overtaken further tags
+            checks = await self._read(self._doubted(_by_tag(notifications, self._leads)))
+            return self._sort(notifications, dict(checks), is_backlog=is_backlog)
+
+    def _doubted(self, by_tag: Mapping[Item, Sequence[DataValue]]) -> list[Item]:
+        return [
+            item
+            for item, samples in by_tag.items()
+            if item.last is not None and self._leads[item].needs_check(samples, item.last)
+        ]
+
+    def _sort(
+        self, notifications: _Samples, checks: Mapping[Item, DataValue], *, is_backlog: bool
+    ) -> _Samples:
+        by_tag = _by_tag(notifications, self._leads)
+        current = [pair for pair in notifications if pair[0] not in by_tag]
+        late: list[tuple[Item, DataValue]] = []
+        for item, samples in by_tag.items():
+            assert item.last is not None  # the read
+            lead, check = self._leads[item], checks.get(item)
+            result = lead.sort(samples, item.last, check, item.deadband)
+            late += [(item, data) for data in result.late]
+            current += [(item, data) for data in result.current]
+            if result.has_caught_up:
+                del self._leads[item]
+                self._stop_polling(item)
+            elif check is None or is_backlog or is_within(0.0, check, item.last):
+                self._schedule_poll(item)
+            else:  # the value keeps changing, so a poll would overtake the next sample too
+                lead.outrun = item.last
+                self._schedule_poll(item, periods=2)
+        self._intake.accept_late(late)
+        return current
 
     async def run(self) -> None:
         """Read until cancelled. Raises the session's connection errors."""
         loop = asyncio.get_running_loop()
-        for item in self._notified:  # from before an outage or a reload
+        for item in self._leads:  # from before an outage or a reload
             self._schedule_poll(item)
         while True:
             self._wake.clear()
@@ -116,7 +152,7 @@ class RequestedReads:
             for item in due:
                 self._next_poll.pop(item, None)
             samples = await self._read([*due])
-            for item in due.keys() & self._notified.keys():  # also those that could not be read yet
+            for item in due.keys() & self._leads.keys():  # also those that could not be read yet
                 self._schedule_poll(item)
             self._accept(samples, named)
 
@@ -124,29 +160,27 @@ class RequestedReads:
         results = [
             (item, data)
             for item, data in samples
-            if item in named or item in self._unshown or not _is_within(0.0, data, item.last)
+            if item in named or item in self._unshown or not is_within(0.0, data, item.last)
         ]
         filtered = [item for item, _ in results if item not in self._written]
         self._unshown.difference_update(item for item, _ in results if item in self._written)
         self.track(samples)
         self._intake.accept_requested(results, filtered=filtered)
 
-    def _schedule_poll(self, item: Item) -> None:
+    def _schedule_poll(self, item: Item, *, periods: int = 1) -> None:
         period_s = max(item.period_ns, INTERVAL_MIN_NS) / 1e9
-        self._next_poll[item] = asyncio.get_running_loop().time() + period_s
+        self._next_poll[item] = asyncio.get_running_loop().time() + periods * period_s
         self._wake.set()
 
     def _stop_polling(self, item: Item) -> None:
-        self._notified.pop(item, None)
         self._next_poll.pop(item, None)
         if item not in self._requested:
             self._written.discard(item)
 
 
-def _is_within(deadband: float, data: DataValue, last: DataValue | None) -> bool:
-    if last is None or data.status != last.status:
-        return False
-    new, old = data.content, last.content
-    if isinstance(new, int | float) and isinstance(old, int | float):
-        return abs(new - old) <= deadband or repr(new) == repr(old)  # NaN and infinity
-    return data.value == last.value
+def _by_tag(samples: _Samples, tags: Container[Item]) -> dict[Item, list[DataValue]]:
+    by_tag: dict[Item, list[DataValue]] = {}
+    for item, data in samples:
+        if item in tags:
+            by_tag.setdefault(item, []).append(data)
+    return by_tag
