@@ -64,6 +64,12 @@ reports:
     proof: [tests/pipeline/delivery/test_counters.py::test_a_count_after_many_events_is_right_or_marked_after_a_kill]
     when: "After a kill or a power cut, a counter with `prev(tag)` lacks the events of about the last second, and stays good. It can lack a minute if its input is polled, or if such counters have together changed in more than about ten seconds of the last ten minutes. This applies to every driver."
     remedy: "Read the device's own counter, or count the events in the history."
+  a counter that has missed trips stays marked:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A counter of a group signal that has missed trips is marked only until its next change, and then is too low but good. It has no mark if it missed them while a polled input of the group was bad. This applies to every driver."
+    remedy: "Count each relay's trips separately, or count the events in the history."
   another client's block is never taken: {status: done, proof: *reports}
   a block that stays enabled after a disconnect: {status: todo, kind: not-planned, why: "OpenIEC61850's server leaves `RptEna` set, so the block looks like another client's; its tags are polled until that server restarts"}
   values in order while the relay holds the block:

@@ -16,7 +16,7 @@ figures:
     kind: defect
     risk: lost
     when: "A total such as `prev + energy - prev(energy)` leaves out the step across a restart and stays good, if the device reports only changes, or if both gateways of a pair were down."
-    remedy: "Use `delta` with `every` for a counter, and `starts` for edges."
+    remedy: "Use `delta` with `every`."
   a total with dt is marked after it has omitted time:
     status: exempt
     risk: lost
