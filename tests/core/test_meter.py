@@ -135,3 +135,9 @@ def test_ascending_readings_from_zero_have_the_state_that_each_step_gives(seed):
         steps[rng.choice([0, 5, 63, 64, 65, 299])] = rng.choice([50, 5000, 90_000_000])
     readings = [count * scale for count in accumulate(steps, initial=0)]
     assert rise_state(readings, None, None) == _state_of(readings, CounterRule.RISING)
+
+
+@pytest.mark.xfail(strict=True, reason="the second wrong reading is taken to confirm the first")
+@pytest.mark.parametrize("wrong", [(8123, 8123.5), (900, 7000)])
+def test_two_different_wrong_readings_in_a_row_count_nothing(wrong):
+    assert replay([412, 413, *wrong, 413.5, 414])[0] == 2

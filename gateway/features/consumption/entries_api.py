@@ -63,7 +63,7 @@ class _EntryResource:
         entries = [_listed(name, item.entry) for name, of_tag in by_tag.items() for item in of_tag]
         meters, shared = [], shared_devices(by_tag)
         for meter in site_meter_list(self._ports, self._history.removed_meters):
-            own, shared_ns = by_tag.get(meter.point.name, ()), shared.get(meter.point.device)
+            own, shared_ns = by_tag.get(meter.point.name, ()), shared.get(meter.point.device, ())
             [now] = tenancies(meter, own, now_ns, now_ns + 1, shared_ns=shared_ns)
             meters.append(EntryMeter(meter.point.name, now.tenant, meter.kind.unit, meter.is_detail))
         return json_response(EntryList(sorted(entries, key=lambda entry: (entry.day, entry.tag)), meters))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import cache, partial
 from itertools import groupby, pairwise
 from typing import Final, NamedTuple, TypeAlias
@@ -20,7 +20,7 @@ from gateway.features.consumption.meters import Meter, kinds_of, matching_meters
 from gateway.features.consumption.model import FIRST_KIND, ConsumptionQuery, Figure, Kind, Row, Span, Table
 from gateway.features.consumption.periods import LocalPeriod, local_time
 from gateway.features.consumption.tenants import Tenancy, shared_devices, tenancies
-from gateway.features.consumption.texts import entry_text
+from gateway.features.consumption.texts import entry_text, period_title
 from gateway.features.consumption.totals import total_row
 
 _ROWS_PER_STEP: Final = 10  # between two iterations of the event loop
@@ -63,7 +63,7 @@ async def build_table(
     steps = await read(listed, step_ends_ns) if begun else {}
     rows, in_totals, shared = [], [], shared_devices(entries)
     for number, meter in enumerate(listed, start=1):
-        name, shared_ns = meter.point.name, shared.get(meter.point.device)
+        name, shared_ns = meter.point.name, shared.get(meter.point.device, ())
         source = _RowSource(
             meter, entries.get(name, ()), shared_ns, ends_ns, periods[name], steps.get(name, ()), time_text
         )
@@ -95,7 +95,7 @@ class _RowSource(NamedTuple):
 
     meter: Meter
     entries: Sequence[DatedEntry]
-    shared_ns: int | None  # since when its device has several tenants
+    shared_ns: Collection[int]  # from `shared_devices`
     ends_ns: tuple[int, int, int]  # of the previous and the current period
     periods: Sequence[Consumption] | str
     steps: Sequence[Consumption] | str
@@ -113,7 +113,8 @@ class _RowSource(NamedTuple):
             " / ".join(filter(None, dict.fromkeys(texts))) for texts in list(zip(*stays, strict=True))[2:4]
         )
         row = partial(self._row, step_count, is_selected=is_selected)
-        whole = row(Tenancy(previous_ns, until_ns, tenant, description, None), stays)
+        guesses = tuple(guess for stay in stays for guess in stay.guesses)
+        whole = row(Tenancy(previous_ns, until_ns, tenant, description, None, guesses), stays)
         is_shared = len(stays) > 1 or stays[0].start_ns > previous_ns
         return [whole, *(row(stay, [stay]) for stay in stays if is_split and is_shared)]
 
@@ -142,11 +143,27 @@ class _RowSource(NamedTuple):
             self.meter, [portion(item, stay.start_ns, stay.end_ns) for item in periods], self.time_text
         )
         return [
-            figure
+            _with_guesses(figure, period, stay)
             if stay.start_ns < period.end_ns and period.start_ns < stay.end_ns
             else Figure(reason=OTHER_TENANT)
             for period, figure in zip(periods, own, strict=True)
         ]
+
+
+def _with_guesses(figure: Figure, period: Consumption, stay: Tenancy) -> Figure:
+    """Mark a figure that may belong to another tenant. The reason names nobody, because tenants read it."""
+    days = [
+        guess.day
+        for guess in stay.guesses
+        if guess.start_ns < period.end_ns and period.start_ns < guess.end_ns
+    ]
+    if not days or figure.consumption is None:
+        return figure
+    reasons = [
+        f"the description changed on {period_title(day)}, and no entry says who the tenant is from that day"
+        for day in dict.fromkeys(days)
+    ]
+    return replace(figure, state="estimate", reason="; ".join(filter(None, [*reasons, figure.reason])))
 
 
 def _tenant_order(row: Row) -> tuple[bool, list[str]]:

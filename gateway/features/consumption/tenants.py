@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from itertools import groupby, takewhile
+from collections.abc import Collection, Mapping, Sequence
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
 from gateway.features.consumption.meters import Meter
 
 _LONG_AGO_NS: Final = -(1 << 63)
+
+
+class Guess(NamedTuple):
+    """A time for which the entries and a changed description leave the tenant open."""
+
+    start_ns: int
+    end_ns: int
+    day: str  # of the change
 
 
 class Tenancy(NamedTuple):
@@ -20,51 +28,60 @@ class Tenancy(NamedTuple):
     tenant: str
     description: str  # the tenant, followed by the tag's own description
     entry: DatedEntry | None  # the user's entry from which the tenant is known
+    guesses: tuple[Guess, ...] = ()
 
 
-def shared_devices(entries: Mapping[str, Sequence[DatedEntry]]) -> dict[str, int]:
-    """Return since when entries give different tenants to the meters of a device, for each such device."""
-    moves = sorted(
-        (entry.start_ns, name.partition("/")[0], name, entry.entry.tenant)
+def shared_devices(entries: Mapping[str, Sequence[DatedEntry]]) -> dict[str, set[int]]:
+    """Return each device's changes of description at which entries gave its meters different tenants."""
+    events = sorted(
+        (entry.start_ns, entry.kind, name, entry.entry.tenant)
         for name, listed in entries.items()
         for entry in listed
-        if entry.kind == "tenant"
+        if entry.kind in TENANT_KINDS
     )
     tenants: dict[str, dict[str, str]] = {}
-    since_ns: dict[str, int] = {}
-    for (at_ns, device), group in groupby(moves, lambda move: (move[0], move[1])):
-        tenants.setdefault(device, {}).update((name, tenant) for _, _, name, tenant in group)
-        if device not in since_ns and len(set(tenants[device].values())) > 1:
-            since_ns[device] = at_ns
-    return since_ns
+    shared: dict[str, set[int]] = {}
+    for at_ns, kind, name, tenant in events:
+        device = name.partition("/")[0]
+        of_device = tenants.setdefault(device, {})
+        if kind == "tenant":
+            of_device[name] = tenant
+        elif len(set(of_device.values())) > 1:
+            shared.setdefault(device, set()).add(at_ns)
+    return shared
 
 
 def tenancies(
-    meter: Meter, entries: Sequence[DatedEntry], start_ns: int, end_ns: int, *, shared_ns: int | None
+    meter: Meter, entries: Sequence[DatedEntry], start_ns: int, end_ns: int, *, shared_ns: Collection[int]
 ) -> list[Tenancy]:
     """Return the consecutive tenancies of a range.
 
     `entries` are the meter's, oldest first. `shared_ns` is from `shared_devices`.
     """
     moves = _moves(meter, entries, shared_ns)
-    ends_ns = [*(move.start_ns for move in moves[1:]), end_ns]
+    ends_ns = [*(move.start_ns for move, _ in moves[1:]), end_ns]
     result: list[Tenancy] = []
-    for move, until_ns in zip(moves, ends_ns, strict=True):
+    for (move, unclear_day), until_ns in zip(moves, ends_ns, strict=True):
         part = move._replace(start_ns=max(move.start_ns, start_ns), end_ns=min(until_ns, end_ns))
         if part.start_ns >= part.end_ns:
             continue
         if result and (result[-1].tenant, result[-1].description) == (part.tenant, part.description):
-            part = result.pop()._replace(end_ns=part.end_ns)
-        result.append(part)
+            whole = result.pop()._replace(end_ns=part.end_ns)
+        else:
+            whole = part
+        guesses = [Guess(part.start_ns, part.end_ns, unclear_day)] if unclear_day else []
+        result.append(whole._replace(guesses=(*whole.guesses, *guesses)))
     return result
 
 
-def _moves(meter: Meter, entries: Sequence[DatedEntry], shared_ns: int | None) -> list[Tenancy]:
-    """Return the name from each entry on, without the ends.
+def _moves(
+    meter: Meter, entries: Sequence[DatedEntry], shared_ns: Collection[int]
+) -> list[tuple[Tenancy, str]]:
+    """Return the name from each entry on, without the ends, and the day of a change that makes it a guess.
 
     An entry about a description says what it was before. So if that entry is withdrawn, as after a
-    misspelling, the next description applies earlier. A new description is a new tenant, unless a later
-    entry gives that tenant's first day, or the device has several tenants and so cannot be named after one.
+    misspelling, the next description applies earlier. A new description is a new tenant, unless the next
+    entry gives that tenant's first day. Where it can also mean something else, the result is a guess.
     """
     events = _events(entries)
     descriptions = [(meter.tenant, meter.description)]  # before the first event, and after each
@@ -72,25 +89,39 @@ def _moves(meter: Meter, entries: Sequence[DatedEntry], shared_ns: int | None) -
         descriptions.append(event.entry.former if event.kind == "description" else descriptions[-1])
     descriptions.reverse()
     configured = descriptions[0]
-    tenant, source = configured[0], None
-    moves = [Tenancy(_LONG_AGO_NS, 0, *configured, None)]
+    tenant, source, unclear_day = configured[0], None, ""
+    missed: set[str] = set()  # the tenants that were entered since the description was last right
+    moves = [(Tenancy(_LONG_AGO_NS, 0, *configured, None), "")]
     for number, event in enumerate(events, start=1):
         former, configured = configured, descriptions[number]
+        name = configured[0]
         if event.kind == "tenant":
-            tenant, source = event.entry.tenant, event
-        elif configured[0] not in {former[0], tenant}:
-            is_shared = source is not None and shared_ns is not None and shared_ns <= event.start_ns
-            if not (is_shared or _is_postponed(configured[0], events[number:], descriptions[number + 1 :])):
-                tenant, source = configured[0], None
-        label = configured[1].removeprefix(configured[0]).removeprefix(", ")
-        moves.append(Tenancy(event.start_ns, 0, tenant, ", ".join(filter(None, [tenant, label])), source))
+            tenant, source, unclear_day = event.entry.tenant, event, ""
+            missed.add(tenant)
+        elif name == tenant != former[0]:
+            unclear_day = ""
+        elif name != former[0]:
+            later = _entered_during(name, events[number:], descriptions[number + 1 :])
+            if later[:1] != [name]:
+                # The description may only be catching up, or be that of a device with several tenants.
+                is_kept = source is not None and (name in missed or event.start_ns in shared_ns)
+                unclear_day = event.entry.day if is_kept or name in later else ""
+                if not is_kept:
+                    tenant, source = name, None
+        if name == tenant:
+            missed.clear()
+        label = configured[1].removeprefix(name).removeprefix(", ")
+        description = ", ".join(filter(None, [tenant, label]))
+        moves.append((Tenancy(event.start_ns, 0, tenant, description, source), unclear_day))
     return moves
 
 
-def _is_postponed(tenant: str, later: Sequence[DatedEntry], descriptions: Sequence[tuple[str, str]]) -> bool:
-    """Return whether a later entry names a tenant, while the description still does."""
-    events = takewhile(lambda pair: pair[1][0] == tenant, zip(later, descriptions, strict=True))
-    return any(event.kind == "tenant" and event.entry.tenant == tenant for event, _ in events)
+def _entered_during(
+    name: str, later: Sequence[DatedEntry], descriptions: Sequence[tuple[str, str]]
+) -> list[str]:
+    """Return the tenants of the later entries, for as long as the description has a name."""
+    events = takewhile(lambda pair: pair[1][0] == name, zip(later, descriptions, strict=True))
+    return [event.entry.tenant for event, _ in events if event.kind == "tenant"]
 
 
 def _events(entries: Sequence[DatedEntry]) -> list[DatedEntry]:

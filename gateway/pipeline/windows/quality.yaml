@@ -47,6 +47,14 @@ counters:
     when: "If the very first reading of a meter is a wrong 0, its step to the real reading counts as consumption, which a window gives as exact. So does a wrong reading of a meter that still shows 0, or a second one within a dropout to 0, as an estimate."
     remedy: "Set `invalid: [0]` on a counter that is never really 0."
     why: "a new counter that starts with a burst has the same readings, and so has one that counts a batch in one step and is then reset"
+  several wrong readings in a row are recognised:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If a meter gives two or more different readings in a row that are too high, as in 413, 8,123, 8,123.5, 413, the rise can count in full, as an estimate."
+    remedy: "Give the tag a `range`. For a bill, [leave out that day](../operate/consumption.md#entries) and add \"same meter\"."
+    why: "a real burst that is followed by a reset has the same readings"
+    proof: [tests/core/test_meter.py::test_two_different_wrong_readings_in_a_row_count_nothing]
   a wrong reading at the end of a period is recognised:
     status: exempt
     risk: wrong

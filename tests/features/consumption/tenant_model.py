@@ -33,7 +33,7 @@ class TenantBuilding(Building):
         super().__init__(seed, first_day, days, scan_s=scan_s)
         self._dice, self.off, self.meters, self.entries = random.Random(seed), set(), {}, []
         self.hidden = {}  # the scans of each meter at which another one took its place
-        self.moves, self.new_units = {}, {}
+        self.moves, self.new_units, self.new_ratios = {}, {}, {}
         for make in FLATS:
             flat = make.name.partition("/")[0]
             if flat not in self.moves:
@@ -99,6 +99,15 @@ class TenantBuilding(Building):
             if incident == "wrong reading":
                 shown[start] = dice.choice([0, levels[start] * 40, levels[start] // 10, 2**32 - 1])
                 continue
+            if incident == "forgotten ratio":  # all earlier readings are wrong, so it must come alone
+                factor = dice.choice([1 / 20, 1 / 5, 10])
+                shown |= {scan: int(levels[scan] * factor) for scan in range(end)}
+                self.new_ratios[name] = self.times_ns[end] - S
+                self._enter("leave-out", name, 0, last_day=self.date(last))
+                self._enter("same", name, dice.randint(0, last))
+                for day in {0, last, *(day for day in moves if day <= last)}:
+                    self._enter("reading", name, day, reading=noted(levels[self._scan(day) - 1]))
+                continue
             if incident == "wrong days":
                 factor = dice.choice([40, 65_536])
                 shown |= {scan: levels[scan] * factor for scan in scans}
@@ -128,6 +137,28 @@ class TenantBuilding(Building):
         readings = [shown.get(scan, level) for scan, level in enumerate(levels)]
         wrong = {scan for scan, counts in shown.items() if counts is not None}
         return Meter(make, totals, [None if n is None else n * make.per_count for n in readings], wrong)
+
+
+def kept_records(seed, days):
+    """Return the tenants of a flat by their first days, and how its manager records them.
+
+    The records are entries as (day, registers, tenant), and the descriptions by the day of the edit.
+    """
+    dice, tenants, entries, descriptions = random.Random(seed), {0: "First"}, [], {0: "First"}
+    moves = sorted(dice.sample(range(3, days - 3, 3), 4))
+    for number, day in enumerate(moves):
+        names = [f"Tenant {number}", *["Vacant"] * (tenants[max(tenants)] != "Vacant")]
+        tenant = tenants[day] = dice.choice(names)
+        edited = max(descriptions)
+        is_editable = edited < day and descriptions[edited] != tenant
+        if is_editable and dice.random() < 0.4:
+            descriptions[day] = tenant
+            continue
+        entries.append((day, dice.choice(["*", "energy"]), tenant))
+        early_or_late = day + dice.choice([-1, 1, 4, 7])
+        if is_editable and edited < early_or_late < days and dice.random() < 0.5:
+            descriptions[early_or_late] = tenant
+    return tenants, entries, descriptions
 
 
 def tenant_config(host="127.0.0.1"):

@@ -162,7 +162,48 @@ def test_a_reading_by_hand_divides_an_outage_but_never_replaces_a_recorded_one(r
         5310,
         january["entries"],
     )
-    assert (figure(routes, "d/main")["state"], figure(routes, "d/main")["entries"]) == ("exact", [])
+    assert figure(routes, "d/main")["consumption"] == 3100
+
+
+@pytest.mark.parametrize("reading", [303_100, 303_150, 303_099.5])
+def test_a_reading_by_hand_that_agrees_with_its_day_changes_nothing(routes, reading):
+    routes.add(kind="reading", tag=["d/main"], day="2026-02-01", reading=reading)
+    for date in ("2026-01", "2026-02"):
+        main = figure(routes, "d/main", date=date)
+        assert (main["state"], main["entries"]) == ("exact", [])
+
+
+@pytest.mark.parametrize(
+    ("tag", "reading"), [("d/vacant", 1258), ("d/main", 5310), ("d/silent", 531), ("d/silent", 106_200)]
+)
+@pytest.mark.parametrize("date", ["2026-01", "2026-02"])
+def test_a_reading_by_hand_that_contradicts_the_history_is_named_and_not_used(routes, tag, reading, date):
+    before = figure(routes, tag, date=date)
+    routes.add(kind="reading", tag=[tag], day="2026-02-01", reading=reading)
+    after = figure(routes, tag, date=date)
+    assert (after["consumption"], after["state"]) == (before["consumption"], "estimate")
+    assert after["reason"].startswith("an entry does not fit")
+    assert after["entries"][0].startswith("Read by hand on 1 February")
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        {"kind": "replaced", "old_reading": 8085, "reading": 20},
+        {"kind": "reading", "reading": 5295, "time": "06:30"},
+    ],
+)
+def test_a_reading_entered_for_the_day_of_a_move_is_the_one_at_the_move(routes, entry):
+    tag, day, former = ("d/late", 9, 85) if entry["kind"] == "replaced" else ("d/silent", 30, 295)
+    routes.add(kind="tenant", tag=[tag], day=f"2026-01-{day:02}", tenant="Newcomer")
+    routes.add(tag=[tag], day=f"2026-01-{day:02}", **entry)
+    newcomer = 315 if entry["kind"] == "replaced" else 105
+    assert split(routes, tag, **{"from": "2026-01-01", "to": "2026-02-09"}) == {
+        "Former": former,
+        "Newcomer": newcomer,
+    }
+    assert split(routes, tag, **{"from": "2026-01-01", "to": f"2026-01-{day - 1:02}"}) == {"Former": former}
+    assert split(routes, tag, **{"from": f"2026-01-{day:02}", "to": "2026-02-09"}) == {"Newcomer": newcomer}
 
 
 def test_a_meter_can_be_read_by_hand_alone(routes):
@@ -208,6 +249,23 @@ def test_same_meter_never_counts_a_change_of_the_scale(edited, day):
     assert (geared["consumption"], geared["state"]) == (120 + 18 * 400, "estimate")
 
 
+def test_left_out_days_with_a_change_of_the_scale_count_only_what_was_read_by_hand(edited):
+    routes = edited((0, config()), (12, CHANGES["ratio"]))
+    routes.add(kind="leave-out", tag=["d/geared"], day="2026-01-01", last_day="2026-01-13")
+    routes.add(kind="same", tag=["d/geared"], day="2026-01-05")
+    assert figure(routes, "d/geared")["consumption"] == 18 * 400
+    routes.add(kind="reading", tag=["d/geared"], day="2026-01-01", reading=8000 * 40)
+    assert figure(routes, "d/geared")["consumption"] == 31 * 400
+    assert figure(routes, "d/geared", date="2025-12")["consumption"] == 0
+
+
+def test_a_reading_by_hand_before_the_ratio_was_set_never_counts_the_change(edited):
+    routes = edited((0, config()), (12, CHANGES["ratio"]))
+    routes.add(kind="leave-out", tag=["d/geared"], day="2026-01-03", last_day="2026-01-13")
+    routes.add(kind="reading", tag=["d/geared"], day="2026-01-06", reading=8050)
+    assert figure(routes, "d/geared")["consumption"] == 50 + 18 * 400
+
+
 @pytest.mark.parametrize(("change", "state"), [("converter", "exact"), ("unit id", "estimate")])
 def test_same_meter_counts_the_step_to_a_new_address(edited, change, state):
     routes = edited((0, config()), (33, CHANGES[change]))
@@ -235,13 +293,60 @@ def test_the_description_of_a_device_with_several_tenants_is_not_a_tenant(edited
     assert (split(routes), split(routes, "d/vacant")) == ({"Bakery, Mains": 3100}, {"Office": 0})
 
 
-@pytest.mark.parametrize("described", [5, 10, 15, 20, 25])
+@pytest.mark.parametrize("described", [10, 15, 20, 25])
 def test_a_vacancy_is_billed_alike_whenever_the_description_changes(edited, described):
     routes = edited((0, config()), (described, config("Newcomer")))
     routes.add(kind="tenant", tag=["d/*"], day="2026-01-10", tenant="Vacant")
     if described != 20:
         routes.add(kind="tenant", tag=["d/*"], day="2026-01-20", tenant="Newcomer")
     assert split(routes) == {"Former, Mains": 900, "Vacant, Mains": 1000, "Newcomer, Mains": 1200}
+
+
+@pytest.mark.parametrize(
+    ("described", "entries", "rows"),
+    [
+        pytest.param(
+            (5, "Vacant"),
+            [(10, "*", "B"), (20, "*", "Vacant")],
+            [("B", 1000, False), ("Former", 400, False), ("Vacant", 500, True), ("Vacant", 1200, False)],
+            id="named again after another tenant",
+        ),
+        pytest.param(
+            (20, "D"),
+            [(1, "*", "B"), (10, "main", "C")],
+            [("B", 900, False), ("C", 2200, True)],
+            id="registers with different tenants",
+        ),
+        pytest.param(
+            (20, "D"),
+            [(1, "*", "B"), (5, "main", "C"), (10, "*", "C")],
+            [("B", 400, False), ("C", 1500, False), ("D", 1200, False)],
+            id="registers that agree again",
+        ),
+        pytest.param(
+            (15, "B"),
+            [(1, "*", "B"), (10, "*", "C")],
+            [("B", 900, False), ("C", 2200, True)],
+            id="catching up",
+        ),
+    ],
+)
+def test_an_unclear_description_marks_its_row_until_an_entry_settles_it(edited, described, entries, rows):
+    def listed_rows():
+        return routes.table(tag="d/main", tenants=True, **JANUARY)["meters"]
+
+    day, name = described
+    routes = edited((0, config()), (day, config(name)))
+    for first, tag, tenant in entries:
+        routes.add(kind="tenant", tag=[f"d/{tag}"], day=f"2026-01-{first:02}", tenant=tenant)
+    reason = f"the description changed on {day} January 2026"
+    assert rows == [
+        (row["tenant"], row["current"]["consumption"], reason in row["current"]["reason"])
+        for row in listed_rows()
+    ]
+    assert figure(routes, "d/main", date=f"2026-01-{day - 1:02}")["state"] == "exact"
+    routes.add(kind="tenant", tag=["d/main"], day=f"2026-01-{day:02}", tenant=name)
+    assert {row["current"]["state"] for row in listed_rows()} == {"exact"}
 
 
 def test_a_changed_description_applies_from_its_day(edited):

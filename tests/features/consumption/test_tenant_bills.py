@@ -3,11 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import pairwise
 
 import pytest
 
+from gateway.core.consumption import MeterFacts
 from tests.features.consumption.consumption_rig import ConsumptionRoutes
-from tests.features.consumption.tenant_model import PER_SHOWN_UNIT, TenantBuilding, tenant_config
+from tests.features.consumption.tenant_model import (
+    PER_SHOWN_UNIT,
+    TenantBuilding,
+    kept_records,
+    tenant_config,
+)
 from tests.pipeline.journal.recorded_building import RecordedBuilding
 
 pytestmark = pytest.mark.slow
@@ -60,10 +67,13 @@ def test_each_tenant_is_billed_what_that_tenant_consumed(past, routes):
 
 
 def test_a_tenancy_is_the_same_if_it_is_queried_alone(past, routes):
-    building = past.building
-    enter(routes, building.entries)
+    enter(routes, past.building.entries)
+    check_tenancies_alone(past.building, routes)
+
+
+def check_tenancies_alone(building, routes):
     for flat, moves in building.moves.items():
-        for first, end in zip([0, *moves], [*moves, DAYS], strict=True):
+        for first, end in zip([0, *moves], [*moves, len(building.days_ns) - 1], strict=True):
             true = {
                 key: amount
                 for key, amount in true_bills(building, first, end).items()
@@ -107,3 +117,44 @@ def test_without_entries_a_wrong_figure_is_exact_only_if_the_readings_cannot_sho
                 figure,
             )
     assert wrong > 10
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
+def test_a_forgotten_ratio_never_counts_and_readings_by_hand_make_up_for_it(seed, tmp_path):
+    building = TenantBuilding(seed, "2025-03-10", 16, incidents=["forgotten ratio"])
+    routes = ConsumptionRoutes(RecordedBuilding(building, keep_days=8), tmp_path, tenant_config())
+    query, true = days(building, 0, 16), true_bills(building)
+    enter(routes, [entry for entry in building.entries if entry["kind"] != "reading"])
+    assert all(0 <= amount <= true[key] + 0.006 for key, amount in bills(routes, **query).items())
+    enter(routes, building.entries)
+    assert bills(routes, **query) == pytest.approx(true, abs=0.006)
+    check_tenancies_alone(building, routes)
+
+
+def test_however_moves_are_recorded_an_exact_row_has_the_right_tenant(tmp_path):
+    building, states = TenantBuilding(1, "2025-03-10", 24, scan_s=3600, incidents=[]), Counter()
+    past = RecordedBuilding(building, keep_days=30)
+    for seed in range(60):
+        tenants, entries, descriptions = kept_records(seed, 24)
+        config, folder = tenant_config(), tmp_path / str(seed)
+        config["devices"]["flat-1"]["description"] = descriptions[max(descriptions)]
+        folder.mkdir()
+        routes = ConsumptionRoutes(past, folder, config)
+        for (_, old), (day, new) in pairwise(descriptions.items()):
+            facts = (
+                dict.fromkeys(["flat-1/energy", "flat-1/water"], MeterFacts(description=text, tenant=text))
+                for text in (old, new)
+            )
+            routes.book.note_descriptions(*facts, building.days_ns[day], building.zone)
+        for day, registers, tenant in entries:
+            routes.add(kind="tenant", tag=[f"flat-1/{registers}"], day=building.date(day), tenant=tenant)
+        for row in routes.table(tag="flat-1/energy", tenants=True, **days(building, 0, 24))["meters"]:
+            first, end = (row["span"][key][:10] for key in ("from", "to"))
+            true = {
+                tenants[max(move for move in tenants if move <= day)]
+                for day in range(24)
+                if first <= building.date(day) < end
+            }
+            states[state := row["current"]["state"]] += 1
+            assert state != "exact" or true == {row["tenant"]}, (seed, tenants, entries, descriptions)
+    assert states["exact"] > 5 * states["estimate"] > 0

@@ -84,7 +84,8 @@ class RecordedBuilding:
         }
         moved = {name: (at_ns,) for name, at_ns in self.building.new_addresses.items()}
         redefined = replaced | moved
-        for name, at_ns in getattr(self.building, "new_units", {}).items():
+        rescaled = getattr(self.building, "new_ratios", {})
+        for name, at_ns in (*getattr(self.building, "new_units", {}).items(), *rescaled.items()):
             redefined[name] = tuple(sorted((*redefined.get(name, ()), at_ns)))
         tags = {}
         for p in self.points.values():
@@ -92,7 +93,11 @@ class RecordedBuilding:
         return HistoryNames(
             dict.fromkeys(tags, NO_UIDS),
             tags.__getitem__,
-            Lineage(redefinitions=redefined, link_moves=moved),
+            Lineage(
+                redefinitions=redefined,
+                link_moves=moved,
+                rescalings={name: (at_ns,) for name, at_ns in rescaled.items()},
+            ),
         )
 
     def page(self, query):

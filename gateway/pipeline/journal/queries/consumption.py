@@ -23,7 +23,7 @@ from gateway.core.meter_entries import DatedEntry
 from gateway.core.point import Point, ValueType
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.parts import IndexedSegments, SegmentPart, parts_before, parts_spanning
-from gateway.pipeline.journal.queries.entered_replay import EnteredReplay, cuts_ns, needed_from_ns
+from gateway.pipeline.journal.queries.entered_replay import EnteredReplay, cuts_ns, needed_ns
 from gateway.pipeline.journal.queries.lane_scan import LaneScan
 from gateway.pipeline.journal.queries.meter_feed import MeterFeed
 from gateway.pipeline.journal.queries.meter_replay import MeterReplay
@@ -58,7 +58,11 @@ class ConsumptionPass:
         self._lanes: Final = lanes
         self._runs: Final = runs
         self._entries: Final = entries
-        from_ns = min([needed_from_ns(item, boundaries_ns[0]) for item in entries.values()], default=now_ns)
+        needed = [needed_ns(item, boundaries_ns[0], boundaries_ns[-1]) for item in entries.values()]
+        from_ns = min([start_ns for start_ns, _ in needed], default=now_ns)
+        to_ns = min(now_ns, max([end_ns for _, end_ns in needed], default=boundaries_ns[-1]))
+        self._count: Final = len(boundaries_ns) - 1  # of the requested periods
+        boundaries_ns = [*boundaries_ns, to_ns] if to_ns > boundaries_ns[-1] else boundaries_ns
         self._skipped: Final = int(from_ns < min(boundaries_ns[0], now_ns))  # a period that only entries need
         boundaries_ns = [from_ns, *boundaries_ns] if self._skipped else boundaries_ns
         self._requested_ns: Final = boundaries_ns
@@ -110,7 +114,7 @@ class ConsumptionPass:
         count, requested_ns = len(periods), self._requested_ns
         periods[-1] = msgspec.structs.replace(periods[-1], end_ns=requested_ns[count])
         periods += [Consumption(*ends) for ends in pairwise(requested_ns[count:])]
-        return MeterPeriods(replay.point, periods[self._skipped :])
+        return MeterPeriods(replay.point, periods[self._skipped : self._skipped + self._count])
 
     def _new_feed(self) -> MeterFeed:
         cuts = cuts_ns(chain.from_iterable(self._entries.values()), self._boundaries_ns)

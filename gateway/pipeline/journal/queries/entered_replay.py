@@ -15,25 +15,41 @@ from gateway.core.consumption import Consumption, MeterReading, joined
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
 from gateway.core.point import Point
 from gateway.core.samples import Sample
-from gateway.pipeline.journal.queries.entered_steps import InputChange, corrected
+from gateway.pipeline.journal.queries.entered_readings import LEEWAY_NS, InputChange
+from gateway.pipeline.journal.queries.entered_steps import corrected
 from gateway.pipeline.journal.queries.meter_replay import MeterReplay
 from gateway.pipeline.journal.segment_index import Run
 
 
 def cuts_ns(entries: Iterable[DatedEntry], boundaries_ns: Sequence[int]) -> set[int]:
-    """Return the starts and ends of entries within a range."""
+    """Return the times within a range at which entries need the meter's reading."""
     start_ns, end_ns = boundaries_ns[0], boundaries_ns[-1]
-    return {at_ns for entry in entries for at_ns in entry[:2] if start_ns < at_ns < end_ns}
+    times_ns = (at_ns for entry in entries for at_ns in (*entry[:2], *_reach_ns(entry)))
+    return {at_ns for at_ns in times_ns if start_ns < at_ns < end_ns}
 
 
-def needed_from_ns(entries: Sequence[DatedEntry], start_ns: int) -> int:
-    """Return where a replay must start: another entry may count from the reading before a left-out range."""
-    for entry in reversed(entries):
-        if entry.kind == "leave-out" and entry.start_ns < start_ns <= entry.end_ns:
-            others = (other for other in entries if other.kind in {"same", "reading", "replaced"})
-            if any(other.start_ns <= entry.end_ns and entry.start_ns <= other.end_ns for other in others):
-                start_ns = entry.start_ns
-    return start_ns
+def needed_ns(entries: Sequence[DatedEntry], start_ns: int, end_ns: int) -> tuple[int, int]:
+    """Return the range that a replay must cover to have the readings around the entries at its ends."""
+    others = [entry for entry in entries if entry.kind in {"same", "reading", "replaced"}]
+    reaches = [_reach_ns(entry) for entry in others if entry.kind == "reading"]
+    reaches += [
+        (entry.start_ns, entry.end_ns + LEEWAY_NS)
+        for entry in entries
+        if entry.kind == "leave-out"
+        and any(other.start_ns <= entry.end_ns and entry.start_ns <= other.end_ns for other in others)
+    ]
+    for since_ns, until_ns in sorted(reaches, reverse=True):
+        if since_ns < start_ns <= until_ns:
+            start_ns = since_ns
+    for since_ns, until_ns in sorted(reaches):
+        if since_ns <= end_ns < until_ns:
+            end_ns = until_ns
+    return start_ns, end_ns
+
+
+def _reach_ns(entry: DatedEntry) -> tuple[int, int]:
+    leeway_ns = LEEWAY_NS if entry.kind == "reading" else 0
+    return entry.start_ns - leeway_ns, entry.end_ns + leeway_ns
 
 
 class EnteredReplay(MeterReplay):
@@ -53,15 +69,18 @@ class EnteredReplay(MeterReplay):
         self._moves_ns: Final = cuts_ns(
             [item for item in entries if item.kind in TENANT_KINDS], boundaries_ns
         )
-        self._entries: Final = [entry for entry in entries if entry.kind not in TENANT_KINDS]
-        self._open: Final = sorted(self._entries, key=lambda entry: -entry.end_ns)  # no reading follows yet
+        self._entries: Final = entries
+        self._open: Final = sorted(  # no reading follows yet
+            [entry for entry in entries if entry.kind not in TENANT_KINDS], key=lambda entry: -entry.end_ns
+        )
         self._before: MeterReading | None = None  # the last reading before the range
+        self._after: MeterReading | None = None  # and an early one after it
         self._changes: Final[list[InputChange]] = []
         super().__init__(point, self._cuts_ns, runs, late)
 
     def add(self, sample: Sample, omitted: Sequence[Any] | None = None) -> None:
         """Add the next sample, and end a piece after it if it is the first one since an entry."""
-        self._note_reading_before()
+        self._note_readings_around()
         while self._open and self.last is not None and self._open[-1].end_ns <= self.last.time_ns:
             self._open.pop()
         ended = [entry for entry in self._open if entry.end_ns <= sample.time_ns]
@@ -81,11 +100,12 @@ class EnteredReplay(MeterReplay):
 
     def finish(self) -> list[Consumption]:
         """Return the result of each requested period."""
-        self._note_reading_before()
+        self._note_readings_around()
         pieces = super().finish()
         first = next((piece.first for piece in pieces if piece.first is not None), None)
         before = first if first is not None and first.time_ns <= self._cuts_ns[0] else self._before
-        pieces = list(corrected(pieces, self._entries, before, self._changes, may_fall=may_fall(self.point)))
+        around = before, self._after
+        pieces = list(corrected(pieces, self._entries, around, self._changes, may_fall=may_fall(self.point)))
         index = {at_ns: number for number, at_ns in enumerate(self._cuts_ns)}
         periods = []
         for start_ns, end_ns in pairwise(self._requested_ns):
@@ -102,9 +122,13 @@ class EnteredReplay(MeterReplay):
             self._changes.append(InputChange(sample.time_ns, is_rescaled(point, *times_ns)))
         super()._change_input(last, sample, value)
 
-    def _note_reading_before(self) -> None:
-        if self.meter is not None and self.last is not None and self.last.time_ns < self._cuts_ns[0]:
+    def _note_readings_around(self) -> None:
+        if self.meter is None or self.last is None:
+            return
+        if self.last.time_ns < self._cuts_ns[0]:
             self._before = MeterReading(self.last.time_ns, self.meter.last)
+        elif self._after is None and self.last.time_ns >= self._cuts_ns[-1]:
+            self._after = MeterReading(self.last.time_ns, self.meter.last)
 
     def _forget_jumps(self) -> None:
         """Let no later reading undo or confirm a step that an entry overrules."""

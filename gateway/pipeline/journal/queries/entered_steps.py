@@ -11,28 +11,22 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec.structs import replace
 
 from gateway.core.consumption import Consumption, Doubt, MeterReading, edge_doubts, ranked
 from gateway.core.meter_entries import DatedEntry, EntryKind
+from gateway.pipeline.journal.queries.entered_readings import (
+    InputChange,
+    Mark,
+    entered_marks,
+    is_near,
+    is_of_old_meter,
+)
 
 _LONG_AGO_NS: Final = -(1 << 63)
 _ROUNDING: Final = 1e-3  # a reading that was noted without its decimals may be this part too low
-
-
-class InputChange(NamedTuple):
-    """The first reading after a change of more than the link's address."""
-
-    time_ns: int
-    is_rescaled: bool  # False also if a release up to 0.5.0 noted the change, without its kind
-
-
-class _Mark(NamedTuple):
-    """A reading from the history, or from `entry`."""
-
-    time_ns: int
-    value: float
-    entry: DatedEntry | None = None
 
 
 class _Piece:
@@ -47,21 +41,14 @@ class _Piece:
 def corrected(
     pieces: Sequence[Consumption],
     entries: Sequence[DatedEntry],
-    before: MeterReading | None,
+    around: tuple[MeterReading | None, MeterReading | None],
     changes: Sequence[InputChange],
     *,
     may_fall: bool,
 ) -> Iterator[Consumption]:
-    """Yield the pieces with the entries applied. `before` is the last reading before the first piece."""
-    walk = _Walk(entries, before, changes, pieces[0].start_ns, may_fall=may_fall)
+    """Yield the pieces with the entries applied. `around` has the readings just before and after them."""
+    walk = _Walk(pieces, entries, around, changes, may_fall=may_fall)
     return map(walk.through, pieces)
-
-
-def is_of_old_meter(time_ns: int, value: float, replacement: DatedEntry) -> bool:
-    """Return whether a reading precedes a replacement. On its day, the value decides."""
-    if not replacement.start_ns < time_ns < replacement.end_ns:
-        return time_ns <= replacement.start_ns
-    return abs(replacement.old_reading - value) <= abs(value - replacement.reading)
 
 
 class _Walk:
@@ -69,24 +56,28 @@ class _Walk:
 
     def __init__(
         self,
+        pieces: Sequence[Consumption],
         entries: Sequence[DatedEntry],
-        before: MeterReading | None,
+        around: tuple[MeterReading | None, MeterReading | None],
         changes: Sequence[InputChange],
-        start_ns: int,
         *,
         may_fall: bool,
     ) -> None:
         self._may_fall: Final = may_fall
         self._changes: Final = changes
         self._ranges: Final = [entry for entry in entries if entry.start_ns < entry.end_ns]
-        self._entered: Final = sorted(
-            [
-                _Mark(entry.end_ns, entry.reading, entry)
-                for entry in entries
-                if entry.entry.reading is not None
-            ],
-            key=lambda mark: (mark.time_ns, mark.entry.kind == "replaced" if mark.entry else False),
-        )
+        before, start_ns = around[0], pieces[0].start_ns
+        readings = {*around, *(end for piece in pieces for end in (piece.first, piece.last))}
+        recorded = sorted(item for item in readings if item and not self._leaving_out(item.time_ns))
+        marks = entered_marks(entries, recorded, changes, may_fall=may_fall)
+        self._entered: Final = [mark for mark in marks if not mark.is_misfit]
+        self._misfits: Final = [mark for mark in marks if mark.is_misfit]
+        left_out_ns = {item.start_ns for item in self._ranges if item.kind == "leave-out"}
+        self._openings: Final = {  # left-out days count from a reading by hand, even if the history has one
+            mark.time_ns: mark
+            for mark in reversed(self._entered)
+            if mark.time_ns in left_out_ns and mark.entry and mark.entry.kind == "reading"
+        }
         self._seen_ns = _LONG_AGO_NS if before is None else before.time_ns  # of the last recorded reading
         self._mark = self._trusted(before)  # the last trusted reading
         since_ns = min([self._seen_ns, *(entry.start_ns - 1 for entry in self._leaving_out(self._seen_ns))])
@@ -94,6 +85,20 @@ class _Walk:
 
     def through(self, piece: Consumption) -> Consumption:
         """Return the next piece with the entries applied."""
+        self._mark = self._openings.get(piece.start_ns, self._mark)
+        piece = self._applied(piece)
+        unused = [
+            mark.entry
+            for mark in self._misfits
+            if mark.entry and piece.start_ns <= mark.time_ns <= piece.end_ns
+        ]
+        if not unused:
+            return piece
+        doubt, others = ranked({*piece.doubts, Doubt.MISFIT})
+        entries = tuple(dict.fromkeys([*piece.entries, *unused]))
+        return replace(piece, doubt=doubt, further_doubts=others, entries=entries)
+
+    def _applied(self, piece: Consumption) -> Consumption:
         ranges = [
             item for item in self._ranges if item.start_ns < piece.end_ns and self._seen_ns < item.end_ns
         ]
@@ -132,7 +137,7 @@ class _Walk:
         return Consumption(piece.start_ns, piece.end_ns, amount, start, end, doubt, others, entries)
 
     def _add_step(
-        self, start: _Mark, end: _Mark, piece: Consumption, result: _Piece, kinds: Collection[EntryKind]
+        self, start: Mark, end: Mark, piece: Consumption, result: _Piece, kinds: Collection[EntryKind]
     ) -> None:
         """Add what was consumed between two marks. `kinds` has the entries since the last recorded one."""
         spanned = [
@@ -156,14 +161,15 @@ class _Walk:
         until_ns = min(end.time_ns, piece.end_ns - 1)
         changes = [change for change in self._changes if since_ns < change.time_ns <= until_ns]
         is_redefined = end.entry is None and Doubt.REDEFINED in piece.doubts
-        if not is_replaced and (changes or is_redefined):
-            is_rescaled = any(change.is_rescaled for change in changes)
-            is_explained = "same" in kinds or bool(replacements)
-            if changes or not (is_left_out or is_explained):
+        is_rescaled = self._is_rescaled(start, end, since_ns, until_ns)
+        if not is_replaced and (changes or is_redefined or is_rescaled):
+            is_explained = is_left_out or "same" in kinds or bool(replacements) or start.scale_ns is not None
+            if changes or is_rescaled or not is_explained:
                 result.doubts.add(Doubt.REDEFINED)
-            if not is_left_out and (is_rescaled or not is_explained):  # the readings cannot be compared
-                result.amounts.append((piece.amount or 0) if is_recorded else 0)
-                result.doubts.update(piece.inner_doubts)
+            if is_rescaled or not is_explained:  # the readings cannot be compared
+                if is_recorded and not is_left_out:
+                    result.amounts.append(piece.amount or 0)
+                result.doubts.update(() if is_left_out else piece.inner_doubts)
                 return
         amount = (
             end.value
@@ -183,6 +189,16 @@ class _Walk:
         if not self._may_fall and min(parts) < -tolerance:
             result.doubts.add(Doubt.MISFIT)
 
+    def _is_rescaled(self, start: Mark, end: Mark, since_ns: int, until_ns: int) -> bool:
+        """Return whether two marks have different scalings."""
+        if start.entry and end.entry and is_near(end.value, start.value):
+            return False
+        since_ns, until_ns = sorted(
+            at_ns if mark.scale_ns is None else mark.scale_ns
+            for mark, at_ns in ((start, since_ns), (end, until_ns))
+        )
+        return any(change.is_rescaled and since_ns < change.time_ns <= until_ns for change in self._changes)
+
     def _leaving_out(self, time_ns: int) -> list[DatedEntry]:
         return [
             item
@@ -190,10 +206,10 @@ class _Walk:
             if item.kind == "leave-out" and item.start_ns < time_ns < item.end_ns
         ]
 
-    def _trusted(self, reading: MeterReading | None) -> _Mark | None:
-        return None if reading is None or self._leaving_out(reading.time_ns) else _Mark(*reading)
+    def _trusted(self, reading: MeterReading | None) -> Mark | None:
+        return None if reading is None or self._leaving_out(reading.time_ns) else Mark(*reading)
 
-    def _entered_after(self, last: _Mark | None, since_ns: int, until_ns: int) -> list[_Mark]:
+    def _entered_after(self, last: Mark | None, since_ns: int, until_ns: int) -> list[Mark]:
         """Return the entered readings in (since, until] for whose times the history has none."""
         marks = []
         for mark in self._entered:

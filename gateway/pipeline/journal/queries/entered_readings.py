@@ -1,0 +1,120 @@
+"""Compares the readings that a user has entered with the recorded ones around them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from gateway.core.consumption import MeterReading
+from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
+from gateway.pipeline.journal.span_grid import HOUR_NS
+
+LEEWAY_NS: Final = 24 * HOUR_NS  # a reading is often entered without its time of day
+
+
+class InputChange(NamedTuple):
+    """The first reading after a change of more than the link's address."""
+
+    time_ns: int
+    is_rescaled: bool  # False also if a release up to 0.5.0 noted the change, without its kind
+
+
+class Mark(NamedTuple):
+    """A reading from the history, or from `entry`."""
+
+    time_ns: int
+    value: float
+    entry: DatedEntry | None = None
+    scale_ns: int | None = None  # near a change of the scaling: a time with the scaling of the value
+    is_misfit: bool = False  # the recorded readings contradict it
+
+
+def entered_marks(
+    entries: Sequence[DatedEntry],
+    recorded: Sequence[MeterReading],
+    changes: Sequence[InputChange],
+    *,
+    may_fall: bool,
+) -> list[Mark]:
+    """Return the entered readings, oldest first. `recorded` has the trusted readings, oldest first."""
+    replacements = [entry for entry in entries if entry.kind == "replaced"]
+    by_hand = [
+        _compared(entry, recorded, changes, replacements, may_fall=may_fall)
+        for entry in entries
+        if entry.kind == "reading"
+    ]
+    marks = [
+        *by_hand,
+        *_at_moves(entries, by_hand, replacements),
+        *(Mark(entry.end_ns, entry.reading, entry) for entry in replacements),
+    ]
+    return sorted(dict.fromkeys(marks), key=lambda mark: (mark.time_ns, _rank(mark)))
+
+
+def is_of_old_meter(time_ns: int, value: float, replacement: DatedEntry) -> bool:
+    """Return whether a reading precedes a replacement. On its day, the value decides."""
+    if not replacement.start_ns < time_ns < replacement.end_ns:
+        return time_ns <= replacement.start_ns
+    return abs(replacement.old_reading - value) <= abs(value - replacement.reading)
+
+
+def is_near(value: float, reading: float) -> bool:
+    """Return whether a value looks as if it had the scaling of a reading."""
+    return abs(value - reading) < abs(reading) / 2
+
+
+def _rank(mark: Mark) -> int:
+    """Of the marks of one time, the first is used: one that was taken just then, before the others."""
+    return int(mark.entry is not None and (mark.entry.kind != "reading" or mark.entry.end_ns != mark.time_ns))
+
+
+def _at_moves(
+    entries: Sequence[DatedEntry], by_hand: Sequence[Mark], replacements: Sequence[DatedEntry]
+) -> Iterator[Mark]:
+    """Yield the first entered reading of each day with a move, as the one at the start of that day."""
+    for move in (entry for entry in entries if entry.kind in TENANT_KINDS):
+        replaced = [entry for entry in replacements if entry.entry.day == move.entry.day]
+        marks = [
+            mark._replace(time_ns=move.start_ns)
+            for mark in by_hand
+            if mark.entry is not None
+            and mark.entry.entry.day == move.entry.day
+            and all(is_of_old_meter(*mark[:2], entry) for entry in replaced)
+        ]
+        yield from [*marks, *(Mark(move.start_ns, entry.old_reading, entry) for entry in replaced)][:1]
+
+
+def _compared(
+    entry: DatedEntry,
+    recorded: Sequence[MeterReading],
+    changes: Sequence[InputChange],
+    replacements: Sequence[DatedEntry],
+    *,
+    may_fall: bool,
+) -> Mark:
+    """Return a reading taken by hand, with what the recorded readings before and after it say about it."""
+    at_ns, value = entry.start_ns, entry.reading
+    earlier = [item for item in recorded if item.time_ns <= at_ns]
+    later = [item for item in recorded if item.time_ns >= at_ns]
+    low = next((item for item in reversed(earlier) if item.time_ns <= at_ns - LEEWAY_NS), None)
+    high = next((item for item in later if item.time_ns >= at_ns + LEEWAY_NS), None)
+    low, high = low or next(iter(earlier), None), high or next(reversed(later), None)
+    since_ns, until_ns = low.time_ns if low else at_ns, high.time_ns if high else None
+    mark = Mark(at_ns, value, entry)
+    if any(
+        since_ns < item.end_ns and (until_ns is None or item.start_ns < until_ns) for item in replacements
+    ):
+        return mark
+    between = [
+        item for item in changes if since_ns < item.time_ns and (until_ns is None or item.time_ns <= until_ns)
+    ]
+    if rescaled_ns := [item.time_ns for item in between if item.is_rescaled]:
+        is_old = low is not None and is_near(value, low.value)
+        if is_old and low and high:
+            is_old = abs(value - low.value) <= abs(high.value - value)
+        return mark._replace(scale_ns=rescaled_ns[0] - 1 if is_old else rescaled_ns[-1])
+    if between or may_fall or (low and high and high.value < low.value):
+        return mark
+    last_digit = abs(value / entry.entry.reading) if entry.entry.reading else 1  # decimals may be omitted
+    is_too_low = low is not None and value < low.value - last_digit
+    return mark._replace(is_misfit=is_too_low or (high is not None and value > high.value + last_digit))
