@@ -4,6 +4,7 @@ import asyncio
 import json
 import struct
 from contextlib import asynccontextmanager, closing, suppress
+from functools import partial
 
 import pytest
 
@@ -282,6 +283,23 @@ def test_outstation_responds_at_the_acceptance_and_a_later_failure_is_an_alarm(t
         assert not list(bay.machine.gateway.dispatcher.components())
 
     in_bay(tmp_path, scenario, fault=fault, **keys)
+
+
+@pytest.mark.parametrize("second", ["q1/isolator", "rtu/isolator"])
+def test_each_failure_after_an_acknowledgement_raises_the_alarm_again(tmp_path, second):
+    async def scenario(bay):
+        service = bay.machine.gateway._ports.service(AlarmService)
+        for tag in "q1/isolator", second:
+            async with bay.master() as close:
+                assert (await close(tag))[0] == [SUCCESS]
+            await asyncio.sleep(TRAVEL_S + 6)
+            (alarm,) = service.current()
+            assert not alarm.is_acknowledged
+            assert not await bay.machine.call(partial(service.acknowledge, alarm.name, by="anna"))
+            await asyncio.sleep(10)
+            assert service.find(alarm.name).is_acknowledged
+
+    in_bay(tmp_path, scenario, fault="stuck")
 
 
 def test_other_senders_wait_for_the_end_and_raise_no_alarm(tmp_path):

@@ -270,6 +270,8 @@ class Controls(kit.DeviceCommands[Target, int]):
         timeout_s = pending.target.relay.model.command_timeout_ns / 1e9
         done, _ = await asyncio.wait([pending.end], timeout=timeout_s)
         failure = pending.end.result() if done else f"no termination within {timeout_s:g} s"
+        if failure == control.NO_CAUSE:
+            failure = "the relay reported a failure without a cause"
         return command.result(Outcome.UNKNOWN, f"confirmed, but then: {failure}") if failure else None
 
 

@@ -13,8 +13,9 @@ MODELS: Final = range(1, 5)
 DIRECT, SELECT, DIRECT_ENHANCED, SELECT_ENHANCED = MODELS
 ORIGINATOR: Final = b"gateway"  # short, because a long orIdent restarts some relays
 _ORIGINS: Final = ("bay", "station", "remote", "automatic-bay", "automatic-station", "automatic-remote")
+NO_CAUSE: Final = "no cause given"
 _CAUSES: Final = (
-    "no cause given", "not supported", "blocked by the switching hierarchy (local or remote)",
+    NO_CAUSE, "not supported", "blocked by the switching hierarchy (local or remote)",
     "the selection failed", "invalid position", "the position is already reached",
     "a parameter changed during the execution", "the step limit is reached", "blocked by the mode",
     "blocked by the process", "blocked by interlocking", "blocked by the synchrocheck",
@@ -22,7 +23,7 @@ _CAUSES: Final = (
     "aborted by a cancellation", "the time limit is over", "aborted by a trip", "the object is not selected",
     "the object is already selected", "no access authority", "ended with an overshoot",
     "aborted because of a deviation", "aborted by a loss of communication", "blocked by a command",
-    "no cause given", "inconsistent parameters", "locked by another client",
+    NO_CAUSE, "inconsistent parameters", "locked by another client",
 )  # fmt: skip
 
 

@@ -116,7 +116,7 @@ class SlowCommands:
                 state=ComponentState.DEGRADED,
                 reason=reason,
                 message=reason,
-                causes=frozenset(reasons),
+                causes=frozenset(f"{record.id} {record.time}" for _, record in self._failed),
             )
 
     async def _write(self, step: str, record: AuditRecord) -> None:

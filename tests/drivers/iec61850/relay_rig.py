@@ -52,7 +52,8 @@ class RecordingRelay(SimulatedRelay):
             self.disconnect()
         elif fault:
             number = b"\xfe" if fault == "old termination" else number
-            later[:] = [] if fault == "no termination" else [information(name, None, cause=16, number=number)]
+            end = information(name, None, cause=0 if fault == "no cause" else 16, number=number)
+            later[:] = [] if fault == "no termination" else [end]
         return error
 
     def written(self):

@@ -50,6 +50,7 @@ def test_each_model_operates_once(model, value, tmp_path):
         ("Oper", "interlocked", Outcome.REJECTED, "blocked by interlocking"),
         ("Oper", 3, Outcome.REJECTED, "access denied"),
         ("Oper", "failed", Outcome.UNKNOWN, "the time limit is over"),
+        ("Oper", "no cause", Outcome.UNKNOWN, "the relay reported a failure without a cause"),
         ("Oper", "no termination", Outcome.UNKNOWN, "no termination"),
         ("Oper", "old termination", Outcome.UNKNOWN, "no termination"),
         ("Oper", "disconnect", Outcome.UNKNOWN, "sent, but"),

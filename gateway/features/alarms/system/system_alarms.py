@@ -179,7 +179,8 @@ class SystemAlarms(Service[object]):
             key: self._causes.get(key) or FaultCauses(fault.causes, now_ns) for key, fault in raised.items()
         }
         for key, fault in raised.items():
-            has_new_cause = self._causes[key].update(fault.causes if key in current else (), now_ns)
+            causes = fault.causes if key in current else ()
+            has_new_cause = self._causes[key].update(causes, now_ns, fault.again_after_ns)
             if has_new_cause and implements(alarms, RepeatedFaults):
                 alarms.raise_again(fault.source, fault.code, part=fault.part)
 

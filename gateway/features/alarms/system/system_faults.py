@@ -45,6 +45,7 @@ class SystemFault(msgspec.Struct, frozen=True, kw_only=True):
         False  # holds only while the component is down or halted, not while it fails in another way
     )
     causes: frozenset[str] = frozenset()  # see `Component.causes`
+    again_after_ns: int = HOLD_NS  # a new cause raises the alarm again when it has lasted this long
 
 
 def component_faults(report: HealthReport, site: Site) -> Iterator[SystemFault]:
@@ -137,7 +138,13 @@ def _fault_of(verdict: Verdict, site: Site) -> SystemFault | None:
     # An output may be on, or a switch may have stopped halfway.
     after_ns = 0 if kind is ComponentKind.SERVICE and name in {HELD_PULSES, UNFINISHED_COMMANDS} else HOLD_NS
     return SystemFault(
-        source=site.name, part=kind.value, code=code, text=text, priority=priority, after_ns=after_ns
+        source=site.name,
+        part=kind.value,
+        code=code,
+        text=text,
+        priority=priority,
+        after_ns=after_ns,
+        again_after_ns=after_ns,
     )
 
 
