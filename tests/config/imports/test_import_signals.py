@@ -229,6 +229,21 @@ def test_files_as_spreadsheets_save_them(bare, data):
     assert {tag: point.at for tag, point in bare.points("centre").items()} == {"bay/u1": 1001}
 
 
+@pytest.mark.parametrize("title", ["common address", "centre CA"])
+def test_a_station_column_may_have_another_title(bare, title):
+    bare.run("tag,centre common address,centre address,centre type\nbay/u1,1,1,float")
+    output = bare.run(f"tag,{title},centre address,centre type,scada address\nbay/u2,5,9,float,ai:1")
+    assert "+ bay/u2:centre  {at: 9, type: float} (common address 5)" in output
+
+
+def test_a_station_column_that_is_ambiguous_is_an_error(tmp_path):
+    backup = 'links:\n  backup: {driver: iec104, role: server, listen: "127.0.0.2:0"}\n'
+    site = Station(tmp_path, BARE.replace("links:\n", backup))
+    output = site.run("tag,CA,centre address,backup address\nbay/u2,5,9,9", code=78)
+    assert "fits the servers centre and backup: use one such as 'centre common address'" in output
+    assert "this column twice" in site.run("tag,CA,CASDU,centre address\nbay/u2,5,6,9", code=78)
+
+
 def test_nothing_is_written_without_a_confirmation(site):
     table = "tag,scada address\nbay/u2,ai:7"
     assert "Add --yes" in site.run(table, "", code=1)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -33,6 +33,10 @@ _EMPTY: Final = frozenset({"", "-", "\u2013", "\u2014"})
 _INTEGER: Final = re.compile(r"([0-9]+)[.,]00?")  # not 1.000, which may be a thousand
 _HINTS_MAX: Final = 20  # each one compares a name with all tags
 _NAMED: Final = 5  # in a note; the others are counted
+_STATION_TITLES: Final = {  # other titles of a station column; a bare `unit` is the tag's unit of measure
+    "common address": ("common address", "common address of ASDU", "ASDU address", "CA", "CASDU"),
+    "unit": ("unit id", "slave id", "slave address"),
+}
 
 
 class ListedServer(msgspec.Struct, frozen=True, eq=False):
@@ -104,11 +108,19 @@ class SignalSheet:
             *(f"{r.model.server} {ADDRESS}" for r in site.expose),
         )
         expected, ignored, titles = {"", "at", *map(normalise_title, exported)}, [], self._header.cells
+        others = _other_station_titles(known, titles)
+        known |= {title: fits for title, fits in others.items() if title not in known.keys() | expected}
         for at, title in enumerate(titles):
             if title in known and len(known[title]) > 1:
                 names = " and ".join(server.name for server, _ in known[title])
-                self._header_error(title, f"found a title that fits the servers {names}: rename one of them")
-            elif (title in known or title == TAG) and titles.index(title) != at:
+                server, column = known[title][0]
+                remedy = (
+                    f"use one such as '{server.name} {column}'" if title in others else "rename one of them"
+                )
+                self._header_error(title, f"found a title that fits the servers {names}: {remedy}")
+            elif (title == TAG and titles.index(title) != at) or any(
+                column in self.columns.get(server, ()) for server, column in known.get(title, ())
+            ):
                 self._header_error(title, "found this column twice, expected it once")
             elif title in known:
                 server, column = known[title][0]
@@ -160,6 +172,20 @@ class SignalSheet:
                 self.errors.append(RowError(row.number, f"{server.name} {column}", str(error)))
             else:
                 yield column, value if type(value) is int else " ".join(cell.split())
+
+
+def _other_station_titles(
+    known: dict[str, list[tuple[ListedServer, str]]], titles: Sequence[str]
+) -> dict[str, list[tuple[ListedServer, str]]]:
+    """Return what titles such as `CA` can mean: a station column that a server of the sheet lacks."""
+    listed = [fit for title in titles for fit in known.get(title, ())]
+    others: dict[str, list[tuple[ListedServer, str]]] = {}
+    for server in dict.fromkeys(server for server, _ in listed):
+        for column in server.station_columns:
+            for word in () if (server, column) in listed else _STATION_TITLES.get(column, ()):
+                for title in word, f"{server.name} {word}":
+                    others.setdefault(normalise_title(title), []).append((server, column))
+    return others
 
 
 def _servers(site: Site, kinds: Kinds) -> Iterator[ListedServer]:
