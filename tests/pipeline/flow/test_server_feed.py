@@ -58,6 +58,23 @@ def test_the_current_value_follows_an_event_that_was_really_older() -> None:
     ]
 
 
+LOST = row(None, BatchCause.EVENT, quality=q.BAD | q.COMM_LOST, received_ns=33)
+
+
+def test_the_current_state_follows_events_that_are_dated_before_an_outage() -> None:
+    state, copy = row(1, source_time_ns=19, received_ns=46), row(1, BatchCause.INTEGRITY, received_ns=46)
+    for cause in BatchCause.HISTORY, BatchCause.EVENT:
+        early, late = (row(1, cause, source_time_ns=at_ns, received_ns=46) for at_ns in (19, 40))
+        assert sent(LOST, early, state, copy, copy) == [(None, None), (1, 19), (1, None)]
+        assert sent(LOST, early, late, copy) == [(None, None), (1, 19), (1, 40)]
+
+
+def test_the_first_event_that_is_dated_after_an_outage_passes_the_deadband() -> None:
+    feed = ServerFeed(lambda: None)
+    feed.relay = Records((LOST, *(row(1, BatchCause.EVENT, source_time_ns=at) for at in (19, 20, 40, 41))))
+    assert [feed.take() and feed.is_new_period for _ in range(5)] == [False, False, False, True, False]
+
+
 def test_the_first_state_after_a_start_or_a_reload_passes_once() -> None:
     for epoch, configured_at in [(2, (2, 0)), (2, (2, 3)), (1, (1, 1))]:
         queued = row(1, BatchCause.EVENT, source_time_ns=5, epoch=1, seq=1)

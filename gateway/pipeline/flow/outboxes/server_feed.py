@@ -6,7 +6,8 @@ The state that a driver finds at its start (`BatchCause.INTEGRITY`) may have the
 earlier run or the partner has sent. It is passed on with the gateway's time, like a state without a time.
 
 After a start or a reload, a response may have told the centre that a point has not been read yet. So no row
-is omitted because of one from before that, by the feed or by a server's deadband.
+is omitted because of one from before that, by the feed or by a server's deadband. Nor is the row that follows
+events which are dated before an invalid one: a centre that sorts by time would keep the point invalid.
 """
 
 from __future__ import annotations
@@ -64,6 +65,8 @@ class ServerFeed(DeliveryQueue):
         super().__init__(on_wake)
         self._last: Final[dict[str, _Row]] = {}  # by tag: the last row that was taken
         self._names: Final[dict[Layout, list[str]]] = {}
+        self._invalid_ns: Final[dict[str, int]] = {}  # by tag: the time of an invalid row that sorts last
+        self._hidden: Final[set[str]] = set()  # the tags whose last row is valid, but sorts before that
         self._ahead: DeliveryEntry | None = None  # taken from its outbox, but not yet by the server
         self._period: _Period = (0, False)  # of the last entry
         self.is_new_period = False  # the last entry must not be compared with those before it
@@ -101,13 +104,13 @@ class ServerFeed(DeliveryQueue):
         self.is_new_period, self._period = period != self._period, period
         if is_earlier and self.replayed is not None:
             self.replayed.record(batch)
+        if batch.cause is BatchCause.INTEGRITY and is_response:
+            entry.batch = batch = _without_times_of_states(batch)
         if not is_response:
             self._last.update(self._rows_of(batch))
-            return entry
-        if len(rows := self._new_rows(batch)) < len(batch.values):
+        elif len(rows := self._new_rows(batch)) < len(batch.values):
             entry.batch = _part(batch, rows)
-        if entry.batch.cause is BatchCause.INTEGRITY:
-            entry.batch = _without_times_of_states(entry.batch)
+        self._record_times(entry.batch)
         return entry
 
     def _correction(self) -> DeliveryEntry | None:
@@ -116,6 +119,7 @@ class ServerFeed(DeliveryQueue):
         if batch is None:
             return None
         self._last.update(self._rows_of(batch))
+        self._record_times(batch)
         return DeliveryEntry(_NoOutbox(), (0, 0), (0, 0), batch, "", is_historical=False)
 
     def _new_rows(self, batch: Batch) -> list[int]:
@@ -129,16 +133,40 @@ class ServerFeed(DeliveryQueue):
             if batch.values[row] in originals.get(column, ()):
                 continue
             is_state = has_unique_names and item_at(batch.recurrence, row) is not Recurrence.PAST
-            if not (is_state and _repeats(new, self._last.get(name))):
+            is_closing = name in self._hidden and _time_of(batch, row) >= self._invalid_ns[name]
+            if is_closing or not (is_state and _repeats(new, self._last.get(name))):
                 self._last[name] = new
                 rows.append(row)
         return rows
 
-    def _rows_of(self, batch: Batch) -> Iterator[tuple[str, _Row]]:
-        layout, count = batch.layout, len(batch.values)
+    def _record_times(self, batch: Batch) -> None:
+        """Record which points an invalid row ends, if the rows that were taken are sorted by time."""
+        if not (self._invalid_ns or batch.quality):
+            return
+        names, invalid_ns = self._names_of(batch.layout), self._invalid_ns
+        for row, (column, quality) in enumerate(zip(columns_of(batch), batch.quality_column(), strict=True)):
+            name = names[column]
+            if quality & q.BAD:
+                invalid_ns[name] = max(_time_of(batch, row), invalid_ns.get(name, 0))
+                self._hidden.discard(name)
+            elif name not in invalid_ns:
+                continue
+            elif _time_of(batch, row) < invalid_ns[name]:
+                self._hidden.add(name)
+            else:
+                del invalid_ns[name]
+                self.is_new_period |= name in self._hidden  # it must pass the server's deadband
+                self._hidden.discard(name)
+
+    def _names_of(self, layout: Layout) -> list[str]:
         names = self._names.get(layout)
         if names is None:
             names = self._names[layout] = [point.name for point in layout.points]
+        return names
+
+    def _rows_of(self, batch: Batch) -> Iterator[tuple[str, _Row]]:
+        layout, count = batch.layout, len(batch.values)
+        names = self._names_of(layout)
         values, native = batch.with_last_values().values, expand_column(batch.native, count)
         rows = zip(repeat(self._period), repeat(layout), values, batch.quality_column(), native, strict=False)
         return zip(map(names.__getitem__, columns_of(batch)), rows, strict=False)
@@ -146,6 +174,10 @@ class ServerFeed(DeliveryQueue):
 
 def _is_response(batch: Batch) -> bool:
     return batch.kind is BatchKind.EVENT and batch.cause in _RESPONSES
+
+
+def _time_of(batch: Batch, row: int) -> int:
+    return batch.time_ns(item_at(batch.source_time_ns, row))
 
 
 def _originals(copy: Batch, following: Batch) -> dict[int, list[Value]]:
