@@ -145,6 +145,12 @@ client:
   signed and encrypted sessions, paths, writes: {status: done, how: "built on asyncua, which is imported only if a link reads from a server", proof: [tests/drivers/opcua/client/test_opcua_client.py, tests/drivers/opcua/client/test_opcua_client_library.py]}
   server pinning, password reloading, token renewal: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_security.py]}
   a notification that is older than a read never becomes current: {status: done, how: "also without source timestamps, or with a clock that stands still or steps back", proof: [tests/drivers/opcua/client/test_opcua_client_read_order.py]}
+  a pulse is told from the sample of an earlier read without timestamps:
+    status: exempt
+    risk: lost
+    when: "If a server has no usable source timestamps, a short pulse just after a write or a read is dropped if it has the value of that read, and has ended before the next one."
+    remedy: "Let the device count its pulses, or hold them until they are acknowledged."
+    why: "nothing distinguishes it from that read's own sample"
   a read after each write, and GoodClamped: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py]}
   quality, types, operation limits, writes in the node's data type with read-back: {status: done, how: "against node-opcua's server", proof: &outages [tests/drivers/opcua/client/test_opcua_client_outages.py]}
   broken and unresponsive connections; the gap is filled from the server's history without duplicates: {status: done, proof: *outages}
