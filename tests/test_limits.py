@@ -118,6 +118,8 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "drivers.iec104.wire.window.SendWindow.waiting": "queue_max",
     "drivers.iec104.wire.window.SendWindow.in_flight": "the protocol parameter k",
     "drivers.iec104.wire.window.ReceiveWindow._arrivals": "UNACKNOWLEDGED_MAX",
+    "drivers.snmp.gauges.GaugeCheck._falls_s": "its maxlen",
+    "drivers.opcua.client.read_lead.ReadLead._reads": "_READS_KEPT, its maxlen",
     "drivers.opcua.client.intake.Intake._receipts": "RECEIPTS_MAX, its maxlen",
     "drivers.opcua.client.subscriptions.Subscription.republished": "REPUBLISH_MAX, its maxlen",
     "drivers.opcua.subscriptions.clients.Client._requests": "publish_requests_max for a session",

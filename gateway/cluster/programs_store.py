@@ -31,7 +31,7 @@ def programs_store(store: Store) -> ProgramsStore | None:
     engines = _engines(store)
     if not engines and store.get(STORAGE_MOVE) is None:
         return None
-    from gateway.cluster.storage.move.record import Stage, current_move, engine_title  # few sites need it
+    from gateway.cluster.storage.move_record import Stage, current_move, engine_title  # few sites need it
 
     if (move := current_move(store.get)) is not None:
         return ProgramsStore(
@@ -64,7 +64,7 @@ def move_obstacle(store: Store, engine: str | None) -> str | None:
     """Return what to do about an incomplete move, or about an `engine` from which the site has returned."""
     if store.get(STORAGE_MOVE) is None:
         return None
-    from gateway.cluster.storage.move.record import RETURN_REMEDY, current_move, finished_return
+    from gateway.cluster.storage.move_record import RETURN_REMEDY, current_move, finished_return
 
     if (move := current_move(store.get)) is not None:
         return None if move.is_complete else move.refusal("")

@@ -25,8 +25,8 @@ from gateway.cluster.storage.applications.pending_records import (
 )
 from gateway.cluster.storage.applications.records import Application, decode
 from gateway.cluster.storage.entries import APPLICATIONS
-from gateway.cluster.storage.move.record import Stage
 from gateway.cluster.storage.move.restored_move import complete_move, keep_move
+from gateway.cluster.storage.move_record import Stage
 from gateway.cluster.wire.changes import end_of
 from gateway.core.access import ANYTHING, Grant, regained
 from gateway.core.errors import GatewayError

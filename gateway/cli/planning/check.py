@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -79,7 +79,7 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
         warnings += report.site.located(security_warnings(report.site))
         site = report.site
         warnings += empty_password_warnings(site.files)
-        warnings += _unusable_tls_files(site, errors)
+        warnings += () if errors else _unusable_tls_files(site)  # an error may name the same file
         of_next_start = _check_next_start(site, state, is_state_of_site=is_state_of_site)
         errors += of_next_start[0]
         warnings += of_next_start[1]
@@ -124,13 +124,12 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
         raise SystemExit(EXIT_CONFIG)
 
 
-def _unusable_tls_files(site: Site, errors: Sequence[object]) -> Iterator[str]:
-    """Yield a warning for each unusable certificate or key that no error names."""
+def _unusable_tls_files(site: Site) -> Iterator[str]:
+    """Yield a warning for each unusable certificate or key."""
     from gateway.aio.tls_check import tls_references
 
     for reference in tls_references(site.files):
-        is_named = any(str(path) in str(error) for path in reference.paths for error in errors)
-        if not is_named and (fault := reference.fault()):
+        if fault := reference.fault():
             yield f"{reference.place}: {fault}"
 
 

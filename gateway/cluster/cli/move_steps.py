@@ -23,8 +23,8 @@ from gateway.cluster.storage.embedded_engine import EmbeddedEngine
 from gateway.cluster.storage.engines.choice import open_engine
 from gateway.cluster.storage.move.old_copy import OldCopy
 from gateway.cluster.storage.move.procedure import Move, return_to_embedded
-from gateway.cluster.storage.move.record import engine_title
 from gateway.cluster.storage.move.target import Target
+from gateway.cluster.storage.move_record import engine_title
 from gateway.cluster.storage.process_settings import load_settings
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, GatewayError

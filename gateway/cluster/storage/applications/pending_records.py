@@ -9,12 +9,12 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.entries import APPLICATIONS
+from gateway.cluster.storage.move.restored_move import PENDING_MOVE
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
 
 PENDING: Final = Path("cluster/applications")  # in the member's directory, so that it stays with its store
-PENDING_MOVE: Final = PENDING.with_name("move")  # see `restored_move`
 
 
 class PendingRecord(msgspec.Struct, frozen=True):

@@ -15,8 +15,8 @@ from gateway.cluster.client import ClusterClient
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.remote.link import Link, handshake
-from gateway.cluster.storage.applications.pending_records import PENDING_MOVE, read_pending
-from gateway.cluster.storage.move.restored_move import pending_move
+from gateway.cluster.storage.applications.pending_records import read_pending
+from gateway.cluster.storage.move.restored_move import PENDING_MOVE, pending_move
 from gateway.cluster.store_member import StoreMember
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError

@@ -1,4 +1,4 @@
 """The move of the programs' data from the embedded store to etcd or NATS.
 
-Start with `record`, which says where the data is, and `procedure`, which has the steps.
+Start with `storage.move_record`, which says where the data is, and `procedure`, which has the steps.
 """

@@ -18,7 +18,7 @@ from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.engines.server_tls import build_tls_context
 from gateway.cluster.storage.entries import MOVE_MARK
 from gateway.cluster.storage.move.content import Content, size_of
-from gateway.cluster.storage.move.record import engine_title
+from gateway.cluster.storage.move_record import engine_title
 from gateway.cluster.wire.commands import OPERATIONS_MAX, Check, Put, Transaction
 from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError

@@ -19,7 +19,8 @@ from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.engines.choice import OpenEngine, open_engine
 from gateway.cluster.storage.entries import MOVE_MARK
 from gateway.cluster.storage.move.old_copy import OldCopy
-from gateway.cluster.storage.move.record import (
+from gateway.cluster.storage.move.shifted_engine import ShiftedEngine
+from gateway.cluster.storage.move_record import (
     RETURN_REMEDY,
     STORAGE_MOVE,
     MoveRecord,
@@ -27,7 +28,6 @@ from gateway.cluster.storage.move.record import (
     decode_move,
     engine_title,
 )
-from gateway.cluster.storage.move.shifted_engine import ShiftedEngine
 from gateway.cluster.wire.changes import Item
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError

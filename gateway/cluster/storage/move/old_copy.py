@@ -10,7 +10,7 @@ from gateway.cluster.keyvalue.shadow_keys import is_shadow_state
 from gateway.cluster.storage.engine import Engine, WriteIdentity
 from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, IDENTITY, KEYS, LEASES
 from gateway.cluster.storage.move.content import FIRST_KEY, LAST_KEY, MOVED_PREFIXES, read_range
-from gateway.cluster.storage.move.record import MoveRecord, Stage, decode_move
+from gateway.cluster.storage.move_record import MoveRecord, Stage, decode_move
 from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Transaction

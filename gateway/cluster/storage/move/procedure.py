@@ -18,9 +18,9 @@ from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.move.capacity import check_calls, check_space
 from gateway.cluster.storage.move.content import Content
 from gateway.cluster.storage.move.old_copy import OldCopy
-from gateway.cluster.storage.move.record import MoveRecord, Stage, engine_title
 from gateway.cluster.storage.move.shifted_engine import BASE_STEP
 from gateway.cluster.storage.move.target import Target
+from gateway.cluster.storage.move_record import MoveRecord, Stage, engine_title
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import format_count

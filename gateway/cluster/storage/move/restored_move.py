@@ -8,15 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
 from gateway.cluster.keyvalue.store import Store
-from gateway.cluster.storage.applications.pending_records import PENDING_MOVE
-from gateway.cluster.storage.move.record import STORAGE_MOVE, MoveRecord, Stage, current_move, engine_title
+from gateway.cluster.storage.move_record import STORAGE_MOVE, MoveRecord, Stage, current_move, engine_title
 from gateway.cluster.wire.commands import Transaction
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
+
+PENDING_MOVE: Final = Path("cluster/move")  # in the member's directory, so that it stays with its store
 
 
 class _PendingMove(msgspec.Struct, frozen=True):

@@ -12,7 +12,7 @@ import msgspec
 from gateway.cluster.storage.engine import Engine, LeaseNotFoundError
 from gateway.cluster.storage.entries import APPLICATIONS, MOVE_MARK, OLD_CHUNKS
 from gateway.cluster.storage.move.content import FIRST_KEY, LAST_KEY, Content, Page, read_range
-from gateway.cluster.storage.move.record import MoveRecord, decode_move
+from gateway.cluster.storage.move_record import MoveRecord, decode_move
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Transaction
 from gateway.core.errors import GatewayError

@@ -20,7 +20,7 @@ from gateway.aio.environment import current_environment
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import IDENTITY, STAMPS
-from gateway.cluster.storage.move.record import engine_title, finished_return
+from gateway.cluster.storage.move_record import engine_title, finished_return
 from gateway.cluster.storage.objects.census import GROUPS, Census
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError
 from gateway.cluster.storage.objects.replicas import Replicas

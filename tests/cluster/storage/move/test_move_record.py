@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from gateway.cluster.storage.move.record import STORAGE_MOVE, MoveRecord, Stage, current_move
+from gateway.cluster.storage.move_record import STORAGE_MOVE, MoveRecord, Stage, current_move
 from gateway.cluster.wire.changes import Item
 
 

@@ -16,9 +16,9 @@ from gateway.cluster.storage.engine import LeaseNotFoundError, SessionEndedError
 from gateway.cluster.storage.move import gate
 from gateway.cluster.storage.move.content import Content
 from gateway.cluster.storage.move.old_copy import OldCopy
-from gateway.cluster.storage.move.record import MoveRecord, Stage
 from gateway.cluster.storage.move.shifted_engine import BASE_STEP, ShiftedEngine
 from gateway.cluster.storage.move.target import Target
+from gateway.cluster.storage.move_record import MoveRecord, Stage
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Renew, Transaction
 from tests.cluster.storage import service_checks
 from tests.cluster.storage.objects.site import members, until

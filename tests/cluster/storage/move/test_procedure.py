@@ -21,8 +21,8 @@ from gateway.cluster.storage.entries import APPLICATIONS, DETAILS, IDENTITY, LEA
 from gateway.cluster.storage.move import content, gate
 from gateway.cluster.storage.move.old_copy import OldCopy
 from gateway.cluster.storage.move.procedure import Move, UnconfirmedError, return_to_embedded
-from gateway.cluster.storage.move.record import Stage, current_move
 from gateway.cluster.storage.move.target import Target
+from gateway.cluster.storage.move_record import Stage, current_move
 from gateway.cluster.wire.commands import Delete, Grant, Put, Transaction
 from gateway.cluster.wire.files import FileReference
 from gateway.core.crdt.replica import ReplicaUpdate

@@ -13,7 +13,7 @@ import edge_gateway as eg
 import msgspec
 import pytest
 
-from gateway.cluster.storage.move.record import STORAGE_MOVE
+from gateway.cluster.storage.move_record import STORAGE_MOVE
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Update
 from gateway.fleet.updates.install_request import InstallerStatus

@@ -143,3 +143,28 @@ class ReplayRig:
 
     def late(self, tag):
         return [record[:3] for record in self.records(tag) if record.cause is BatchCause.HISTORY]
+
+
+X, Y = {"x/a": False, "x/b": False, "x/u": 1.0}, {"y/a": False, "y/b": False}
+PULSES = [True, False, True, False]
+PARTIAL = q.UNCERTAIN | q.PARTIAL
+
+
+def started(text=SITE, **policy):
+    rig = ReplayRig(text, **policy)
+    rig.respond(X)
+    rig.respond(Y)
+    rig.scan(on=False)
+    rig.wait(5000)
+    return rig
+
+
+def replay(rig, values, cause=BatchCause.HISTORY, step_ns=S):
+    """Cut station x off, and replay values of x/a. Return their times."""
+    rig.lose(X)
+    times = [rig.now + S + number * step_ns for number in range(len(values))]
+    rig.wait(8000)
+    rig.scan(on=False)
+    rig.put([("x/a", value, at) for value, at in zip(values, times, strict=True)], cause)
+    rig.respond(X | {"x/a": values[-1]})
+    return times

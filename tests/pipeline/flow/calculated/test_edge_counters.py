@@ -4,8 +4,17 @@ import pytest
 from msgspec.structs import replace
 
 from gateway.core.batch import BatchCause
-from tests.pipeline.flow.calculated.replay_rig import LOST, SITE, ReplayRig
-from tests.pipeline.flow.calculated.test_replay import PARTIAL, PULSES, X, Y, replay, started
+from tests.pipeline.flow.calculated.replay_rig import (
+    LOST,
+    PARTIAL,
+    PULSES,
+    SITE,
+    ReplayRig,
+    X,
+    Y,
+    replay,
+    started,
+)
 from tests.pipeline.flow.hub_rig import S
 
 RISE = "(1 if {0} and not prev({0}) else 0)".format

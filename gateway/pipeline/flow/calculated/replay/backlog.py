@@ -20,11 +20,11 @@ def date_by_arrival(batch: Batch, rows: Mapping[int, Leaf], origin: Origin) -> B
     """Return a copy in which these rows have rising times that are marked as substituted."""
     times = list(expand_column(batch.source_time_ns, len(batch.values)))
     doubts = list(expand_column(batch.time_quality, len(batch.values)))
-    origin.dated_ns = max(batch.received_ns - _LEAD_NS, min(origin.dated_ns, batch.received_ns))
+    origin.arrival_ns = max(batch.received_ns - _LEAD_NS, min(origin.arrival_ns, batch.received_ns))
     for leaf in set(rows.values()):
         if leaf.track.is_out:
-            leaf.track.skip_to(origin.dated_ns)
+            leaf.track.skip_to(origin.arrival_ns)
     for row in rows:
-        origin.dated_ns += _STEP_NS
-        times[row], doubts[row] = origin.dated_ns, doubts[row] | ARRIVAL_TIME
+        origin.arrival_ns += _STEP_NS
+        times[row], doubts[row] = origin.arrival_ns, doubts[row] | ARRIVAL_TIME
     return replace(batch, source_time_ns=tuple(times), time_quality=tuple(doubts))

@@ -51,7 +51,7 @@ class Origin(msgspec.Struct):
     is_timed: bool = False  # its events can have the device's time
     replays: bool = False  # it delivers the events of an outage afterwards
     sends_backlog_first: bool = False  # as in `Tag`
-    dated_ns: int = 0  # the last time that `date_by_arrival` has given
+    arrival_ns: int = 0  # the last time that `date_by_arrival` has given
     busy_ns: int = 0  # monotonic: when it last replayed an event or returned from an outage
 
 
