@@ -47,6 +47,15 @@ def test_a_saved_story_obeys_the_laws(path):
 
 
 @pytest.mark.slow
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the restore gives the name to its first tag")
+def test_queued_events_survive_the_restore_of_a_name_that_was_used_again():
+    steps = ["engineer backup", "utility goes refuse", "engineer stopped rename 2:b in_x"]
+    steps += ["engineer form add 2:c in_b", "wait 5", "engineer restore full"]
+    story = f"{{seed: 1, site: {{pumps: {{}}, engineer: {{}}, utility: {{}}}}, steps: {steps}}}"
+    assert run(Story.parse(story))[1] == []
+
+
+@pytest.mark.slow
 def test_a_centre_gets_an_event_once_after_a_clock_correction():
     """The value is recorded as uncertain and then as good. In a dated IEC 104 backlog, both look the same."""
     steps = ("centre goes silent", "wait 12", "gateway reboot 5 clock_behind", "wait 12")

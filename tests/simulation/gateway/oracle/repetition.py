@@ -48,7 +48,18 @@ def _may_repeat(timeline: Timeline, first: Arrival, second: Arrival) -> bool:
         or options.get("report") == "heartbeat"
         or timeline.run_at(first.at_s - 1) is not timeline.run_at(second.at_s)
         or bool(timeline.faults(name, first.at_s - 1, second.at_s))
+        or _came_over_a_lost_connection(timeline, first, second)
         or _may_restate(timeline, second)
+    )
+
+
+def _came_over_a_lost_connection(timeline: Timeline, first: Arrival, second: Arrival) -> bool:
+    """Return whether the kernel can have delivered the first copy after the uplink gave up its connection."""
+    name, made_s = first.receiver, timeline.trace.values[first.number].made_s
+    connected_s = [note.at_s for note in timeline.trace.noted("connection", name)]
+    return any(first.at_s < at_s <= second.at_s for at_s in connected_s) and any(
+        fault.mode == "silent" and not any(fault.to_s <= at_s <= first.at_s for at_s in connected_s)
+        for fault in timeline.faults(name, made_s, first.at_s)
     )
 
 
