@@ -11,6 +11,7 @@ from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache.file import CachedValue, CacheFile, PendingChange, SyncedRevision
 from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.cache.sieve import Sieve
+from gateway.cluster.wire.caching import ProgramsStore
 from gateway.cluster.wire.files import FileReference
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -41,6 +42,7 @@ class Copies:
         self.pinned_files: Final[dict[bytes, FileReference]] = {}  # by the key that refers to the file
         self.revision = 0  # the store's revision at `confirmed_ns`
         self.confirmed_ns = 0
+        self.programs: ProgramsStore | None = None  # as a member last reported it
         self.read_ns: Final[dict[bytes, int]] = {}
         self.loaded: tuple[bytes, ...] = ()  # prefixes whose keys are all cached or in `outdated`
         self.outdated: Final[dict[bytes, None]] = {}  # keys whose new values have yet to be downloaded
@@ -69,6 +71,7 @@ class Copies:
             return now_ns - max(0, wall_ns - at_s * 10**9)
 
         self.revision, self.confirmed_ns = synced.revision, monotonic_ns(synced.at_s or self.now_s())
+        self.programs = synced.programs
         self.read_ns.update({key: monotonic_ns(at_s) for key, at_s in read_s.items()})
         self.loaded = tuple(prefix for prefix in self.pinned if prefix.startswith(synced.complete))
         for key, size, revision in entries:
@@ -128,7 +131,9 @@ class Copies:
         kept = [copy for copy in copies if self.sieve.get(copy.key) is not None]
         offset_ns, now_s = self._clock.wall_ns() - self._clock.monotonic_ns(), self.now_s()
         complete = tuple(filter(self.is_complete, self.loaded))
-        synced = SyncedRevision(self.revision, (self.confirmed_ns + offset_ns) // 10**9, complete)
+        synced = SyncedRevision(
+            self.revision, (self.confirmed_ns + offset_ns) // 10**9, complete, self.programs
+        )
         read_s = {key: (at_ns + offset_ns) // 10**9 for key, at_ns in self.read_ns.items()}
 
         deleted, self._undeleted = [*gone, *self._undeleted], set()

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.cluster.wire.caching import ProgramsStore
 from gateway.core.errors import StorageError
 from gateway.disk.database import open_database, transaction
 
@@ -27,6 +28,9 @@ CREATE TABLE IF NOT EXISTS rejection
   (number INTEGER PRIMARY KEY, reason TEXT NOT NULL, at_s INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS cluster (name TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS session (number INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS programs_store
+  (engine TEXT NOT NULL, has_old_copy INTEGER NOT NULL, has_moved INTEGER NOT NULL,
+   is_copying INTEGER NOT NULL);
 CREATE INDEX IF NOT EXISTS change_by_key ON change (key);
 """
 _DELETE_CHANGES: Final = "DELETE FROM change WHERE key = ? AND number <= ?"
@@ -58,6 +62,7 @@ class SyncedRevision(msgspec.Struct, frozen=True):
     revision: int
     at_s: int
     complete: tuple[bytes, ...] = ()  # the prefixes whose keys are all cached
+    programs: ProgramsStore | None = None  # as a member last reported it
 
 
 class CacheFile:
@@ -131,8 +136,12 @@ class CacheFile:
             "SELECT number, key, value, coalesce(reason, ''), coalesce(at_s, 0)"
             " FROM change LEFT JOIN rejection USING (number) ORDER BY number"
         ).fetchall()
+        row = self._file.execute(
+            "SELECT engine, has_old_copy, has_moved, is_copying FROM programs_store"
+        ).fetchone()
+        programs = None if row is None else ProgramsStore(row[0], *map(bool, row[1:]))
         return (
-            SyncedRevision(revision, at_s, tuple(complete)),
+            SyncedRevision(revision, at_s, tuple(complete), programs),
             copies,
             [PendingChange(*row) for row in changes],
         )
@@ -143,7 +152,7 @@ class CacheFile:
         if not names:
             self._transaction(("INSERT INTO cluster VALUES (?)", [(self._cluster,)]))
         elif names != [self._cluster]:
-            tables = ("copy", "heard", "synced", "complete", "read_time", "session")
+            tables = ("copy", "heard", "synced", "complete", "read_time", "session", "programs_store")
             self._transaction(
                 *[(f"DELETE FROM {table}", [()]) for table in tables],  # noqa: S608 - constant names
                 (_REJECT_ALL, [(f"it was queued for the cluster {names[0]}", now_s)]),
@@ -203,6 +212,7 @@ class CacheFile:
         `read_s` replaces the result of `read_times`.
         """
         rows = [(copy.key, copy.value, copy.revision, now_s) for copy in copies]
+        programs = [] if heard.programs is None else [msgspec.structs.astuple(heard.programs)]
         self._outdated.update([row[0] for row in rows], gone)
         self._transaction(
             (_DELETE_CHANGES, [*self._written.items()]),
@@ -216,6 +226,8 @@ class CacheFile:
             ("INSERT INTO complete VALUES (?)", [(prefix,) for prefix in heard.complete]),
             ("DELETE FROM read_time", [()]),
             ("INSERT INTO read_time VALUES (?, ?)", [*(read_s or {}).items()]),
+            ("DELETE FROM programs_store", [()]),
+            ("INSERT INTO programs_store VALUES (?, ?, ?, ?)", programs),
         )
         self._outdated.clear()
         self._written.clear()

@@ -127,7 +127,7 @@ class CachedStore:
     @property
     def programs(self) -> ProgramsStore | None:
         """The external engine that programs use, if a member has reported one."""
-        return self._subscriber.programs
+        return self.copies.programs
 
     @property
     def damaged_path(self) -> str:

@@ -14,7 +14,6 @@ from gateway.cluster.wire.caching import (
     COMPARED_KEYS_MAX,
     KEYS_END,
     Fingerprint,
-    ProgramsStore,
     Sync,
     Synced,
     digest_of,
@@ -37,7 +36,6 @@ class Subscriber:
         self._has_backlog = False  # the member has more values to send
         self._reported: Final[set[bytes]] = set()  # keys that are current once the backlog has arrived
         self.has_compared = False  # the first comparison has ended, and its differences have arrived
-        self.programs: ProgramsStore | None = None  # as the member last reported it
 
     async def step(self) -> None:
         """Exchange one piece with a member, or wait up to 2 s for a change. Raises `NoAnswer`."""
@@ -57,7 +55,6 @@ class Subscriber:
         if not response.position:
             self.has_compared = False
             return
-        self.programs = response.programs
         if span is not None:
             self._compared_to = response.compared_to
             del self._uncompared[: bisect_left(self._uncompared, response.compared_to)]
@@ -121,7 +118,8 @@ class Subscriber:
             if copies.sieve.get(key) is not None:
                 copies.read_ns.setdefault(key, copies.confirmed_ns)
         self._has_backlog = not response.is_complete
-        must_save = bool(values or response.large)
+        must_save = bool(values or response.large) or response.programs != copies.programs
+        copies.programs = response.programs
         if response.is_complete and self._compared_to == KEYS_END:
             must_save |= not self.has_compared
             for key in self._reported:

@@ -206,6 +206,14 @@ def test_nothing_shows_the_old_copy_after_a_move(tmp_path: Path) -> None:
         member.stop()
         assert "an old copy: back up etcd" in run(member, "snapshot", str(saved), "--from-disk")[2]
 
+        for gateway in (cache, queueing):  # they restart while the store is unreachable
+            gateway.kill()
+            gateway.start()
+            await_warning(gateway, "use etcd, so this cache does not get what they write")
+        for gateway, *command in ((cache, "get", "recipe"), (queueing, "put", "recipe", "1")):
+            code, output, error = run(gateway, *command)
+            assert (code, output, "has moved" in error) == (1, "", True), (command, error)
+
 
 def test_members_that_do_not_use_s3_yet_are_named(tmp_path: Path) -> None:
     with running_site(tmp_path / "site", 2) as site, socket.socket() as closed:
