@@ -19,9 +19,11 @@ from gateway.cluster.wire.commands import Delete, Put
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
+    from gateway.api.management.wire import ExternalStore
     from gateway.cluster.keyvalue.store import Store
 
 EMBEDDED: Final = "embedded"
+BUCKET_GRACE_S: Final = 40.0  # time for a new member to probe S3, and for the others to find that probe
 _MEMBERS_MAX: Final = 100
 _SAMPLED_KEYS: Final = 100
 
@@ -31,7 +33,12 @@ def programs_store(store: Store) -> ProgramsStore | None:
     engines = _engines(store)
     if not engines and store.get(STORAGE_MOVE) is None:
         return None
-    from gateway.cluster.storage.move_record import Stage, current_move, engine_title  # few sites need it
+    from gateway.cluster.storage.move_record import (  # few sites need it
+        Stage,
+        current_move,
+        engine_title,
+        finished_return,
+    )
 
     if (move := current_move(store.get)) is not None:
         return ProgramsStore(
@@ -40,6 +47,8 @@ def programs_store(store: Store) -> ProgramsStore | None:
             has_moved=True,
             is_copying=move.stage is Stage.COPYING,
         )
+    if (returned := finished_return(store.get)) is not None:  # no platform serves programs from that engine
+        engines = {member: engine for member, engine in engines.items() if engine != returned.engine}
     return ProgramsStore(engine_title(min(engines.values())), _has_programs_keys(store)) if engines else None
 
 
@@ -70,6 +79,14 @@ def move_obstacle(store: Store, engine: str | None) -> str | None:
         return None if move.is_complete else move.refusal("")
     returned = finished_return(store.get)
     return f"{returned.summary}: {RETURN_REMEDY}" if returned and returned.engine == engine else None
+
+
+def move_target(store: Store) -> str:
+    """Return the engine of the latest move as it is written in messages, or an empty string."""
+    from gateway.cluster.storage.move_record import decode_move, engine_title
+
+    item = store.get(STORAGE_MOVE)
+    return "" if item is None else engine_title(decode_move(item.value).engine)
 
 
 def _has_programs_keys(store: Store) -> bool:
@@ -135,6 +152,24 @@ def s3_warnings(store: Store, member: int, *, uses_s3: bool, without_s3: Sequenc
     else:
         return
     yield f"{difference}: an object may be unreadable through the other gateway. Use the same setting on all"
+
+
+def absent_from_bucket(store: Store, stores: Sequence[ExternalStore]) -> list[str]:
+    """Return the members with S3 whose probes are not in this member's bucket.
+
+    The settings cannot be compared, because members may reach one bucket by different addresses.
+    """
+    writers = {name for external in stores for name in external.writers}
+    members = map(str, sorted(_stated(store, STORAGE_S3))) if writers else ()
+    return [name for name in members if name not in writers]
+
+
+def bucket_warning(absent: Sequence[str]) -> str:
+    """Return the warning about the result of `absent_from_bucket`."""
+    return (
+        f"{name_members(absent)} not write to this gateway's S3 bucket: an object may be unreadable through "
+        "the other gateway. Use the same bucket and server on all, and start their storage platforms"
+    )
 
 
 def name_members(names: Sequence[str]) -> str:

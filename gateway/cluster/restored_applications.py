@@ -38,6 +38,7 @@ _READ_ERRORS: Final = (GatewayError, OSError, msgspec.MsgspecError)
 def keep_access(staged: Mapping[str, Path], state: Path) -> Iterator[str]:
     """As `Files.access`."""
     if (folder := staged.get(DIRECTORY)) is None or not (folder / "member").exists():
+        yield from _move_in_kept_store(state)
         return
     try:
         store = read_store(folder, state)
@@ -70,6 +71,19 @@ def keep_access(staged: Mapping[str, Path], state: Path) -> Iterator[str]:
     write_pending(folder / PENDING.name, changes)
     if names:
         yield f"access that was withdrawn after the backup stays withdrawn for these applications: {names}"
+
+
+def _move_in_kept_store(state: Path) -> Iterator[str]:
+    """Name the move in a store that the restore leaves in place, as it does in a cluster of several."""
+    try:
+        move = complete_move(read_store(state / DIRECTORY, state), state / DIRECTORY)
+    except _READ_ERRORS:  # not a member, or its state is lost
+        return
+    if move is not None:
+        yield (
+            f"{move.summary}, and stays there. If the backup is from before the move, this gateway serves no "
+            f"programs until you set `storage.engine: {move.engine}` again"
+        )
 
 
 def applications_with_access(store: Store) -> str:

@@ -284,6 +284,7 @@ class ExternalStore(msgspec.Struct, frozen=True, array_like=True):
     name: str  # etcd, NATS or S3
     error: str = ""  # why it does not accept writes
     redundancy: Redundancy = Redundancy()
+    writers: tuple[str, ...] = ()  # S3: the members whose probes are in the bucket; empty if this one failed
 
 
 class CopyCount(msgspec.Struct, frozen=True, array_like=True):

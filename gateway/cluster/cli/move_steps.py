@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -24,7 +25,7 @@ from gateway.cluster.storage.engines.choice import open_engine
 from gateway.cluster.storage.move.old_copy import OldCopy
 from gateway.cluster.storage.move.procedure import Move, return_to_embedded
 from gateway.cluster.storage.move.target import Target
-from gateway.cluster.storage.move_record import engine_title
+from gateway.cluster.storage.move_record import Stage, engine_title
 from gateway.cluster.storage.process_settings import load_settings
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, GatewayError
@@ -32,6 +33,8 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.views.source import ClusterView
 from gateway.terminal.control_client import call
 from gateway.terminal.text import echo
+
+T = TypeVar("T")
 
 
 def move_store(config: Path, state: Path, *, is_confirmed: bool) -> None:
@@ -49,8 +52,9 @@ def move_store(config: Path, state: Path, *, is_confirmed: bool) -> None:
         )
     _require_no_probation(running)
     _require_same_release(state)
-    asyncio.run(_run(partial(Move.run, is_confirmed=is_confirmed), settings, running, state))
-    echo(f"the store has moved to {engine_title(settings.engine)}, and the old copy is kept")
+    stage = asyncio.run(_run(partial(Move.run, is_confirmed=is_confirmed), settings, running, state))
+    old_copy = "deleted" if stage is Stage.DELETED else "kept"
+    echo(f"the store has moved to {engine_title(settings.engine)}, and the old copy is {old_copy}")
     echo(f"set `storage.engine: {settings.engine}` on every gateway, and start their storage platforms")
 
 
@@ -81,14 +85,16 @@ def return_store(config: Path | None, state: Path, *, is_confirmed: bool) -> Non
 
 
 async def _run(
-    step: Callable[[Move], Awaitable[None]], settings: StorageSettings, running: RunningStorage, state: Path
-) -> None:
+    step: Callable[[Move], Awaitable[T]], settings: StorageSettings, running: RunningStorage, state: Path
+) -> T:
     clock = SystemClock()
     embedded, external = _open_embedded(running), open_engine(settings, clock)
     try:
         target = Target(external, engine_title(settings.engine))
         load_store = partial(asyncio.to_thread, _load_store, state)
-        await step(Move(OldCopy(embedded), target, settings, load_store=load_store, report=echo, clock=clock))
+        return await step(
+            Move(OldCopy(embedded), target, settings, load_store=load_store, report=echo, clock=clock)
+        )
     finally:
         await asyncio.gather(embedded.close(), external.close())
 
@@ -112,7 +118,10 @@ def _load_store(state: Path) -> Store:
 
 
 def _running_storage(state: Path) -> RunningStorage:
-    missing = "this gateway's configuration has no `storage` section"
+    missing = (
+        "the configuration of the running gateway has no `storage` section: add one without `engine`, reload "
+        "the gateway, and repeat the command"
+    )
     return msgspec.json.decode(
         request_storage("GET", RUNNING_PATH, state, missing=missing), type=RunningStorage
     )

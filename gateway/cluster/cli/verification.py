@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from gateway.cluster.cli.storage_requests import request_sites
+from gateway.cluster.cli.storage_requests import request_storage
 from gateway.cluster.storage.api.verification import (
     Cause,
     RuleResult,
@@ -23,20 +24,22 @@ from gateway.terminal.access_audit import audited
 from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import table
 
-PATH: Final = "/verify"
+PATH: Final = "/sites/verify"
+_NO_PLATFORM: Final = "this gateway has no `storage` section: run the command on a member that has one"
 _STATES: Final = {"given_up": "copy evicted", "no_rule": "has no such rule", "not_verified": "not verified"}
 
 
 def verify(options: VerifyOptions, state: Path | None) -> Verification:
     """Start a verification, and wait for its result. Raises `GatewayError`."""
+    request = partial(request_storage, missing=_NO_PLATFORM)
     if options.repair:
         with audited(state or default_state_dir(), "repair-sites", options.keys):
-            response = request_sites("POST", PATH, state, options)
+            response = request("POST", PATH, state, options)
     else:
-        response = request_sites("POST", PATH, state, options)
+        response = request("POST", PATH, state, options)
     result = msgspec.json.decode(response, type=Verification)
     while result.verdict is Verdict.RUNNING:  # each request blocks for a few seconds
-        result = msgspec.json.decode(request_sites("GET", PATH, state, result.id), type=Verification)
+        result = msgspec.json.decode(request("GET", PATH, state, result.id), type=Verification)
     return result
 
 

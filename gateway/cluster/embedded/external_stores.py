@@ -15,33 +15,38 @@ from gateway.pipeline.views.source import ClusterView, ExternalStoreView
 
 
 def with_external_stores(
-    view: ClusterView, stores: Sequence[ExternalStore], state: ObjectState
+    view: ClusterView, stores: Sequence[ExternalStore], state: ObjectState, absent: Sequence[str]
 ) -> ClusterView:
-    """Add the stores that programs use to a member's status."""
-    external = tuple([_store_view(store, state) for store in stores])
+    """Add the stores that programs use to a member's status. For `absent`, see `absent_from_bucket`."""
+    external = tuple([_store_view(store, state, absent) for store in stores])
     if all(store.holds == "keys" for store in external):
         view = with_object_copies(view, state)
     return replace(view, external=external)
 
 
-def _store_view(store: ExternalStore, state: ObjectState) -> ExternalStoreView:
+def _store_view(store: ExternalStore, state: ObjectState, absent: Sequence[str]) -> ExternalStoreView:
     is_s3 = store.name == "S3"
     return ExternalStoreView(
         name=store.name,
         holds="objects" if is_s3 else "keys",
         survives=store.redundancy.survives,
         trouble=store_warning(store),
-        move=_describe_move(state) if is_s3 else "",
+        move=_describe_move(state, absent) if is_s3 else "",
     )
 
 
-def _describe_move(state: ObjectState) -> str:
+def _describe_move(state: ObjectState, absent: Sequence[str]) -> str:
     if state.unmoved is None:
         return "the chunks on the members' disks are not counted yet"
     missing = f"{name_members(state.without_s3)} not use S3 yet" if state.without_s3 else ""
+    if absent and not missing:
+        missing = f"{name_members(absent)} not write to this gateway's bucket yet"
     if not state.unmoved:
         if missing:
             return f"the move is incomplete: {missing}"
+        if state.lost:
+            lost = format_count(state.lost, "chunk")
+            return f"missing from the bucket: {lost}; `gateway cluster verify` lists the objects"
         return "the move is complete: no member that uses S3 has chunks on its disk"
     left = ", ".join(f"{format_count(count, 'chunk')} on member {member}" for member, count in state.unmoved)
     reason = state.move_obstacle or ("they stay until the probation ends" if state.is_move_paused else "")

@@ -53,10 +53,14 @@ from gateway.cluster.membership.absence import describe_absence
 from gateway.cluster.metrics import cluster_families
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.programs_store import (
+    BUCKET_GRACE_S,
     EMBEDDED,
+    absent_from_bucket,
+    bucket_warning,
     engine_update,
     engine_warnings,
     move_obstacle,
+    move_target,
     programs_store,
     s3_warnings,
 )
@@ -67,7 +71,7 @@ from gateway.cluster.storage.entries import MEMBERS
 from gateway.cluster.store_member import ObjectKeeper
 from gateway.config.site import Site
 from gateway.core.bounded import QueueLevel
-from gateway.core.clock import Clock
+from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import ConfigError, GatewayError, StorageError
 from gateway.core.health.components import Component
 from gateway.core.health.metrics import MetricFamily
@@ -119,6 +123,7 @@ class EmbeddedMember(Service[ClusterSection]):
         self._engine: Final = engine
         self._uses_s3: Final = uses_s3
         self._is_stating_engine = False
+        self._bucket_shared_ns = clock.monotonic_ns()  # when no member was last absent from the S3 bucket
         self._keeper: Final = keeper
         self._gate: Final = gate or OutputGate(clock)
         self._guards: Final = guards
@@ -231,6 +236,8 @@ class EmbeddedMember(Service[ClusterSection]):
 
     def each_second(self) -> None:
         """Keep this member's external stores stated in the store."""
+        if not self._absent_from_bucket():
+            self._bucket_shared_ns = self._clock.monotonic_ns()
         members = self.membership()
         if self._is_stating_engine or not members or self._service is None or self._service.health.is_removed:
             return
@@ -318,8 +325,10 @@ class EmbeddedMember(Service[ClusterSection]):
         assert service is not None
         view = self._with_objects(member_view(section, service, member, self._clock.monotonic_ns()))
         programs = programs_store(member.store)
-        if programs is not None and (obstacle := move_obstacle(member.store, self._engine())):
-            unused = ExternalStoreView(name=programs.engine, holds="keys", move=obstacle, is_in_use=False)
+        if obstacle := move_obstacle(member.store, self._engine()):
+            unused = ExternalStoreView(
+                name=move_target(member.store), holds="keys", move=obstacle, is_in_use=False
+            )
             return replace(view, external=(unused, *(s for s in view.external if s.holds != "keys")))
         if programs is None or any(store.holds == "keys" for store in view.external):
             return view
@@ -362,8 +371,13 @@ class EmbeddedMember(Service[ClusterSection]):
         if stores:
             from gateway.cluster.embedded.external_stores import with_external_stores  # few sites have one
 
-            return with_external_stores(view, stores, state)
+            return with_external_stores(view, stores, state, self._absent_from_bucket())
         return with_object_copies(view, state)
+
+    def _absent_from_bucket(self) -> list[str]:
+        if not self._uses_s3() or (store := self._store()) is None or (keeper := self._keeper()) is None:
+            return []
+        return absent_from_bucket(store, keeper.external_stores())
 
     def components(self) -> tuple[Component, ...]:
         """Return this member and the others, as this one sees them."""
@@ -383,6 +397,9 @@ class EmbeddedMember(Service[ClusterSection]):
         if engine is not None:
             without_s3 = () if keeper is None else keeper.object_state().without_s3
             yield from s3_warnings(store, member, uses_s3=self._uses_s3(), without_s3=without_s3)
+        is_overdue = self._clock.monotonic_ns() - self._bucket_shared_ns > BUCKET_GRACE_S * NS_PER_S
+        if is_overdue and (absent := self._absent_from_bucket()):
+            yield bucket_warning(absent)
 
     def execute(
         self,

@@ -116,6 +116,14 @@ engines:
     remedy: "Update the caches first, use a storage client, and delete the old copy."
     why: "the member protocol also serves the move and the gateways themselves, so only the commands, the control socket and current caches reject such reads"
   the move to S3 survives a rollback, and shows its progress: {status: done, proof: [tests/cluster/storage/objects/test_s3_move.py]}
+  members with different buckets are reported, and so is a chunk that a download does not find: {status: done, proof: [tests/cluster/storage/objects/test_s3_losses.py]}
+  content that is missing from S3 is reported before it is needed:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "If the S3 bucket is emptied or replaced, health warns only after a download has failed or `gateway cluster verify` has run, and a restart clears the warning until then. Different buckets go unnoticed if every member has used both."
+    remedy: "Run `gateway cluster verify` after each change to the S3 store or its settings."
+    why: "a count lists the whole bucket, and would report the chunks that other members have yet to move"
   chunks in a real S3 store are deleted only by their owner: {status: done, proof: [tests/cluster/storage/objects/test_ownership.py]}
   NATS with credentials files (JWT) or keys: {status: todo, kind: not-planned, why: "users authenticate with passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/cluster/storage/engines/test_s3_chunks.py]}

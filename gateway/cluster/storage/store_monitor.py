@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Final
 
-from gateway.api.management.wire import ExternalStore, Redundancy, StorageSettings
+from gateway.api.management.wire import ExternalStore, StorageSettings
 from gateway.cluster.storage.engine import Engine, RedundantEngine
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
@@ -69,18 +69,20 @@ async def _probe_engine(name: str, engine: RedundantEngine, health: HealthServic
 
 
 async def _probe_s3(bucket: S3Bucket, path: str, health: HealthService) -> ExternalStore:
-    health.content_error = await asyncio.to_thread(_write_and_read, bucket, path)
-    return ExternalStore("S3", health.content_error, Redundancy())
+    result = await asyncio.to_thread(_write_and_read, bucket, path)
+    health.content_error = result.error
+    return result
 
 
-def _write_and_read(bucket: S3Bucket, path: str) -> str:
-    """Make the requests that an upload and a download need. Return the error, or an empty string."""
+def _write_and_read(bucket: S3Bucket, path: str) -> ExternalStore:
+    """Make the requests that an upload and a download need, and list the probes of all members."""
+    folder = f"{path.rpartition('/')[0]}/"
     try:
         bucket.put(path, b"probe")
-        if bucket.get(path) != b"probe" or path not in bucket.names(path):
-            return f"{path} was written, but cannot be read back"
+        if bucket.get(path) != b"probe" or path not in (names := list(bucket.names(folder))):
+            return ExternalStore("S3", f"{path} was written, but cannot be read back")
     except StorageError as error:
-        return str(error)
+        return ExternalStore("S3", str(error))
     finally:
         bucket.close()
-    return ""
+    return ExternalStore("S3", writers=tuple([name.removeprefix(folder) for name in names]))

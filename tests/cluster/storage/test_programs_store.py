@@ -7,13 +7,16 @@ import hashlib
 import json
 import socket
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+from gateway.aio.clock import SystemClock
 from gateway.cluster.api import PATH
+from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.terminal.control_client import ControlRequestError, call
 from tests.cluster.member_rig import cache_gateway
 from tests.cluster.members import Members
@@ -258,3 +261,19 @@ def test_the_move_to_s3_ends_and_a_failure_of_s3_is_reported(tmp_path: Path) -> 
             assert site.fetch(3, "film") == FILM.digest()
             assert "omits the content of objects" in site.back_up(1, "--with-objects")
         await_warning(site.members.gateways[2], "S3 does not accept writes: no response from")
+
+
+@pytest.mark.long
+def test_members_with_different_buckets_are_reported(tmp_path: Path) -> None:
+    (tmp_path / "s3").mkdir()
+    with running_site(tmp_path / "site", 2) as site, seaweedfs(tmp_path / "s3") as store:
+        with closing(S3Bucket(replace(store, bucket="other"), SystemClock())) as other:
+            other.put("", b"")  # creates the bucket
+        section, gateway = storage_section(store, tmp_path / "secret"), site.members.gateways[1]
+        site.reconfigure(1, section)
+        site.reconfigure(2, {**section, "s3": {**section["s3"], "bucket": "other"}})
+        site.await_status(1, "the move is incomplete: member 2 does not write to this gateway's bucket")
+        await_warning(gateway, "member 2 does not write to this gateway's S3 bucket")
+        site.reconfigure(2, section)
+        site.await_status(1, "the move is complete")
+        assert "S3" not in json.dumps(gateway.get("/healthz").json)

@@ -54,14 +54,16 @@ class Move:
         self._report: Final = report
         self._clock: Final = clock
 
-    async def run(self, *, is_confirmed: bool = False) -> None:
-        """Move the store, complete an interrupted move, or use a complete one again if that is confirmed."""
+    async def run(self, *, is_confirmed: bool = False) -> Stage:
+        """Move the store, complete an interrupted move, or use a complete one again if that is confirmed.
+
+        Return the stage that the move has reached.
+        """
         old, target = self._old, self._target
         await old.read()
         await target.read()
         if old.record is not None and old.record.is_complete:
-            self._require_moved_store()
-            return
+            return self._require_moved_store().stage
         if target.mark is not None and await old.is_source_of(target.engine, target.mark):
             if not is_confirmed:
                 raise UnconfirmedError(
@@ -73,6 +75,7 @@ class Move:
             await self._copy()
         assert target.mark is not None
         await old.write(target.mark)
+        return Stage.MOVED
 
     async def delete_old_copy(self) -> None:
         """Delete the programs' data from the embedded store, if the target has the moved store."""

@@ -86,13 +86,16 @@ class Census:
         self._missing_max = 0  # since the last time that no copy was missing
         self._logged_lost = 0
 
-    async def run(self) -> None:
-        """Keep the count up to date, until cancelled."""
+    async def run(self, *, only_after_loss: bool = False) -> None:
+        """Keep the count up to date, until cancelled.
+
+        With `only_after_loss`, count only after a download has failed, and while chunks are lost.
+        """
         last_error = ""
         while True:
             await asyncio.sleep(COUNT_EVERY_S)
             try:
-                await self._update()
+                await (self._update_after_loss() if only_after_loss else self._update())
             except GatewayError as error:
                 if str(error) != last_error:
                     _log.warning("cannot count the copies of objects", extra={"reason": str(error)})
@@ -111,6 +114,13 @@ class Census:
         elif (groups := self.incomplete_groups()) and self._clock.monotonic_ns() >= self._recount_ns:
             async with self._counting:
                 await self._count(groups)
+
+    async def _update_after_loss(self) -> None:
+        is_known = self.lost > 0
+        due_ns = self._refresh_ns if is_known else self._recount_ns
+        if (is_known or self._replicas.has_failed_download) and self._clock.monotonic_ns() >= due_ns:
+            self._replicas.has_failed_download = False
+            await self.count_all()
 
     def _current_circumstances(self) -> object:
         others = {member.name: member.epoch for member in self._members.responding()}

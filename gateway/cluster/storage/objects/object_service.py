@@ -232,6 +232,7 @@ class ObjectService:
             digest = manifest.chunks[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES]
             data = await self._replicas.read(digest)
             if data is None:
+                self._replicas.has_failed_download = True
                 text = f"chunk {number} of this object is not on any reachable member"
                 raise Failure(REASON_UNAVAILABLE, text, found=digest.hex())
             part = data[skip : skip + end - offset]

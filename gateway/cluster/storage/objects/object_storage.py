@@ -218,7 +218,8 @@ class ObjectStorage:
                 tasks.create_task(self.census.run())
                 tasks.create_task(self.repair.run())
                 tasks.create_task(self.space.run())
-            else:  # the sweep's count is enough: the S3 store keeps its own copies
+            else:  # the S3 store keeps its own copies
+                tasks.create_task(self.census.run(only_after_loss=True))
                 tasks.create_task(self._move.run())
 
     async def _register_on_join(self) -> None:

@@ -32,6 +32,7 @@ class Replicas:
         self.members: Final = members
         self.copies = copies
         self.copies_min = min(copies_min, copies)
+        self.has_failed_download = False  # a download has not found a chunk; `Census` resets this
 
     async def keep(self, digest: bytes, data: bytes) -> list[Holder]:
         """Sync the chunk to `copies` disks, and return them. Raises `Failure`."""

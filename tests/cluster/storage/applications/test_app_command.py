@@ -15,6 +15,7 @@ import pytest
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
+from tests.kit.simulate.simulator import gateway as say
 from tests.support.grpc_stubs.storage_service_pb2_grpc import StorageServiceStub
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
@@ -120,6 +121,7 @@ def test_missing_storage_section_is_reported(tmp_path: Path) -> None:
     try:
         for arguments in (("list",), ("add", "mes", "--may", "read *"), ("revoke", "mes")):
             assert "has no `storage` section" in Storage(gateway).app(*arguments)
+        assert "has no `storage` section" in say("cluster", "verify", "--state", str(gateway.state)).stderr
     finally:
         gateway.kill()
     assert "no gateway is responding" in Storage(gateway).app("list")

@@ -224,6 +224,7 @@ def test_return_and_deletion_of_the_old_copy(stack: ExitStack, tmp_path: Path) -
     status = site.members.cluster(1, "status")
     assert status.startswith("programs do not use etcd\n  the site has returned")
     assert "does not accept writes" not in status
+    assert site.members.cluster(1, "get", "recipe") == "before\n"
     assert "were not moved" not in str(site.members.gateways[1].get("/healthz").json)
     site.configure(1, {})
     assert client.read("recipe").text == "before"
@@ -234,6 +235,7 @@ def test_return_and_deletion_of_the_old_copy(stack: ExitStack, tmp_path: Path) -
     etcd.control("del", "--prefix", "edge-gateway/plant/")
     site.move()
     assert "the old copy is deleted" in site.move("--delete-old")
+    assert "and the old copy is deleted" in site.move()
     site.configure(1, keys)
     assert client.read("recipe").text == "returned"
     assert client.read("recipe").revision > moved_revision

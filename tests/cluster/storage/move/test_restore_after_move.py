@@ -63,3 +63,16 @@ def test_the_move_outlasts_a_restore(tmp_path: Path) -> None:
         storage.start()
         assert_moved()
         assert "is now locked as the old copy" in storage.log
+
+
+def test_the_restore_of_one_member_of_three_names_the_move(tmp_path: Path) -> None:
+    with EtcdMembers(tmp_path, max_txn_ops=1024) as etcd, MovingSite(tmp_path / "site", 3) as site:
+        gateway = site.members.gateways[1]
+        places = str(tmp_path / "backup"), "--config", str(gateway.config_dir), "--state", str(gateway.state)
+        assert say("backup", *places, "--with-secrets").returncode == 0
+        site.write_draft(engine_section(etcd.settings()))
+        site.move()
+        site.storages[1].kill()
+        gateway.stop()
+        done = say("restore", *places, "--force")
+        assert "the store has moved to etcd, and stays there" in done.stdout + done.stderr
