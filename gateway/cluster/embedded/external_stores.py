@@ -39,11 +39,11 @@ def _describe_move(state: ObjectState, absent: Sequence[str]) -> str:
     if state.unmoved is None:
         return "the chunks on the members' disks are not counted yet"
     missing = f"{name_members(state.without_s3)} not use S3 yet" if state.without_s3 else ""
-    if absent and not missing:
-        missing = f"{name_members(absent)} not write to this gateway's bucket yet"
     if not state.unmoved:
         if missing:
             return f"the move is incomplete: {missing}"
+        if absent:
+            return f"the move is incomplete: {name_members(absent)} not write to this gateway's bucket yet"
         if state.lost:
             lost = format_count(state.lost, "chunk")
             return f"missing from the bucket: {lost}; `gateway cluster verify` lists the objects"
