@@ -79,6 +79,7 @@ OTHER_WRITERS = {
         "gateway/cluster/embedded/initialise.py",
         "gateway/cluster/embedded/keys.py",
         "gateway/cluster/storage/applications/pending_records.py",
+        "gateway/cluster/storage/move/restored_move.py",
         "gateway/features/backup/",
         "gateway/features/demo/",
         "gateway/features/documents/cli/",
