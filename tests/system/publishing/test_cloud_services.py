@@ -134,7 +134,7 @@ def test_shadows_commands_and_state_through_mosquitto(tmp_path, plant, make_gate
         until(lambda: has_received("DBIRTH"), "the births")
         too_many = Payload(metrics=[Metric(name="sp", long_value=1)] * 80)
         services.publish([("spBv1.0/g/DCMD/gw/d1", encode_payload(too_many))])
-        gateway.await_log("found 80 metrics, expected 1 to 64")
+        until(lambda: "found 80 metrics, expected 1 to 64" in str(gateway.audit("refused")), "the rejection")
         services.publish([("STATE/h", b"OFFLINE")])
         until(lambda: has_received("NDEATH"), "the death")
         gateway.stop()
