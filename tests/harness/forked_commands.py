@@ -38,6 +38,7 @@ _INHERITED_STATUS: Final = re.compile(r"(?m)^(?:Umask|Uid|Gid|Groups|CapEff|Cpus
 _UNSUPPORTED_OPTIONS: Final = ("executable", "preexec_fn", "uid", "gid", "gids")
 _PR_SET_CHILD_SUBREAPER: Final = 36  # prctl(2)
 _HASH_SEEDS: Final = 2  # servers take turns, so that a restarted gateway hashes its strings differently
+_INTERPRETER: Final = sys.executable  # a test may replace that attribute
 
 
 @contextmanager
@@ -158,7 +159,7 @@ class ForkedCommands:
         if is_nice := command[0] == "nice":
             del command[0]
         match = _COMMAND.fullmatch(" ".join(command[1:]))
-        if match is None or command[0] != sys.executable or _identity() != self._identity:
+        if match is None or command[0] != _INTERPRETER or _identity() != self._identity:
             return None
         variables = os.environ if call["env"] is None else call["env"]
         env = {name: os.fsdecode(value) for name, value in variables.items()}

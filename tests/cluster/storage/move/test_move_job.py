@@ -161,7 +161,8 @@ def test_a_program_continues_after_the_move(
     program.await_progress()
     program.stop()
 
-    assert not program.errors
+    # An increment that was read before the move and written after it has an old revision.
+    assert [type(error) for error in program.errors] in ([], [eg.Changed]), program.errors
     logged = [int(entry.key.removeprefix("log/")) for entry in client.list("log/")]
     assert logged == list(range(1, int(client.read("counter").text) + 1))
     assert sorted(set(program.acknowledged)) == program.acknowledged
