@@ -268,6 +268,12 @@ client: # destinations and `gateway probe fhir`
     proof:
       - tests/drivers/fhir/results/test_fhir_partial_corrections.py::test_a_partial_correction_with_a_comment_keeps_the_stored_one
   "visits, orders and results under a retired patient number": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py, tests/system/hospital/test_histories.py]}
+  a pending result after the final one:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A later `OBX` with the status `I` and no value turns a final result back to `registered`. The value stays."
+    remedy: "Have the sender repeat the final result."
   patient details under a retired patient number:
     status: todo
     kind: defect

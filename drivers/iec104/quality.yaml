@@ -120,6 +120,12 @@ controlled station:
   read, test command, end of initialisation: {status: done, proof: *served}
   clock synchronisation: {status: done, how: "rejected, or confirmed without setting the gateway's clock", proof: *served}
   the time of a control centre for its events and commands: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_group_clock.py]}
+  the newest event is valid after an outage with a restart:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If the gateway restarts while a device is offline, the replayed events may be older than the invalid one, with no later event. A log that is sorted by time then ends as invalid. This also applies to the DNP3 server."
+    remedy: "Interrogate the gateway, or read the log in the order of arrival."
   bad points keep their last values: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_last_values.py, tests/system/protocols/test_iec104_server.py]}
   changes of a cyclic value while its station flags it as invalid: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_last_values.py::test_changes_of_a_flagged_cyclic_value_pass_only_to_the_centre]}
   reset process: {status: done, how: "rejected, or accepted with qualifier 1", proof: *served}

@@ -101,6 +101,7 @@ a redundant pair:
     remedy: "Give each command an `id`."
   a gateway that reconnects does not replace its partner's newer retained values: {status: done, proof: [tests/simulation/gateway/test_stories.py]}
   a retained value of a pair is restored after a delayed message: {status: done, proof: [tests/features/redundancy/test_pair_backlog.py]}
+  one gateway of a pair becomes active in every simulated story: {status: todo, kind: defect, why: "both stayed on standby in seed 9000 of the profile pair; the cause is unknown"}
   a retained value of a pair never goes back in time:
     status: todo
     kind: defect

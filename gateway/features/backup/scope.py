@@ -16,7 +16,7 @@ from gateway.disk import state_directory as names
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.number import NumberFile
-from gateway.disk.segment import parse_cover, parse_name
+from gateway.disk.segment import parse_cover
 from gateway.disk.skipped_epochs import SkippedEpochs
 from gateway.disk.state_directory import JOURNAL
 from gateway.features.backup.archive import BackupMetadata, Manifest
@@ -150,7 +150,7 @@ def _unknown_segment(manifest: Manifest, journal: Path) -> str | None:
     newest: dict[str, str] = {}
     for name in sorted(item.name for item in manifest.files if item.name.startswith(f"{JOURNAL}/")):
         lane, _, file = name.rpartition("/")
-        if parse_name(file):
+        if parse_cover(file):
             newest[lane] = file
     for lane, file in newest.items():
         saved, directory = parse_cover(file), journal.parent / lane

@@ -66,7 +66,7 @@ class _Device(NamedTuple):
 
 
 class _Change(enum.IntEnum):
-    """What differs in a tag's origin. Each may include those before it."""
+    """The largest change in how a tag is read. A higher value may include the lower ones."""
 
     LINK = 1  # the link's address
     ADDRESS = 2  # the station, or the tag's address

@@ -94,6 +94,12 @@ counters:
     when: "If you change a scaling key that a driver plug-in defines itself, the step can count as consumption."
     remedy: "Use the common key `scale`, or have the plug-in return its keys from `address_conversion`."
   starts counts every replayed event: {status: todo, kind: defect, why: "the result is partial, and lacks events that arrive after the outage was filled; with late, a restart ends the correction of finished spans"}
+  a frozen reading before a replacement is marked:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If a meter's value freezes, and it is replaced on the day of a move, the former tenant's figure may be too low and exact."
+    remedy: "Also enter a reading taken by hand for that day."
   no unrelated edit costs a step:
     status: todo
     kind: defect

@@ -64,7 +64,7 @@ def is_near(value: float, reading: float) -> bool:
 
 
 def _rank(mark: Mark) -> int:
-    """Of the marks of one time, the first is used: one that was taken just then, before the others."""
+    """Sort a reading that was taken at its exact time first. Only the first mark of a time is used."""
     return int(mark.entry is not None and (mark.entry.kind != "reading" or mark.entry.end_ns != mark.time_ns))
 
 
