@@ -111,9 +111,7 @@ served addresses:
     status: done
     proof: [tests/pipeline/delivery/test_changes.py, tests/simulation/gateway/stories/variable_deleted_while_stopped.yaml]
   queued events follow a restore that undoes a rename without uid:
-    status: todo
-    kind: defect
-    why: "if another tag has taken the old name meanwhile, they are set aside for 30 days, and health names them"
+    status: done
     proof: [tests/simulation/gateway/test_stories.py::test_queued_events_survive_the_restore_of_a_name_that_was_used_again]
   the current values of a pattern wait for the answer to an ambiguous edit:
     status: todo

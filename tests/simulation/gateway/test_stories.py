@@ -47,7 +47,6 @@ def test_a_saved_story_obeys_the_laws(path):
 
 
 @pytest.mark.slow
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the restore gives the name to its first tag")
 def test_queued_events_survive_the_restore_of_a_name_that_was_used_again():
     steps = ["engineer backup", "utility goes refuse", "engineer stopped rename 2:b in_x"]
     steps += ["engineer form add 2:c in_b", "wait 5", "engineer restore full"]

@@ -155,7 +155,8 @@ class EarlierEvents:
             current = stored.references[-1] if stored.references else Reference("")
             [old] = stored.earlier([Reference(origin.table, {origin.server: origin.held})])
             *between, new = stored.tables_after(origin.table) or stored.earlier([current])
-            self._routes[key] = EventRoutes(old, origin.server, new, server, between)
+            undone = stored.tables_undone(origin.table)
+            self._routes[key] = EventRoutes(old, origin.server, new, server, between, undone)
         return self._routes[key]
 
     def each_second(self) -> None:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from gateway.core.changes.address_moves import EarlierTable
-from gateway.core.changes.outline import Succession
+from gateway.core.changes.outline import Outline, Succession
 from gateway.core.changes.served_table import EventSource, Row, Span
 from gateway.core.changes.stepwise_succession import StepwiseSuccession
 from gateway.core.point import Point, ValueType
@@ -27,10 +27,15 @@ class EventRoutes:
         new: EarlierTable,
         new_server: str,
         between: Sequence[EarlierTable] = (),
+        undone: Sequence[EarlierTable] = (),
     ) -> None:
-        """`between` has the tables that were active after `old` and before `new`, oldest first."""
+        """`between` has the tables that were active after `old` and before `new`, oldest first.
+
+        `undone` has those before `old`, from the one to which a later change has returned.
+        """
         outlines = [side.table.outline for side in (old, *between, new)]
         succession = StepwiseSuccession(outlines) if between else Succession(outlines[0], outlines[1])
+        returned = _returned([side.table.outline for side in undone], outlines) if undone else {}
         current = {(row.spans[0], source.kind): (row, source) for _, row, source in _sources(new, new_server)}
         self.sources: Final[dict[tuple[str, str], list[SourceId]]] = {}  # by group and name in the journal
         self.reasons: Final[dict[SourceId, str]] = {}  # for each source whose events cannot be sent
@@ -42,7 +47,7 @@ class EventRoutes:
             for group in source.groups:
                 self.sources.setdefault((group, source.point), []).append(key)
             now, target = current.get((row.spans[0], source.kind), (None, source))
-            if reason := _difference(succession, row, now):
+            if reason := _difference(succession, row, now, returned):
                 self.reasons[key] = f"{row.spans[0]} ({row.tag}) {reason}"
                 continue
             known[row.spans[0], source.kind] = source.groups
@@ -66,12 +71,30 @@ def _sources(side: EarlierTable, server: str) -> Iterator[tuple[SourceId, Row, E
             yield from (((index, number), row, source) for number, source in enumerate(row.events))
 
 
-def _difference(succession: Succession, old: Row, new: Row | None) -> str:
+def _returned(undone: Sequence[Outline], outlines: Sequence[Outline]) -> dict[str, str]:
+    """Pair the tags of the first and the last of `outlines` that continue the same tag of `undone[0]`.
+
+    On its own, undoing a rename whose old name was used again looks as if the later tag had moved.
+    """
+    to_old, to_new = StepwiseSuccession([*undone, outlines[0]]), StepwiseSuccession([*undone, *outlines])
+    return {
+        old: new
+        for name, old in to_old.tags.items()
+        if (new := to_new.tags.get(name))
+        and to_old.is_same_signal(name, old)
+        and to_new.is_same_signal(name, new)
+    }
+
+
+def _difference(succession: Succession, old: Row, new: Row | None, returned: Mapping[str, str]) -> str:
     if new is None:
         return "no longer sends these events"
     before, after = succession.old.tag(old.tag), succession.new.tag(new.tag)
-    is_same = succession.is_same_signal(old.tag, new.tag) or (
-        old.tag == new.tag and succession.is_undecided(old.tag)  # no guess takes an address from its events
+    is_same = (
+        succession.is_same_signal(old.tag, new.tag)
+        or returned.get(old.tag) == new.tag
+        # No guess takes an address from its events.
+        or (old.tag == new.tag and succession.is_undecided(old.tag))
     )
     if before is None or after is None or not is_same:
         return "serves another field point"

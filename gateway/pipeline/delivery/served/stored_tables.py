@@ -68,6 +68,15 @@ class StoredTables(msgspec.Struct, frozen=True, kw_only=True):
             for (table, held), is_undo in zip(self.earlier(references[start:]), undoes[start:], strict=True)
         ]
 
+    def tables_undone(self, digest: str) -> list[EarlierTable]:
+        """Return the tables before a table was last active, from the first to which a change has returned."""
+        references = [period.reference for period in self.periods]
+        digests = [reference.table for reference in references]
+        end = max((index for index, item in enumerate(digests) if item == digest), default=0)
+        later = set(digests[end + 1 :])
+        start = next((index for index, item in enumerate(digests[:end]) if item in later), end)
+        return self.earlier(references[start:end])
+
     def references_for(self, digest: str) -> tuple[Reference, ...]:
         """Return the references for a new table. A rollback is compared with the confirmed ones."""
         return self.confirmed if self.confirmed and self.confirmed[-1].table == digest else self.references
