@@ -41,6 +41,8 @@ READINGS = {  # at noon of each day, from 31 December as day 0 to 14 February
     "late": lambda day: None if 7 <= day < 12 else 8000 + 10 * day if day < 7 else 10 * (day - 7) + 5,
     "geared": lambda day: (8000 + 10 * day) * (1 if day <= 12 else 40),
     "unused": lambda _: 0,
+    "frozen": lambda day: 8000 + 10 * min(day, 7) if day < 15 else 10 * (day - 14),
+    "idle": lambda day: 1200 if day < 15 else 1204 if day == 15 else 10 * (day - 15),
 }
 JANUARY = {"date": "2026-01"}
 USED = {"kind": "replaced", "tag": ["d/used"], "day": "2026-01-15", "old_reading": 8145, "reading": 38_005}
@@ -204,6 +206,34 @@ def test_a_reading_entered_for_the_day_of_a_move_is_the_one_at_the_move(routes, 
     }
     assert split(routes, tag, **{"from": "2026-01-01", "to": f"2026-01-{day - 1:02}"}) == {"Former": former}
     assert split(routes, tag, **{"from": f"2026-01-{day:02}", "to": "2026-02-09"}) == {"Newcomer": newcomer}
+
+
+@pytest.mark.parametrize("has_move", [True, False])
+def test_what_a_frozen_meter_has_counted_belongs_to_the_days_before_its_replacement(routes, has_move):
+    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5)
+    if has_move:
+        routes.add(kind="tenant", tag=["d/frozen"], day="2026-01-15", tenant="Newcomer")
+        assert split(routes, "d/frozen") == {"Former": 145, "Newcomer": 165}
+    for first, last, amount in ((1, 14, 145), (15, 31, 165), (15, 15, 5), (1, 31, 310)):
+        row = figure(routes, "d/frozen", **{"from": f"2026-01-{first:02}", "to": f"2026-01-{last:02}"})
+        assert (row["consumption"], row["reason"]) == (amount, "a reading was entered by hand")
+    [row] = routes.table(tag="d/frozen", steps=True, date="2026-01-15")["meters"]
+    assert [step["consumption"] for step in row["steps"] if step["consumption"]] == [5]
+
+
+def test_the_days_of_a_freeze_can_be_left_out(routes):
+    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5)
+    routes.add(kind="tenant", tag=["d/frozen"], day="2026-01-15", tenant="Newcomer")
+    routes.add(kind="leave-out", tag=["d/frozen"], day="2026-01-08", last_day="2026-01-15")
+    assert split(routes, "d/frozen") == {"Former": 145, "Newcomer": 165}
+    assert figure(routes, "d/frozen", date="2026-01-10")["state"] != "exact"
+
+
+@pytest.mark.parametrize(("tag", "old_reading"), [("d/idle", 1206), ("d/frozen", 8070)])
+def test_a_meter_that_stood_still_before_its_replacement_is_not_taken_for_frozen(routes, tag, old_reading):
+    routes.add(kind="replaced", tag=[tag], day="2026-01-15", old_reading=old_reading, reading=0)
+    routes.add(kind="tenant", tag=[tag], day="2026-01-15", tenant="Newcomer")
+    assert figure(routes, tag, **{"from": "2026-01-01", "to": "2026-01-14"})["state"] == "exact"
 
 
 def test_a_meter_can_be_read_by_hand_alone(routes):
@@ -417,7 +447,7 @@ def test_a_damaged_file_gives_no_figures_without_the_entries(edited, tmp_path):
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"tag": ["d/*"]}, "tag: found 11 meters, expected one"),
+        ({"tag": ["d/*"]}, "tag: found 13 meters, expected one"),
         ({"tag": ["d/none"]}, "expected the name of a meter"),
         ({"tag": []}, "tag: found 0 meters"),
         ({"day": "15.01.2026"}, "expected a day such as"),
@@ -489,7 +519,7 @@ def test_registers_that_never_moved_can_be_hidden_but_not_a_vacant_flat(routes):
     assert {row["tag"] for row in routes.table(**JANUARY)["meters"]} - {
         row["tag"] for row in table["meters"]
     } == {"d/export", "d/unused"}
-    assert [kind["meters"] for kind in table["kinds"]] == [9, 0]
+    assert [kind["meters"] for kind in table["kinds"]] == [11, 0]
 
 
 def test_the_csv_files_of_a_period_have_different_names(routes):

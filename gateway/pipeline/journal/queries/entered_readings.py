@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from gateway.core.aggregates.counter_steps import in_counts
 from gateway.core.consumption import MeterReading
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
 from gateway.pipeline.journal.span_grid import HOUR_NS
@@ -33,10 +34,14 @@ def entered_marks(
     entries: Sequence[DatedEntry],
     recorded: Sequence[MeterReading],
     changes: Sequence[InputChange],
+    frozen: Collection[DatedEntry],
     *,
     may_fall: bool,
 ) -> list[Mark]:
-    """Return the entered readings, oldest first. `recorded` has the trusted readings, oldest first."""
+    """Return the entered readings, oldest first.
+
+    `recorded` has the trusted readings, oldest first, and `frozen` the replacements of frozen meters.
+    """
     replacements = [entry for entry in entries if entry.kind == "replaced"]
     by_hand = [
         _compared(entry, recorded, changes, replacements, may_fall=may_fall)
@@ -45,10 +50,26 @@ def entered_marks(
     ]
     marks = [
         *by_hand,
-        *_at_moves(entries, by_hand, replacements),
+        *_at_moves(
+            [*(item for item in entries if item.kind in TENANT_KINDS), *frozen], by_hand, replacements
+        ),
         *(Mark(entry.end_ns, entry.reading, entry) for entry in replacements),
     ]
     return sorted(dict.fromkeys(marks), key=lambda mark: (mark.time_ns, _rank(mark)))
+
+
+def frozen_reading(entry: DatedEntry, recorded: Sequence[MeterReading]) -> float | None:
+    """Return the value that a replaced meter showed from a day earlier on, although it counted further."""
+    earlier = [item for item in recorded if item.time_ns <= entry.start_ns - LEEWAY_NS]
+    noted = entry.entry.old_reading
+    if not (earlier and noted and entry.old_reading):
+        return None
+    since_ns, value = earlier[-1]
+    old = [item for item in recorded if since_ns < item.time_ns and is_of_old_meter(*item, entry)]
+    if not old or old[-1].time_ns < entry.start_ns or any(item.value != value for item in old):
+        return None
+    unrecorded = noted - value * noted / entry.old_reading  # in the unit of the entry
+    return value if in_counts(unrecorded, noted) >= 1 else None
 
 
 def is_of_old_meter(time_ns: int, value: float, replacement: DatedEntry) -> bool:
@@ -69,10 +90,10 @@ def _rank(mark: Mark) -> int:
 
 
 def _at_moves(
-    entries: Sequence[DatedEntry], by_hand: Sequence[Mark], replacements: Sequence[DatedEntry]
+    moves: Sequence[DatedEntry], by_hand: Sequence[Mark], replacements: Sequence[DatedEntry]
 ) -> Iterator[Mark]:
     """Yield the first entered reading of each day with a move, as the one at the start of that day."""
-    for move in (entry for entry in entries if entry.kind in TENANT_KINDS):
+    for move in moves:
         replaced = [entry for entry in replacements if entry.entry.day == move.entry.day]
         marks = [
             mark._replace(time_ns=move.start_ns)

@@ -15,7 +15,7 @@ from gateway.core.consumption import Consumption, MeterReading, joined
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
 from gateway.core.point import Point
 from gateway.core.samples import Sample
-from gateway.pipeline.journal.queries.entered_readings import LEEWAY_NS, InputChange
+from gateway.pipeline.journal.queries.entered_readings import LEEWAY_NS, InputChange, is_of_old_meter
 from gateway.pipeline.journal.queries.entered_steps import corrected
 from gateway.pipeline.journal.queries.meter_replay import MeterReplay
 from gateway.pipeline.journal.segment_index import Run
@@ -31,7 +31,7 @@ def cuts_ns(entries: Iterable[DatedEntry], boundaries_ns: Sequence[int]) -> set[
 def needed_ns(entries: Sequence[DatedEntry], start_ns: int, end_ns: int) -> tuple[int, int]:
     """Return the range that a replay must cover to have the readings around the entries at its ends."""
     others = [entry for entry in entries if entry.kind in {"same", "reading", "replaced"}]
-    reaches = [_reach_ns(entry) for entry in others if entry.kind == "reading"]
+    reaches = [_reach_ns(entry) for entry in others if entry.kind != "same"]
     reaches += [
         (entry.start_ns, entry.end_ns + LEEWAY_NS)
         for entry in entries
@@ -48,8 +48,8 @@ def needed_ns(entries: Sequence[DatedEntry], start_ns: int, end_ns: int) -> tupl
 
 
 def _reach_ns(entry: DatedEntry) -> tuple[int, int]:
-    leeway_ns = LEEWAY_NS if entry.kind == "reading" else 0
-    return entry.start_ns - leeway_ns, entry.end_ns + leeway_ns
+    before_ns = LEEWAY_NS if entry.kind in {"reading", "replaced"} else 0
+    return entry.start_ns - before_ns, entry.end_ns + (LEEWAY_NS if entry.kind == "reading" else 0)
 
 
 class EnteredReplay(MeterReplay):
@@ -75,6 +75,7 @@ class EnteredReplay(MeterReplay):
         )
         self._before: MeterReading | None = None  # the last reading before the range
         self._after: MeterReading | None = None  # and an early one after it
+        self._last_old: Final[dict[str, MeterReading]] = {}  # on the day of each replacement, by its id
         self._changes: Final[list[InputChange]] = []
         super().__init__(point, self._cuts_ns, runs, late)
 
@@ -104,7 +105,7 @@ class EnteredReplay(MeterReplay):
         pieces = super().finish()
         first = next((piece.first for piece in pieces if piece.first is not None), None)
         before = first if first is not None and first.time_ns <= self._cuts_ns[0] else self._before
-        around = before, self._after
+        around = before, self._after, *self._last_old.values()
         pieces = list(corrected(pieces, self._entries, around, self._changes, may_fall=may_fall(self.point)))
         index = {at_ns: number for number, at_ns in enumerate(self._cuts_ns)}
         periods = []
@@ -125,10 +126,18 @@ class EnteredReplay(MeterReplay):
     def _note_readings_around(self) -> None:
         if self.meter is None or self.last is None:
             return
-        if self.last.time_ns < self._cuts_ns[0]:
-            self._before = MeterReading(self.last.time_ns, self.meter.last)
-        elif self._after is None and self.last.time_ns >= self._cuts_ns[-1]:
-            self._after = MeterReading(self.last.time_ns, self.meter.last)
+        time_ns, value = self.last.time_ns, self.meter.last
+        if time_ns < self._cuts_ns[0]:
+            self._before = MeterReading(time_ns, value)
+        elif self._after is None and time_ns >= self._cuts_ns[-1]:
+            self._after = MeterReading(time_ns, value)
+        for entry in self._open:
+            if (
+                entry.start_ns < time_ns
+                and entry.kind == "replaced"
+                and is_of_old_meter(time_ns, value, entry)
+            ):
+                self._last_old[entry.id] = MeterReading(time_ns, value)
 
     def _forget_jumps(self) -> None:
         """Let no later reading undo or confirm a step that an entry overrules."""

@@ -21,6 +21,7 @@ from gateway.pipeline.journal.queries.entered_readings import (
     InputChange,
     Mark,
     entered_marks,
+    frozen_reading,
     is_near,
     is_of_old_meter,
 )
@@ -41,12 +42,15 @@ class _Piece:
 def corrected(
     pieces: Sequence[Consumption],
     entries: Sequence[DatedEntry],
-    around: tuple[MeterReading | None, MeterReading | None],
+    around: Sequence[MeterReading | None],
     changes: Sequence[InputChange],
     *,
     may_fall: bool,
 ) -> Iterator[Consumption]:
-    """Yield the pieces with the entries applied. `around` has the readings just before and after them."""
+    """Yield the pieces with the entries applied.
+
+    `around` has the readings just before and after them, and then the last ones of replaced meters.
+    """
     walk = _Walk(pieces, entries, around, changes, may_fall=may_fall)
     return map(walk.through, pieces)
 
@@ -58,7 +62,7 @@ class _Walk:
         self,
         pieces: Sequence[Consumption],
         entries: Sequence[DatedEntry],
-        around: tuple[MeterReading | None, MeterReading | None],
+        around: Sequence[MeterReading | None],
         changes: Sequence[InputChange],
         *,
         may_fall: bool,
@@ -69,7 +73,10 @@ class _Walk:
         before, start_ns = around[0], pieces[0].start_ns
         readings = {*around, *(end for piece in pieces for end in (piece.first, piece.last))}
         recorded = sorted(item for item in readings if item and not self._leaving_out(item.time_ns))
-        marks = entered_marks(entries, recorded, changes, may_fall=may_fall)
+        self._frozen: Final = {
+            item: value for item in self._ranges if (value := frozen_reading(item, recorded)) is not None
+        }
+        marks = entered_marks(entries, recorded, changes, self._frozen, may_fall=may_fall)
         self._entered: Final = [mark for mark in marks if not mark.is_misfit]
         self._misfits: Final = [mark for mark in marks if mark.is_misfit]
         left_out_ns = {item.start_ns for item in self._ranges if item.kind == "leave-out"}
@@ -207,7 +214,13 @@ class _Walk:
         ]
 
     def _trusted(self, reading: MeterReading | None) -> Mark | None:
-        return None if reading is None or self._leaving_out(reading.time_ns) else Mark(*reading)
+        if reading is None or self._leaving_out(reading.time_ns):
+            return None
+        is_frozen = any(
+            reading.value == value and item.start_ns <= reading.time_ns < item.end_ns
+            for item, value in self._frozen.items()
+        )
+        return None if is_frozen else Mark(*reading)
 
     def _entered_after(self, last: Mark | None, since_ns: int, until_ns: int) -> list[Mark]:
         """Return the entered readings in (since, until] for whose times the history has none."""
