@@ -64,12 +64,19 @@ reports:
     proof: [tests/pipeline/delivery/test_counters.py::test_a_count_after_many_events_is_right_or_marked_after_a_kill]
     when: "After a kill or a power cut, a counter with `prev(tag)` lacks the events of about the last second, and stays good. It can lack a minute if its input is polled, or if such counters have together changed in more than about ten seconds of the last ten minutes. This applies to every driver."
     remedy: "Read the device's own counter, or count the events in the history."
+  a counter is marked if it misses trips that no replay supplies:
+    status: done
+    proof:
+      - tests/pipeline/flow/calculated/test_edge_counters.py::test_trips_while_a_polled_input_of_the_group_is_bad_mark_the_count
+      - tests/pipeline/flow/calculated/test_edge_counters.py::test_pulses_of_a_polled_input_while_a_relay_is_down_mark_the_count
+      - tests/pipeline/flow/calculated/test_edge_counters.py::test_trips_of_a_group_while_a_relay_is_down_are_replayed_or_mark_the_count
   a counter that has missed trips stays marked:
     status: todo
     kind: defect
     risk: wrong
-    when: "A counter of a group signal that has missed trips is marked only until its next change, and then is too low but good. It has no mark if it missed them while a polled input of the group was bad. This applies to every driver."
+    when: "A counter of a group signal that has missed trips is marked only until its next change, and then is too low but good. It has no mark if the missed trips came from a comparison, such as `current > 100`. This applies to every driver."
     remedy: "Count each relay's trips separately, or count the events in the history."
+    why: "windows, aggregates and bridges ignore uncertain values, so a mark without an end would stop them and their alarms"
   another client's block is never taken: {status: done, proof: *reports}
   a block that stays enabled after a disconnect: {status: todo, kind: not-planned, why: "OpenIEC61850's server leaves `RptEna` set, so the block looks like another client's; its tags are polled until that server restarts"}
   values in order while the relay holds the block:

@@ -11,11 +11,16 @@ figures:
   a calculated tag gets the span of a crash: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_span_of_a_crash_counts_if_it_is_reported_after_a_newer_one]}
   a reload, restart or takeover gives the result of an uninterrupted run, or a marked one: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_result_is_that_of_an_uninterrupted_run_or_marked]}
   a total counts the step of a polled input across a restart: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_result_is_that_of_an_uninterrupted_run_or_marked]}
-  a total counts the step of any input across a restart:
+  a total counts the step of polled and reported inputs across a restart:
+    status: done
+    proof:
+      - tests/pipeline/windows/test_continuity.py::test_a_result_is_that_of_an_uninterrupted_run_or_marked
+      - tests/pipeline/flow/calculated/test_edge_counters.py::test_a_total_of_reported_readings_counts_the_step_across_a_restart_once
+  a total counts the step across a restart of both gateways of a pair:
     status: todo
     kind: defect
     risk: lost
-    when: "A total such as `prev + energy - prev(energy)` leaves out the step across a restart and stays good, if the device reports only changes, or if both gateways of a pair were down."
+    when: "A total such as `prev + energy - prev(energy)` leaves out what the meter counted while both gateways of a pair were down, and stays good."
     remedy: "Use `delta` with `every`."
   a total with dt is marked after it has omitted time:
     status: exempt
@@ -94,19 +99,24 @@ counters:
     when: "If you change a scaling key that a driver plug-in defines itself, the step can count as consumption."
     remedy: "Use the common key `scale`, or have the plug-in return its keys from `address_conversion`."
   starts counts every replayed event: {status: todo, kind: defect, why: "the result is partial, and lacks events that arrive after the outage was filled; with late, a restart ends the correction of finished spans"}
-  a frozen reading before a replacement is marked:
+  what a frozen meter has counted belongs to the days before its replacement:
+    status: done
+    proof: [tests/features/consumption/test_entries.py::test_what_a_frozen_meter_has_counted_belongs_to_the_days_before_its_replacement]
+  a replacement marks all periods in which the reading was frozen:
     status: todo
     kind: defect
     risk: wrong
-    when: "If a meter's value freezes, and it is replaced on the day of a move, the former tenant's figure may be too low and exact."
-    remedy: "Also enter a reading taken by hand for that day."
-  no unrelated edit costs a step:
+    when: "If a meter's value freezes until it is replaced, periods that end a day or more before the replacement stay too low and exact. So does the previous day if the value froze on it."
+    remedy: "[Leave out](../operate/consumption.md#entries) the days from the freeze to the replacement."
+  a renamed input costs no step:
+    status: done
+    proof: [tests/pipeline/windows/test_continuity.py::test_a_total_keeps_the_step_when_its_input_is_renamed]
+  a changed write address costs no step:
     status: todo
     kind: defect
     risk: lost
-    when: "The increase between two readings is left out if you change a counter's separate write address, or rename the input of `prev(tag)` without `uid`."
-    remedy: "Rename with `gateway rename`, and change write addresses while the counter stands still."
-    proof: [tests/pipeline/windows/test_continuity.py::test_a_total_keeps_the_step_when_its_input_is_renamed]
+    when: "The increase between two readings is left out if you change a counter's separate write address."
+    remedy: "Change write addresses while the counter stands still."
   open windows are joined after a late answer to an ambiguous edit:
     status: todo
     kind: defect

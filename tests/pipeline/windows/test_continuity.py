@@ -143,14 +143,16 @@ def test_a_corrected_unit_label_leaves_a_total_unconverted(tmp_path):
     assert site.current("a/added") == (4000, 0)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="prev(tag) follows the input's identity")
-def test_a_total_keeps_the_step_when_its_input_is_renamed(tmp_path):
-    def tags(name):
+@pytest.mark.parametrize("edit", [SpanSite.reload, SpanSite.edit_while_stopped])
+@pytest.mark.parametrize(("keys", "step"), [("", 5), (", scale: 10", 0)])
+def test_a_total_keeps_the_step_when_its_input_is_renamed(tmp_path, edit, keys, step):
+    def tags(name, keys=""):
         total = f"expr: prev + {name} - prev({name}), start: 0"
-        return {"a/used": CALCULATED["used"], f"a/{name}": 'at: "hr:20", type: uint16', "a/rise": total}
+        meter = f'at: "hr:20", type: uint16{keys}'
+        return {"a/used": CALCULATED["used"], f"a/{name}": meter, "a/rise": total}
 
     site = SpanSite(tmp_path, tags("water"))
     site.run(2, a={"water": 100})
-    site.reload(tags("mains"))
+    edit(site, tags("mains", keys))
     site.run(2, a={"mains": 105})
-    assert site.current("a/rise") == (5, 0)
+    assert site.current("a/rise") == (step, 0)

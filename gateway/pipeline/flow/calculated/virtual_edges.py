@@ -5,17 +5,17 @@ Such a tag has no result while any input is bad, but the events of its other inp
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
-from gateway.core.point import Value, ValueType
+from gateway.core.point import Layout, Value, ValueType
 from gateway.core.quality import BAD, GOOD, Quality
 from gateway.pipeline.flow.calculated.virtual_memory import Sample
-from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag, UpdateContext
+from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag, UnseenChanges, UpdateContext
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 
 
-def find_edges(plan: VirtualPlan, tags: Iterable[CalculatedTag]) -> None:
-    """Set `CalculatedTag.edges`."""
+def find_edges(plan: VirtualPlan, tags: Sequence[CalculatedTag]) -> None:
+    """Set `CalculatedTag.edges` and `unseen`."""
     totals = [
         tag
         for tag in tags
@@ -28,11 +28,55 @@ def find_edges(plan: VirtualPlan, tags: Iterable[CalculatedTag]) -> None:
         for point in layout.points
         if point.type is ValueType.BOOL or point.labels or point.states
     }
+    read = {point.name: layout for layout in (plan.read if totals else ()) for point in layout.points}
+    stateless = {tag.index: tag for tag in tags if tag.is_stateless} if totals else {}
     for tag in totals:
         inputs = zip(tag.slots, tag.point.inputs, strict=True)
         before = {slot: source.tag for slot, source in inputs if source.is_before}
         if devices.keys() >= set(before.values()):
             tag.edges = {slot: devices[name] for slot, name in before.items()}
+            behind = {slot: name for slot, name in _inputs_behind(before, stateless).items() if name in read}
+            states = [
+                slot
+                for slot, name in behind.items()
+                if name in devices and (slot not in before or read[name].scan in plan.every_ns)
+            ]
+            if states:
+                tag.unseen = UnseenChanges({slot: read[name] for slot, name in behind.items()}, states)
+
+
+def _inputs_behind(names: Mapping[int, str], tags: Mapping[int, CalculatedTag]) -> dict[int, str]:
+    """Return some tags and those from which they are calculated, by slot."""
+    found, pending = dict(names), list(names)
+    while pending:
+        if (tag := tags.get(pending.pop())) is not None:
+            inputs = {slot: source.tag for slot, source in zip(tag.slots, tag.point.inputs, strict=True)}
+            pending += inputs.keys() - found.keys()
+            found |= inputs
+    return found
+
+
+def note_unseen_changes(
+    tag: CalculatedTag,
+    values: Sequence[Value],
+    qualities: Sequence[Quality],
+    replays: Callable[[Layout], bool],
+) -> None:
+    """Mark a bad total if the states behind it change twice, unless a replay will count these changes."""
+    unseen = tag.unseen
+    assert unseen is not None
+    if tag.memory is not None and not tag.memory.is_interrupted:
+        unseen.last, unseen.count = {}, 0
+    last, unseen.last = (
+        unseen.last,
+        {slot: values[slot] for slot in unseen.states if not qualities[slot] & BAD},
+    )
+    for slot, value in unseen.last.items():
+        if last.get(slot, value) != value:
+            bad = [layout for other, layout in unseen.layouts.items() if qualities[other] & BAD]
+            unseen.count += not (replays(unseen.layouts[slot]) and any(map(replays, bad)))
+    if unseen.count > 1:
+        tag.mark_partial()
 
 
 def count_despite_bad_input(

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind
-from gateway.core.point import Value
+from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, CONFIG_FAULT, INVALID, NOT_YET_READ, UNCERTAIN, Quality, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
-from gateway.pipeline.flow.calculated.virtual_edges import count_despite_bad_input, find_edges
+from gateway.pipeline.flow.calculated.virtual_edges import (
+    count_despite_bad_input,
+    find_edges,
+    note_unseen_changes,
+)
 from gateway.pipeline.flow.calculated.virtual_memory import Sample
 from gateway.pipeline.flow.calculated.virtual_parts import (
     CalculatedTag,
@@ -37,6 +41,7 @@ class Evaluator:
     def __init__(self, plan: VirtualPlan) -> None:
         self.plan: Final = plan
         self.is_unsaved = False  # totals cannot be saved, so a restart would set them back
+        self.replays: Callable[[Layout], bool] = lambda _: False  # its device sends the events of an outage
         self._slot_of: dict[str, int] = {}
         names = [source.tag for point in plan.points for source in point.inputs]
         for name in (*names, *(point.shown.point.name for point in plan.points)):
@@ -248,6 +253,8 @@ class Evaluator:
             if qualities[slot]:
                 quality = worst(quality, qualities[slot])
         if quality & BAD:
+            if tag.unseen is not None and context.cause is not BatchCause.HISTORY:
+                note_unseen_changes(tag, values, qualities, self.replays)
             if tag.edges and context.cause in {BatchCause.EVENT, BatchCause.HISTORY}:
                 if tag.memory is not None:
                     count_despite_bad_input(tag, values, qualities, context)

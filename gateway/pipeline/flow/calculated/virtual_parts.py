@@ -46,6 +46,15 @@ class PastStates(msgspec.Struct, frozen=True):
     others: Mapping[str, tuple[Value, Quality]]  # any further input keeps its current state
 
 
+class UnseenChanges(msgspec.Struct):
+    """The device tags behind a counter of edges, and how they have changed since it became bad."""
+
+    layouts: dict[int, Layout]  # by slot
+    states: list[int]  # the slots of the booleans and named states among them
+    last: dict[int, Value] = {}  # of those that were not bad
+    count: int = 0
+
+
 class CalculatedTag:
     """The runtime state of one calculated tag."""
 
@@ -64,6 +73,7 @@ class CalculatedTag:
         "point",
         "saved",
         "slots",
+        "unseen",
     )
 
     def __init__(self, point: VirtualPoint, index: int, slots: tuple[int, ...]) -> None:
@@ -85,6 +95,7 @@ class CalculatedTag:
         self.is_new = True  # must be evaluated even if no input has changed
         # Of a total that compares states with `prev(tag)`: the device of each, by slot. None if calculated.
         self.edges: Mapping[int, str | None] = {}
+        self.unseen: UnseenChanges | None = None  # only if `edges` has a calculated or polled input
         self.memory: Memory | None = None
         self.saved: Count | None = None  # from which it continues while it has no memory
         self.detector: DetectorRunner | None = None

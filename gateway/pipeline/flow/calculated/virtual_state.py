@@ -49,13 +49,14 @@ class RestorableEvaluator(Evaluator):
             return self._continue_totals(snapshot, now)
         self._load_inputs(image)
         for tag in self._tags:
+            before = snapshot.running.get(tag.point.reload_key)
             if (total := snapshot.total_of(tag.point)) is not None:
                 tag.saved = total.count
                 if tag.detector is not None and (learned := saved_value(tag.point, total.count)) is not None:
                     tag.detector.restore(str(learned))
-                if cause is Cause.RESTART and total.count.readings:
+                if before is None and total.count.readings:
                     tag.memory = _memory_of_readings(tag, dict(total.count.readings))
-            if (before := snapshot.running.get(tag.point.reload_key)) is not None:
+            if before is not None:
                 self._continue_tag(tag, before)
         for block in self._blocks:
             block.has_published = block.layout in snapshot.published
@@ -205,10 +206,8 @@ def _total_of(tag: CalculatedTag, cause: Cause, now_ns: int) -> Total | None:
     count = replace(count_of(point, value), is_partial=True) if tag.is_partial else count_of(point, value)
     if memory is None:
         return Total(count)
-    # Numeric events of the time in between are replayed instead, and `dt` omits that time.
-    # A partial count may already include the edge that is still open.
-    has_step = (tag.edges or not memory.sample.is_held) and "dt" not in point.names and not count.is_partial
-    if cause is Cause.RESTART and has_step:
+    # `dt` omits the time in between, and a partial count may already include the edge that is still open.
+    if cause is Cause.RESTART and "dt" not in point.names and not count.is_partial:
         inputs = zip(point.input_keys, point.inputs, memory.sample.values, strict=True)
         readings = [(key, old) for key, source, old in inputs if source.is_before and _is_storable(old)]
         count = replace(count, readings=tuple(readings))
@@ -227,9 +226,11 @@ def _is_storable(value: Value) -> TypeGuard[bool | int | float | str]:
 
 
 def _memory_of_readings(tag: CalculatedTag, readings: Mapping[tuple[str, str, str], Value]) -> Memory | None:
-    """Return the memory from before a restart, unless the calculation or a `prev(tag)` has changed."""
+    """Return the memory from before a restart or rename, unless the calculation or an origin has changed."""
     point = tag.point
-    values = tuple([readings.get(key) for key in point.input_keys])
+    renamed = [(key[2], value) for key, value in readings.items() if key not in point.input_keys]
+    by_origin = dict(renamed) if len(dict(renamed)) == len(renamed) else {}
+    values = tuple([readings.get(key, by_origin.get(key[2])) for key in point.input_keys])
     if saved_value(point, tag.saved) is None or any(
         source.is_before and value is None for source, value in zip(point.inputs, values, strict=True)
     ):

@@ -27,6 +27,7 @@ COUNTERS = {
     "weight": "(x/u if y/a and not prev(y/a) else 0)",
     "n": RISE("group"),
 }
+MIXED = SITE + f"      n: {{expr: prev + {RISE('mixed')}, start: 0}}\n"
 TEXT = SITE + "".join(f"      {name}: {{expr: prev + {expr}, start: 0}}\n" for name, expr in COUNTERS.items())
 
 
@@ -81,6 +82,51 @@ def test_neither_the_return_nor_the_replay_of_the_other_relay_removes_the_mark()
     events = [("y/a", value, rig.now - (7 - number) * S) for number, value in enumerate(PULSES[:3])]
     rig.put(events, BatchCause.HISTORY)
     assert rig.current("relays") == (4, PARTIAL)
+
+
+@pytest.mark.parametrize(("values", "count"), [(PULSES, (0, PARTIAL)), ([True], (1, 0)), ([], (0, 0))])
+def test_trips_while_a_polled_input_of_the_group_is_bad_mark_the_count(values, count):
+    rig = started(MIXED)
+    for _ in range(2):  # the changes of separate outages are no pulse
+        rig.lose(["plc/on"])
+        happen(rig, "x/a", values)
+        rig.wait(4000)
+        rig.scan(on=False)
+        assert rig.current("n") == count
+        happen(rig, "x/a", [False])
+        values = []
+
+
+@pytest.mark.parametrize("expression", [RISE("mixed"), f"{RISE('plc/on')} + {RISE('x/a')}"])
+def test_pulses_of_a_polled_input_while_a_relay_is_down_mark_the_count(expression):
+    rig = started(SITE + f"      n: {{expr: prev + {expression}, start: 0}}\n")
+    rig.lose(X)
+    for value in PULSES:
+        rig.scan(on=value)
+    read_all(rig)
+    assert rig.current("n") == (0, PARTIAL)
+
+
+@pytest.mark.parametrize(("replays", "count"), [(True, (2, 0)), (False, (0, PARTIAL))])
+def test_trips_of_a_group_while_a_relay_is_down_are_replayed_or_mark_the_count(replays, count):
+    rig = started(TEXT, replays_events=replays)
+    rig.lose(Y)
+    happen(rig, "x/a", PULSES)
+    read_all(rig)
+    assert rig.current("n") == count
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+@pytest.mark.parametrize("backlog", [[], [104.0, 107.0], [98.0, 104.0]])
+def test_a_total_of_reported_readings_counts_the_step_across_a_restart_once(is_killed, backlog):
+    rig = started(SITE + "      rise: {expr: prev + x/u - prev(x/u), start: 0}\n")
+    happen(rig, "x/u", [101.0])
+    rig = rig.restarted(is_killed=is_killed)
+    for age, value in zip((20, 10), backlog, strict=False):
+        rig.put([("x/u", value, rig.now - age * S)])
+    rig.respond(X | {"x/u": 111.0})
+    rig.wait(4000)
+    assert rig.current("rise") == (110, 0)
 
 
 def test_an_unknown_number_is_not_added():

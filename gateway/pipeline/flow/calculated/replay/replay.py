@@ -50,6 +50,8 @@ class Replay:
         self._replayed: Final[set[int]] = set()  # the times of the new events
         self._withheld: Final[set[Leaf]] = set()  # the live calculation lacks their current values
         self._uncounted: Final[set[Result]] = set()  # group signals whose counters may lack late results
+        origins = self.graph.origins
+        calculated.replays = lambda layout: layout in origins and origins[layout].replays
 
     # Configuration
 
