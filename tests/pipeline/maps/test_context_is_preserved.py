@@ -50,6 +50,20 @@ def test_nested_members_and_cycles() -> None:
     assert results("ab", a="b", b="a") == ["a 1", "b 2"]
 
 
+@pytest.mark.parametrize("address", ["Observation/b", "Observation/b/_history/1", "urn:uuid:b"])
+@pytest.mark.parametrize(("members_of_b", "expected"), [("", ["a 1", "b 1"]), ("a", ["a 1", "b 2"])])
+def test_a_member_is_written_once_whatever_its_address(
+    address: str, members_of_b: str, expected: list[str]
+) -> None:
+    listed = [{"reference": f"Observation/{name}"} for name in "ab"]
+    members = {"a": [address], "b": [f"urn:uuid:{name}" for name in members_of_b]}
+    source = bundle(report(result=listed))
+    for name, addresses in members.items():
+        result = observation(id=name, valueString=name, hasMember=[{"reference": to} for to in addresses])
+        source["entry"].append({"fullUrl": f"urn:uuid:{name}", "resource": result})
+    assert [" ".join(row) for row in fields("bundle-to-oru", source, "OBX", 5, 4)] == expected
+
+
 def test_a_retracted_report_retracts_its_results() -> None:
     source = bundle(report(observation(valueInteger=1), status="entered-in-error"))
     assert fields("bundle-to-oru", source, "OBX", 11) == [["W"]]
