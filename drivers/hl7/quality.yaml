@@ -31,12 +31,7 @@ messages:
   missing segments and fields, as warnings: {status: done, how: "uses the hl7apy package, which cannot parse all messages", proof: [tests/drivers/hl7/test_hl7_structure.py]}
   human-readable listing of segments and fields with their names: {status: done, proof: [tests/drivers/hl7/wire/test_hl7_field_names.py, tests/features/documents/test_readable.py]}
   the status counts segments that a map reads only in other types of message: {status: done, proof: [tests/system/documents/test_omitted_segments.py::test_a_segment_that_only_other_messages_carry_is_counted]}
-  a diagnosis that several orders repeat with different details:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If the orders of one message repeat a diagnosis with different details, such as its date, only the first `DG1` reaches FHIR. The status does not count the others."
-    remedy: "Have the sender give different diagnoses different identifiers in `DG1-20`."
+  a diagnosis that several orders repeat with different details: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
   segment order: {status: todo, kind: not-planned, why: "not checked"}
 
 validation: # gateway validate hl7

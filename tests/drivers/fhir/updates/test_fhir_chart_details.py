@@ -158,6 +158,23 @@ def test_times_with_z_or_a_bare_plus_are_read() -> None:
     assert resources(transaction, "DiagnosticReport")[0]["effectiveDateTime"] == "2020-02-01T07:00:00+00:00"
 
 
+@pytest.mark.parametrize("event", ["O01", "R01"])
+def test_each_order_keeps_its_own_form_of_a_repeated_diagnosis(event: str) -> None:
+    sides = "left", "right"
+    lines = [(f"ORC|NW|{side}", f"OBR||{side}||XR", f"DG1|1||M17|Knee {side}") for side in sides]
+    orders = History(feed(event, *lines[0], *lines[1])).resources_of_type("ServiceRequest")
+    assert [order["reasonCode"][0]["text"] for order in orders] == ["Knee left", "Knee right"]
+
+
+@pytest.mark.parametrize(
+    ("event", "line"), [("A08", "EVN"), ("T02", "TXA|1|CN||||||||||7"), ("V04", "RXA|0|1|20200101||08")]
+)
+def test_a_diagnosis_that_a_message_repeats_keeps_both_dates(event: str, line: str) -> None:
+    history = sent_twice(feed(event, pv1("V1"), line, "DG1|1||D||20190101", "DG1|2||D||20200101"))
+    dates = [diagnosis["onsetDateTime"] for diagnosis in history.resources_of_type("Condition")]
+    assert dates == ["2019-01-01", "2020-01-01"]
+
+
 def insured(event: str, visit: str, insurer: int, minute: int, class_: str = "I"):
     return feed(event, pv1(visit, f2=class_), f"IN1|1|GOLD|{insurer}", at=minute)
 
