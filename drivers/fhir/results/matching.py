@@ -96,6 +96,7 @@ from drivers.fhir.results.versions import (
     is_declared,
     keep_earlier_addenda,
     omits_results,
+    reopens_final,
     replace_results,
     require_all_values,
 )
@@ -161,6 +162,7 @@ class Matcher:
             await replace_results(group, self._lookup, self._claimed)
             self._claimed.update(map(path_of, group.obsolete))
         for group in of_type[OBSERVATION]:
+            group.is_late = group.is_late or reopens_final(group)
             require_all_values(group)
         for group in of_type[SPECIMEN]:
             group.is_late = bool(group.stored and group.report and group.report.is_late)
@@ -498,11 +500,11 @@ class Matcher:
 
 
 def _cancels(stored: Resource, group: Group) -> bool:
-    """Return whether a stored report without a time is the later cancellation of a whole report."""
+    """Return whether a stored report without a time is the later cancellation of a report."""
     is_cancellation = group.type_ == REPORT and stored.get("status") == CANCELLED and not time_of(stored)
     sent, cancelled = sent_at(group), reported_at(stored)
     is_soon = bool(sent and cancelled and cancelled.start_s - sent.start_s <= FAR_S)
-    return is_cancellation and is_soon and is_older(group, stored) and bool(group.instruction("set"))
+    return is_cancellation and is_soon and is_older(group, stored)
 
 
 def _has_new_filler_number(group: Group) -> bool:

@@ -28,6 +28,7 @@ from drivers.fhir.results.identity import (
 )
 from drivers.fhir.results.lateness import (
     is_before_whole_version,
+    is_corrected,
     is_older,
 )
 from drivers.fhir.results.lookup import ResultLookup
@@ -161,6 +162,17 @@ def apply_stated_values(group: Group) -> None:
     valid = [line for line in group.stored if line.get("status") != WITHDRAWN]
     if is_valid and observed_value(group.resource) and not any(has_value(group, line) for line in valid):
         group.effect = Effect.REPLACES
+
+
+def reopens_final(group: Group) -> bool:
+    """Return whether a result without a value announces one that is final. Only a correction changes that."""
+    is_pending = group.effect is Effect.STATUS and all(
+        (group.later_status or entry["resource"].get("status")) in UNFINISHED for entry in group.entries
+    )
+    return is_pending and any(
+        observed_value(line) and (line.get("status") == "final" or is_corrected(line))
+        for line in group.stored
+    )
 
 
 def require_all_values(group: Group) -> None:

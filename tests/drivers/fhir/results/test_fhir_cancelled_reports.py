@@ -43,6 +43,17 @@ def test_a_cancelled_report_that_repeats_all_results_as_valid_is_dead_lettered()
     assert "set OBX-11 to X" in str(records.send(oru(*PANEL, REASON, obr={25: "X"}, sent=1)))
 
 
+@pytest.mark.parametrize("lines", [(), (REASON,), (obx("", "X"),)])
+def test_a_result_that_is_retried_after_a_cancellation_without_a_time_is_cancelled(
+    lines: tuple[str, ...],
+) -> None:
+    first = oru(*PANEL, at="202002010700+0100", obr={25: "F"})
+    cancellation = oru(*lines, at="", obr={25: "X"}, sent=1)
+    records = after(cancellation, first, first)
+    assert [report["status"] for report in records.resources_of_type("DiagnosticReport")] == ["cancelled"]
+    assert [result for result in records.valid() if result.split()[1] in {"120", "6.8"}] == CANCELLED
+
+
 def test_a_late_cancellation_keeps_a_newer_correction() -> None:
     correction = oru(obx("4.1", "C"), obr={25: "C"}, sent=5)
     records = after(oru(obx("6.8"), obr={25: "F"}), correction, oru(REASON, obr={25: "X"}, sent=1))
