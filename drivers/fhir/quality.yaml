@@ -142,12 +142,7 @@ maps: # translation_maps/documents
     risk: wrong
     when: "If a former patient number has no end date, the maps to HL7 v2 list it in `PID-3` after the current ones without a mark, because HL7 v2 has only the date for this."
     remedy: "Have the receiver use the first number."
-  a member that a report and its parent reference by different addresses is written once:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a report and one of its results refer to the same Observation by different addresses, the maps to HL7 v2 write that result twice."
-    remedy: "Have the sender use one form of reference."
+  a member that a report and its parent reference by different addresses is written once: {status: done, proof: [tests/pipeline/maps/test_context_is_preserved.py]}
   vital signs with one `q` or `u` for all tags: {status: done, proof: [tests/pipeline/maps/test_document_maps.py]}
   alternative fields other than order numbers that disagree, such as ORC-12 and OBR-16, are reported:
     status: todo
@@ -268,20 +263,8 @@ client: # destinations and `gateway probe fhir`
     proof:
       - tests/drivers/fhir/results/test_fhir_partial_corrections.py::test_a_partial_correction_with_a_comment_keeps_the_stored_one
   "visits, orders and results under a retired patient number": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py, tests/system/hospital/test_histories.py]}
-  a pending result after the final one:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A later `OBX` with the status `I` and no value turns a final result back to `registered`. The value stays."
-    remedy: "Have the sender repeat the final result."
-  patient details under a retired patient number:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "After a merge, an ADT message with the retired number changes the details of the retired record. A new address or a death does not reach the surviving patient."
-    remedy: "Have the sender repeat the update with the surviving number."
-    proof:
-      - tests/drivers/fhir/updates/test_fhir_survivors.py::test_a_death_under_the_retired_number_reaches_the_survivor
+  a pending result after the final one: {status: done, proof: [tests/drivers/fhir/results/test_fhir_pending_results.py]}
+  patient details under a retired patient number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
   outdated texts of a sender that is not declared:
     status: exempt
     risk: wrong
@@ -309,12 +292,7 @@ client: # destinations and `gateway probe fhir`
     risk: wrong
     when: "A sender reuses an order number for one patient and service within 30 minutes. If the first report is preliminary and was sent after both samples were taken, a final report of the second looks like its final version with an adjusted time. Unless it contradicts a final result, it joins that report and replaces preliminary results with the same code."
     remedy: "Have the sender give each sample its own number in `OBR-3`, as HL7 v2 requires."
-  a result that is retried after a cancellation without OBR-7:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A result that is retried after a cancellation without `OBR-7` is stored under a separate report, and is not cancelled, unless its route has `whole_reports`."
-    remedy: "Check for a later cancellation before you retry a result, or have the sender include `OBR-7`."
+  a result that is retried after a cancellation without OBR-7: {status: done, proof: [tests/drivers/fhir/results/test_fhir_cancelled_reports.py]}
   message order across the numbers of a merged patient after a restart:
     status: todo
     kind: defect

@@ -55,6 +55,11 @@ class PendingState:
         number = self._numbers.get(address, len(self._source))
         return update_instructions(self._source[number]) if number < len(self._source) else {}
 
+    def stated(self, address: str) -> Resource:
+        """Return a resource as its entry had it before it was merged."""
+        number = self._numbers.get(address, len(self._source))
+        return dict(self._source[number]["resource"]) if number < len(self._source) else {}
+
     async def resolve(self, reference: str) -> str:
         """As `address`, but also find the resource that makes a conditional create unnecessary."""
         address = self.address(reference)

@@ -62,11 +62,11 @@ async def _move(address: str, pending: PendingState) -> None:
     resource = await pending.get(address) or {}
     for subject in targets(resource, "subject"):
         record = pending.address(subject)
-        if (survivor := await _survivor(record, pending)) != record:
+        if (survivor := await survivor_of(record, pending)) != record:
             pending.put(address, resource, with_patients(resource, {subject: survivor}))
 
 
-async def _survivor(record: str, pending: PendingState) -> str:
+async def survivor_of(record: str, pending: PendingState) -> str:
     """Return the address of the last record that replaces this one, or else its own."""
     chain = [record]
     while following := successors(await pending.get(chain[-1]) or {}):

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.drivers.fhir.updates.feed_messages import feed, sent_twice
+from tests.drivers.fhir.updates.feed_messages import contents, feed, sent_twice
 from tests.drivers.fhir.updates.identity_messages import NOON, History, pv1
 from tests.drivers.fhir.updates.update_rig import segment
 
@@ -65,7 +65,113 @@ def test_a_reversed_merge_gives_the_allergies_to_the_new_survivor() -> None:
         history.accept(merged()[-1])  # late, so it changes nothing
 
 
-@pytest.mark.xfail(strict=True, reason="PID changes the record that has its number")
 def test_a_death_under_the_retired_number_reaches_the_survivor() -> None:
     history = History(*merged(), feed("A08", patient=A + "|" * 27 + "Y", at=3))
     assert [patient.get("deceasedBoolean") for patient in history.resources_of_type("Patient")][1]
+
+
+UNKNOWN = {5: "DOE^JANE", 7: "19000101", 8: "U", 11: "^^Nowhere", 13: "111", 30: "N"}
+ANN = {5: "SMITH^ANN", 7: "19700131", 8: "F", 11: "^^Bern", 13: "222", 30: "N"}
+DEATH = {29: NOON, 30: "Y"}
+
+
+def adt(event: str, number: str, fields: dict[int, str], *lines: str, at: int) -> Any:
+    pid = segment("PID", {**fields, 3: number}).removeprefix("PID|||")
+    return feed(event, *lines, patient=pid, at=at)
+
+
+def identified(retired: dict[int, str] = UNKNOWN) -> list[Any]:
+    """Return the messages about an emergency patient who turns out to be Ann."""
+    return [adt("A28", A, retired, at=0), adt("A40", B, ANN, f"MRG|{A}", at=2)]
+
+
+def details(history: History, number: str = "B") -> dict[str, Any]:
+    patients = (item for item in contents(history).values() if item["resourceType"] == "Patient")
+    return next(patient for patient in patients if patient["identifier"][0]["value"] == number)
+
+
+@pytest.mark.parametrize("event", ["A08", "A31", "A29"])
+def test_the_survivor_gets_what_is_new_and_keeps_its_identity(event: str) -> None:
+    expected = details(History(*identified())) | {"address": [{"city": "Basel"}]}
+    del expected["deceasedBoolean"]
+    update = adt(event, f"{A}~7^^^HOSP^PI", UNKNOWN | {11: "^^Basel"} | DEATH, at=3)
+    history = sent_twice(*identified(), update)
+    assert details(history) == expected | {"deceasedDateTime": "2020-02-01T12:00:00+01:00"}
+
+
+def test_details_reach_the_last_survivor() -> None:
+    merge = adt("A40", C, ANN, f"MRG|{B}", at=3)
+    history = sent_twice(*identified(), merge, adt("A08", A, {13: "333"}, at=4))
+    assert details(history, "C")["telecom"][0]["value"] == "333"
+
+
+@pytest.mark.parametrize(
+    ("fields", "at"),
+    [
+        (UNKNOWN, 3),
+        (ANN, 3),
+        ({5: "Doe^Jane^^^^^L"}, 3),
+        ({5: '""', 7: '""', 11: '""', 13: '""'}, 3),
+        ({5: "ROE^MARY", 11: "^^Basel"}, 1),
+    ],
+    ids=["repeated", "corrected", "in another form", "deleted", "late"],
+)
+def test_the_old_details_do_not_change_the_survivor(fields: dict[int, str], at: int) -> None:
+    history = History(*identified(), adt("A08", A, fields, at=at))
+    assert details(history) == details(History(*identified()))
+
+
+def test_a_detail_that_both_records_have_is_deleted_in_both() -> None:
+    history = History(*identified(UNKNOWN | {13: "222"}), adt("A08", A, {13: '""'}, at=3))
+    assert "telecom" not in details(history)
+
+
+@pytest.mark.parametrize("retired", [UNKNOWN, {}])
+def test_a_sender_that_has_not_heard_of_a_death_does_not_undo_it(retired: dict[int, str]) -> None:
+    history = History(*identified(retired), adt("A08", B, DEATH, at=3), adt("A08", A, {30: "N"}, at=4))
+    assert "deceasedDateTime" in details(history)
+
+
+def test_a_death_is_withdrawn_under_the_number_that_reported_it() -> None:
+    history = History(*identified({}), adt("A08", A, DEATH, at=3))
+    assert "deceasedDateTime" in details(history)
+    history.accept(adt("A08", A, {29: '""', 30: "N"}, at=4))
+    assert details(history) == details(History(*identified()))
+
+
+def test_a_flag_does_not_replace_the_survivors_time_of_death() -> None:
+    history = History(*identified(), adt("A08", B, DEATH, at=3), adt("A08", A, {30: "Y"}, at=4))
+    assert "deceasedDateTime" in details(history)
+
+
+def test_a_repeated_death_reaches_a_survivor_of_whom_nothing_was_said() -> None:
+    merge = adt("A40", B, {}, f"MRG|{A}", at=2)
+    history = History(adt("A28", A, DEATH, at=0), merge, adt("A08", A, DEATH, at=3))
+    assert "deceasedDateTime" in details(history)
+
+
+def test_a_message_from_before_the_retired_records_death_says_nothing_about_the_survivor() -> None:
+    merge = adt("A40", B, {}, f"MRG|{A}", at=2)
+    history = History(adt("A28", A, DEATH, at=1), merge, adt("A08", A, {30: "N"}, at=0))
+    assert "deceasedBoolean" not in details(history)
+
+
+@pytest.mark.parametrize(
+    ("retired", "fields", "element"),
+    [
+        (UNKNOWN, {5: "ROE^MARY"}, "name"),
+        (UNKNOWN, {7: "19800101"}, "birthDate"),
+        (ANN, {8: "M"}, "gender"),
+        ({}, {5: "ROE^MARY", 7: "19800101", 30: "Y"}, "birthDate, name"),
+        ({}, {11: "^^Basel"}, "address"),
+        (UNKNOWN | DEATH, DEATH, "deceased"),
+    ],
+)
+def test_a_detail_that_may_be_old_or_somebody_elses_is_dead_lettered(
+    retired: dict[int, str], fields: dict[int, str], element: str
+) -> None:
+    history = History(*identified(retired))
+    assert f"differ from the surviving patient's ({element})" in history.rejection(
+        adt("A08", A, fields, at=3)
+    )
+    history.accept(adt("A08", B, fields, at=3))
