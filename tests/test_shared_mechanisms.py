@@ -66,6 +66,7 @@ def test_no_encoder_dates_a_value_with_the_uncorrected_time_of_arrival() -> None
         if name.startswith(encoders) and (count := len(re.findall(r"batch\S*\.received_ns", text)))
     }
     assert uses == {
+        "drivers/modbus/polling/long_scan.py": 1,  # sets the time of arrival
         "drivers/sparkplug/tags.py": 1,  # sets the time of arrival
         "gateway/kit/simulate/stations.py": 2,  # a simulated device
         "gateway/pipeline/translate/fields.py": 2,  # the field `received`

@@ -200,12 +200,7 @@ tools:
   SunSpec chains with a wrong length in a repeating or vendor model: {status: done, how: "a remark names the first skipped model, which is not imported", proof: [tests/drivers/modbus/test_sunspec.py::test_a_model_that_a_possible_length_hides_is_reported]}
   SunSpec sync groups and network addresses: {status: todo, kind: not-planned, why: "points that must be written in one request are read-only; ipaddr, ipv6addr and eui48 are skipped with a remark"}
   a SunSpec tag that has become invalid is still a fault after a restart: {status: todo, kind: defect, why: "whether it ever had a good value is kept only in memory, so it then counts as not implemented; its quality stays bad"}
-  parts of a slow scan with expect or distant scale factors:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "All values of a slow scan with `expect` or distant scale factors have the time of its first response, although some were read later."
-    remedy: "If exact times matter, put those tags into a small scan class of their own."
+  parts of a slow scan with expect or distant scale factors: {status: done, how: "they wait for the last check, and keep their own times", proof: [tests/drivers/modbus/test_long_scans.py::test_the_values_of_a_slow_scan_with_expect_have_the_times_of_their_responses]}
   probe: {status: done, proof: [tests/drivers/modbus/tools/test_probe.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.

@@ -248,10 +248,13 @@ class Scanning:
             return
         scan = job.scan
         verdict, parts = scan.handle_result(job, event, now_ns), scan.parts
-        is_part = (parts.since_ns or not verdict.is_complete) and not scan.guard_count
+        is_part = (parts.since_ns or not verdict.is_complete) and job.block.columns  # a guard has none
         if is_part and event.__class__ is Response and not scan.aborted:
             if not parts.held or now_ns - parts.since_ns > PART_NS:
-                self._publish_held(scan)
+                if scan.guard_count:
+                    parts.defer_held()
+                else:
+                    self._publish_held(scan)
                 parts.since_ns = event.received_ns
             parts.held.append(job.block)
         if verdict.is_complete:
@@ -326,8 +329,11 @@ class Scanning:
             if counter.is_frozen:
                 batch = stale(batch)
         if parts.published:
-            batch = parts.last_part(batch)
             scan.is_requested |= counter_state_changed  # the earlier parts have the previous quality
+        elif parts.deferred:
+            self._read += parts.release_deferred(batch)
+        if parts.published:
+            batch = parts.last_part(batch)
         self._read.append(batch)
         return counter_state_changed
 
@@ -364,6 +370,7 @@ class Scanning:
             self._end_parts(scan)
         scan.is_loss_reported = True
         scan.parts.held.clear()
+        scan.parts.deferred.clear()
         scan.device.health.reason = reason
         self.deliver_batches()  # deliver earlier batches first
         self._sink.put(self._lost_batch(scan))
