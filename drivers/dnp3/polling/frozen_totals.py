@@ -42,6 +42,10 @@ class FrozenTotals:
                 return
         self._reported[column] = total, time
 
+    def forget(self, column: int) -> None:
+        """Discard the time of the last reported total."""
+        self._reported.pop(column, None)
+
     def time_of(self, column: int, total: Total) -> FreezeTime | None:
         """Return the time of a polled total if it is the last reported one."""
         last = self._reported.get(column)

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from drivers.dnp3.point_address import FAMILIES, FAMILY_OF, Family, PointAddress
-from drivers.dnp3.polling.frozen_totals import FreezeTime, FrozenTotals
+from drivers.dnp3.polling.frozen_totals import FreezeTime, FrozenTotals, Total
 from drivers.dnp3.polling.reading import read_values
 from drivers.dnp3.timestamps import UNSYNCHRONISED_TIME, UTC, Zone
 from drivers.dnp3.wire.objects import Objects
@@ -71,7 +71,8 @@ class Intake:
             if family.command
             for index, column in self.places[family.key].items()
         }
-        self._totals: Final = FrozenTotals() if freezes else None
+        self._totals: Final = FrozenTotals()
+        self._freezes: Final = freezes
         self._zone: Final = zone
         self._own_types: Final = dict(own_types or {})
 
@@ -115,18 +116,16 @@ class Intake:
         if guessed:
             doubts = [UNSYNCHRONISED_TIME if row in guessed else doubt for row, doubt in enumerate(doubts)]
         rows: list[int] | None = None
-        if self._totals is not None and family.key == "fctr":
+        if family.key == "fctr":
             rows, repeated = [], defaultdict[FreezeTime, list[int]](list)
-            for row, column in self._new_totals(self._totals, columns, values, quality, cause):
-                total, is_poll = (
-                    (values[row], quality[row]),
-                    cause in {BatchCause.INTEGRITY, BatchCause.CYCLIC},
-                )
-                earlier = self._totals.time_of(column, total) if is_poll and times[row] is None else None
-                if earlier is None:
-                    self._totals.record_report(
-                        column, total, FreezeTime(received_ns, times[row], doubts[row])
-                    )
+            if self._freezes:
+                kept = self._new_totals(columns, values, quality, cause)
+            else:
+                kept = self._rows_to_keep(columns, values, quality, cause, flagged=flagged)
+            for row in kept:
+                column, time = columns[row], FreezeTime(received_ns, times[row], doubts[row])
+                assert column is not None
+                earlier = self._earlier_time(column, (values[row], quality[row]), time, cause)
                 (rows if earlier is None else repeated[earlier]).append(row)
             for time, group in repeated.items():
                 with self.gathered.repeating(
@@ -191,16 +190,28 @@ class Intake:
             return self.gathered.changed_rows(columns, values, quality, flagged)
         return [row for row, column in enumerate(columns) if column is not None]
 
+    def _earlier_time(
+        self, column: int, total: Total, time: FreezeTime, cause: BatchCause
+    ) -> FreezeTime | None:
+        """Return the time of a total that a poll repeats. Record any other total, and return None."""
+        is_freeze = cause is BatchCause.EVENT or (self._freezes and cause is BatchCause.INTERROGATION)
+        if not is_freeze and time.source_ns is None and (earlier := self._totals.time_of(column, total)):
+            return earlier
+        if self._freezes or (is_freeze and total[0] is not None):
+            self._totals.record_report(column, total, time)
+        else:  # the outstation may freeze without events, so an equal total can be that of a new period
+            self._totals.forget(column)
+        return None
+
     def _new_totals(
         self,
-        totals: FrozenTotals,
         columns: Sequence[int | None],
         values: Sequence[Value],
         quality: Sequence[Quality],
         cause: BatchCause,
-    ) -> list[tuple[int, int]]:
-        """Return the rows and columns of the frozen counters that have a new total or need a current one."""
-        rows = []
+    ) -> list[int]:
+        """Return the rows of the frozen counters that have a new total or need a current one."""
+        rows, totals = [], self._totals
         for row, column in enumerate(columns):
             if column is None:
                 continue
@@ -213,7 +224,7 @@ class Intake:
                 totals.record_poll(column)
                 is_new = self.gathered.has_changed(column, *total)
             if is_new:
-                rows.append((row, column))
+                rows.append(row)
         return rows
 
     def _convert_values(

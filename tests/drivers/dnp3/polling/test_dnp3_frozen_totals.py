@@ -66,6 +66,42 @@ def test_a_total_that_is_polled_again_after_a_lost_link_keeps_its_time() -> None
     run_driver(SITE.replace("KEYS", keys), script)
 
 
+@pytest.mark.parametrize("variation", [1, 5])
+def test_polls_keep_the_time_of_a_total_that_the_outstation_froze_and_reported(variation: int) -> None:
+    async def script(rig: Rig) -> None:
+        frozen, start_ns = [1], now_ns()
+        rig.station.plant.points[21] = [ONLINE], frozen, [0]
+        await asyncio.sleep(5)
+        for total in TOTALS:
+            frozen[0], time_ms = (
+                total,
+                rig.shown.batches[0].received_ns // 1_000_000 + (now_ns() - start_ns) // 1_000_000,
+            )
+            rig.station.buffer.add(1, [point_event(23, variation, 0, ONLINE, total, time_ms)], now_ns())
+            rig.far.flush()
+            await asyncio.sleep(100)
+        assert len(rig.shown.batches) > 3 * len(TOTALS)
+        by_time = {batch.time_ns(batch.source_time_ns): batch.values[0] for batch in rig.shown.batches}
+        assert list(by_time.values()) == [1, *TOTALS]
+
+    run_driver(SITE.replace("KEYS", 'integrity: 33s, tags: {total: {at: "fctr:0"}}'), script)
+
+
+def test_totals_that_no_event_has_reported_have_the_time_of_their_poll() -> None:
+    async def script(rig: Rig) -> None:
+        frozen = [7]
+        rig.station.plant.points[21] = [ONLINE], frozen, [0]
+        await asyncio.sleep(5)
+        rig.station.buffer.add(1, [point_event(23, 1, 0, ONLINE, 7)], now_ns())
+        rig.far.flush()
+        for frozen[0] in 9, 7, 7:
+            await asyncio.sleep(33)
+        by_time = {batch.time_ns(): batch.values[0] for batch in rig.shown.batches}
+        assert list(by_time.values()) == [7, 7, 9, 7, 7]
+
+    run_driver(SITE.replace("KEYS", 'integrity: 33s, tags: {total: {at: "fctr:0"}}'), script)
+
+
 def test_value_that_is_not_online_is_only_a_last_value() -> None:
     async def script(rig: Rig) -> None:
         rig.station.plant.points[30] = [LOST] * 3, [1.0, 230.0, 6.75], [0] * 3
