@@ -116,6 +116,7 @@ class EarlierEvents:
             feed.configured_at = self._hub.position
             if feed.replayed is None:
                 self._replayed[consumer] = feed.replayed = ReplayedStates(self._hub, self._clock, feed.wake)
+                feed.lost_ns = {outage.tag: int(outage.value) for outage in self._hub.source_times.outages()}
         if consumer not in self._relays:
             self._relays[consumer] = feed.relay = Relay(
                 consumer.split(" ", 2)[2],

@@ -12,7 +12,7 @@ events which are dated before an invalid one: a centre that sorts by time would 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import repeat
 from typing import Final, TypeAlias
 
@@ -67,12 +67,14 @@ class ServerFeed(DeliveryQueue):
         self._names: Final[dict[Layout, list[str]]] = {}
         self._invalid_ns: Final[dict[str, int]] = {}  # by tag: the time of an invalid row that sorts last
         self._hidden: Final[set[str]] = set()  # the tags whose last row is valid, but sorts before that
+        self._lost_before: Final[set[str]] = set()  # the tags to which `lost_ns` has been applied
         self._ahead: DeliveryEntry | None = None  # taken from its outbox, but not yet by the server
         self._period: _Period = (0, False)  # of the last entry
         self.is_new_period = False  # the last entry must not be compared with those before it
         # set by the gateway
         self.configured_at: Position | None = None  # the last record before the start or the last reload
         self.replayed: ReplayedStates | None = None
+        self.lost_ns: Mapping[str, int] = {}  # by device: an outage that began before this feed
 
     def connect(self, lanes: Sequence[Sequence[Outbox]]) -> None:
         """Replace the outboxes, and forget the rows of the previous configuration."""
@@ -162,6 +164,10 @@ class ServerFeed(DeliveryQueue):
         names = self._names.get(layout)
         if names is None:
             names = self._names[layout] = [point.name for point in layout.points]
+            for point in layout.points if self.lost_ns else ():
+                if point.device in self.lost_ns and point.name not in self._lost_before:
+                    self._lost_before.add(point.name)
+                    self._invalid_ns[point.name] = self.lost_ns[point.device]
         return names
 
     def _rows_of(self, batch: Batch) -> Iterator[tuple[str, _Row]]:

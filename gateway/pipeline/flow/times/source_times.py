@@ -119,7 +119,8 @@ class SourceTimes:
         """
         lost: dict[str, int] = {}
         for layout, policy in self._policies.items():
-            if (policy.is_always_current or layout in self.timelines) and self._image.has(layout):
+            has_own_times = policy.is_always_current or policy.replays_events or layout in self.timelines
+            if has_own_times and self._image.has(layout):
                 snapshot = self._image.snapshot(layout)
                 quality, received = snapshot.quality, snapshot.received_ns
                 last_ns = max(received) if isinstance(received, list) else received
