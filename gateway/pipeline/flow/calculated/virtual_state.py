@@ -243,17 +243,23 @@ def _memory_of_readings(tag: CalculatedTag, readings: Mapping[tuple[str, str, st
 def _memory_from(total: Total, value: Value, tag: CalculatedTag, now: UpdateContext) -> Memory | None:
     """Return the memory with which a tag continues from the other gateway's total, which has this value."""
     memory, key = tag.memory, tag.point.key
+    assert key is not None
+    inputs = total.inputs
+    if inputs is not None and (len(inputs) != len(tag.slots) or total.origin not in {"", key.origin}):
+        inputs = None
     if memory is not None and not memory.is_interrupted:
         memory.result, memory.is_partial = value, total.count.is_partial
         if total.is_counting and total.age_ns is not None:  # `dt` continues where the value ends
             sampled_ns = now.monotonic_ns - total.age_ns
-            memory.sample = replace(memory.sample, monotonic_ns=sampled_ns, source_ns=total.source_ns)
+            own = memory.sample
+            if inputs is None or own.is_held or own.monotonic_ns >= sampled_ns:
+                inputs = own.values  # otherwise they are older than the total, as while reading is paused
+            memory.sample = replace(own, values=inputs, monotonic_ns=sampled_ns, source_ns=total.source_ns)
         return memory
-    assert key is not None
-    if total.inputs is None or len(total.inputs) != len(tag.slots) or total.origin not in {"", key.origin}:
+    if inputs is None:
         return None
     # With this gateway's older `prev(tag)`, the rise of a counter since then would be added twice.
-    sample = Sample(total.inputs, total.source_ns, now.received_ns, now.monotonic_ns, is_held=False)
+    sample = Sample(inputs, total.source_ns, now.received_ns, now.monotonic_ns, is_held=False)
     memory = Memory(tag.point, value, sample)
     memory.is_partial = total.count.is_partial
     memory.interrupt(now.received_ns, now.monotonic_ns)
