@@ -82,7 +82,7 @@ class MachineRig(CommandRig):
         assert len(report := await replacement_on(self[remaining], old, new).follow()) == 1, report
         machine = self.machines[new] = Machine(new, self.folder / str(new), network=self.network, name=new)
         machine.clock.step(self[on].clock.wall_ns() - machine.clock.wall_ns())
-        join(machine, pair / f"north-{new}")
+        join(machine, next(pair.glob(f"*-{new}")))
         return machine
 
     def back_up(self, member):

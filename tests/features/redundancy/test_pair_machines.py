@@ -177,6 +177,27 @@ def test_a_newcomer_without_its_partner_waits_until_it_is_forced(tmp_path):
     run(main())
 
 
+def test_a_newcomer_must_be_forced_before_it_replaces_its_partner(tmp_path):
+    async def main():
+        async with SingleRig(tmp_path, SITE) as rig:
+            rig.convert()
+            await rig[1].stop()
+            await asyncio.gather(*(rig[member].start() for member in (1, 2, 3)))
+            await rig.until_active(1)
+            await rig[1].kill()
+            await asyncio.sleep(5)
+            await rig.until(lambda: rig.service(2).status().has_majority)
+            await asyncio.sleep(5)
+            with pytest.raises(GatewayError, match=r"`gateway redundancy force`.*Nothing was changed"):
+                await rig.replace(1, on=2, remaining=3)
+            await rig.force(2)
+            await (await rig.replace(1, on=2, remaining=3)).start()
+            await switch_when_ready(rig)
+            await rig.until_active(4)
+
+    run(main())
+
+
 def test_a_gateway_whose_place_is_edited_skips_the_epochs_of_its_partner(tmp_path):
     async def main():
         async with MachineRig(tmp_path, SITE) as rig:

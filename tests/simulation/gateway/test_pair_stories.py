@@ -43,14 +43,16 @@ def test_no_id_runs_twice_across_a_forced_period(steps):
     assert sum(note.data.is_forced for note in trace.noted("request")) == 2
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the active gateway's disk fills up")
 @pytest.mark.parametrize(
     ("seed", "options", "steps"),
     [
-        (
+        pytest.param(
             9010,
             {"bridge": True, "drift1": 200, "leader": 1},
             "pair replace 2 0.5; wait 4; pair pause active 8; wait 0.85; pair fill_disk active 9.2",
+            marks=pytest.mark.xfail(
+                strict=True, raises=AssertionError, reason="the active gateway's disk fills up"
+            ),
         ),
         (
             9129,
@@ -76,6 +78,13 @@ def test_the_increase_that_a_forced_gateway_has_reported_is_not_repeated():
     )
     site = {"pair": {"bridge": True, "bus": True, "figures": True, "write_s": 0.4}}
     assert run(Story(9393, site, tuple(steps.split("; "))))[1] == []
+
+
+def test_a_gateway_becomes_active_if_the_first_is_replaced_just_after_a_conversion():
+    site = {"pair": {"convert": 312, "convert_s": 0.5, "figures": True}}
+    trace, violations = run(Story(9000, site, ("pair replace 1 0.5", "wait 18")))
+    assert violations == []
+    assert "force" in [note.data.kind for note in trace.noted("upset")]
 
 
 def test_the_oracle_notices_a_falsified_trace():

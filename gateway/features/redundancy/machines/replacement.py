@@ -78,8 +78,14 @@ class Replacement:
         view = msgspec.json.decode(await self._control("GET", "/v1/redundancy"), type=PairView)
         if Place.name not in view.parts:
             raise GatewayError("the running gateway is too old for this command: upgrade and restart it")
-        epoch = unused_epoch(msgspec.convert(view.parts[Place.name], PlaceStatus).highest_epoch, wall_ns)
+        place = msgspec.convert(view.parts[Place.name], PlaceStatus)
+        epoch = unused_epoch(place.highest_epoch, wall_ns)
         is_gateway, folder = self._old in self._spec.gateways, directory / f"{self._cluster.name}-{self._new}"
+        if is_gateway and place.is_catching_up:  # each of two new gateways would wait for the other
+            raise GatewayError(
+                f"this new gateway has not caught up with gateway {self._old}: start that gateway or, if it "
+                "is lost, run `gateway redundancy force`, and then try again. Nothing was changed"
+            )
         with file_errors(directory), new_directory(folder):
             self._write_configuration(folder, is_gateway=is_gateway)
             notes = self._write_certificate(folder, days)

@@ -78,7 +78,17 @@ class Procedures(Upsets):
         """Run the command on both remaining members, and return the new member's configuration."""
         gateway, other = (machine for member, machine in self._plant.machines.items() if member != old)
         pair, wall_ns = self._plant.folder / "pair", gateway.clock.wall_ns()
-        await _retry(lambda: replacement_on(gateway, old, 4, at=old).begin(pair, days=1, wall_ns=wall_ns))
+
+        async def begin() -> None:
+            try:
+                await replacement_on(gateway, old, 4, at=old).begin(pair, days=1, wall_ns=wall_ns)
+            except GatewayError as error:
+                if "`gateway redundancy force`" in str(error):
+                    with self._noted("force", gateway.name):
+                        await gateway.request("POST", "/v1/redundancy/force?partner_is_off=true")
+                raise
+
+        await _retry(begin)
         await _retry(lambda: replacement_on(other, old, 4, at=old).follow())
         return pair / "north-4"
 
