@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.api.management.wire import CopyCount
 from gateway.cluster.storage.conflicting_values import conflicting_chunks
 from gateway.cluster.storage.copy import StoreCopy
@@ -41,6 +42,7 @@ REFRESH_S: Final = 60.0  # interval for recounting everything, which finds delet
 REFRESH_REST_FACTOR: Final = 200  # the pause is also at least this many times the last count's duration
 LATE_S: Final = 3.5  # a count that has stalled for this long promises nothing
 OUTDATED_S: Final = 60.0  # a count that has stalled for this long is no longer reported
+SAMPLE_CHUNKS: Final = 3  # chunks that are looked up in a bucket every `REFRESH_S`
 LOST_NAMES_MAX: Final = 20  # names in the status; `gateway cluster verify` lists the others
 
 
@@ -85,17 +87,20 @@ class Census:
         self._recount_s = RECOUNT_S
         self._missing_max = 0  # since the last time that no copy was missing
         self._logged_lost = 0
+        self._sample_ns = 0  # when the next sample is due
+        self._suspects: list[bytes] = []  # the chunks of the last sample that were missing
 
-    async def run(self, *, only_after_loss: bool = False) -> None:
+    async def run(self, *, is_all_in_bucket: Callable[[], bool] | None = None) -> None:
         """Keep the count up to date, until cancelled.
 
-        With `only_after_loss`, count only after a download has failed, and while chunks are lost.
+        With S3, `is_all_in_bucket` returns whether all members have moved their chunks. A count lists the
+        whole bucket, so it is made only after a download or a sample has failed, and while chunks are lost.
         """
         last_error = ""
         while True:
             await asyncio.sleep(COUNT_EVERY_S)
             try:
-                await (self._update_after_loss() if only_after_loss else self._update())
+                await (self._update_after_loss(is_all_in_bucket) if is_all_in_bucket else self._update())
             except GatewayError as error:
                 if str(error) != last_error:
                     _log.warning("cannot count the copies of objects", extra={"reason": str(error)})
@@ -115,12 +120,33 @@ class Census:
             async with self._counting:
                 await self._count(groups)
 
-    async def _update_after_loss(self) -> None:
+    async def _update_after_loss(self, is_all_in_bucket: Callable[[], bool]) -> None:
         is_known = self.lost > 0
         due_ns = self._refresh_ns if is_known else self._recount_ns
         if (is_known or self._replicas.has_failed_download) and self._clock.monotonic_ns() >= due_ns:
             self._replicas.has_failed_download = False
             await self.count_all()
+        elif not is_all_in_bucket():
+            self._suspects = []
+        elif not is_known and self._clock.monotonic_ns() >= self._sample_ns:
+            await self._check_sample()
+
+    async def _check_sample(self) -> None:
+        """Look up a few chunks, and count all if one is missing twice.
+
+        Once is not enough, because a member that has just begun its move reports that a little later.
+        """
+        self._sample_ns = self._clock.monotonic_ns() + int(REFRESH_S * NS_PER_S)
+        suspects, self._suspects = self._suspects, []
+        first = current_environment().random_bytes(8)
+        digests = suspects or await self._indexer.call(
+            lambda index: index.chunks_from(first, SAMPLE_CHUNKS) or index.chunks_from(b"", SAMPLE_CHUNKS)
+        )
+        missing = set(digests) - await self._replicas.disk.has(digests)
+        if missing and suspects:
+            await self.count_all()
+        else:
+            self._suspects = sorted(missing)
 
     def _current_circumstances(self) -> object:
         others = {member.name: member.epoch for member in self._members.responding()}

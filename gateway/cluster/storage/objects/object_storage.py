@@ -219,8 +219,13 @@ class ObjectStorage:
                 tasks.create_task(self.repair.run())
                 tasks.create_task(self.space.run())
             else:  # the S3 store keeps its own copies
-                tasks.create_task(self.census.run(only_after_loss=True))
+                tasks.create_task(self.census.run(is_all_in_bucket=self._is_all_in_bucket))
                 tasks.create_task(self._move.run())
+
+    def _is_all_in_bucket(self) -> bool:
+        return (
+            self._move is not None and self._move.unmoved(self._numbers) == () and not self.members.others()
+        )
 
     async def _register_on_join(self) -> None:
         """Wait for the next `join`, then publish this member's record in the store."""

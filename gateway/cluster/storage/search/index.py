@@ -228,6 +228,14 @@ class EntryIndex:
             )
             return {digest for (digest,) in cursor}
 
+    def chunks_from(self, first: bytes, count: int) -> list[bytes]:
+        """Return up to `count` digests of chunks in use, from `first` on."""
+        with storage_errors(self.path):
+            cursor = self._database.execute(
+                "SELECT DISTINCT digest FROM chunks WHERE digest>=? ORDER BY digest LIMIT ?", (first, count)
+            )
+            return [digest for (digest,) in cursor]
+
     @property
     def has_chunks(self) -> bool:
         """Whether any object refers to a chunk."""

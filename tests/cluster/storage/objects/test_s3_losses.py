@@ -14,8 +14,9 @@ from gateway.cluster.keyvalue.reserved_keys import STORAGE_S3
 from gateway.cluster.programs_store import absent_from_bucket
 from gateway.cluster.storage import store_monitor
 from gateway.cluster.storage.components import object_warnings
+from gateway.cluster.storage.entries import UNMOVED
 from gateway.cluster.storage.objects import census, object_storage
-from gateway.cluster.wire.commands import Put
+from gateway.cluster.wire.commands import Delete, Put
 from gateway.pipeline.views.source import ClusterView
 from tests.cluster.storage.objects.memory_bucket import S3, MemoryBucket
 from tests.cluster.storage.objects.site import members, until
@@ -55,14 +56,28 @@ def test_a_failed_download_is_reported_until_the_chunk_is_back(tmp_path: Path, b
     asyncio.run(run())
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the bucket is counted only after a failure")
 def test_an_empty_bucket_is_reported_without_a_download(tmp_path: Path, bucket: MemoryBucket) -> None:
     async def run() -> None:
         async with members(tmp_path, s3=S3, cluster="plant") as (alone,):
             await alone.upload("film", b"content")
             bucket.objects.clear()
+            await until(lambda: "film" in "".join(object_warnings(alone.objects.status())))
+
+    asyncio.run(run())
+
+
+def test_chunks_that_a_member_has_yet_to_move_are_not_reported(tmp_path: Path, bucket: MemoryBucket) -> None:
+    async def run() -> None:
+        async with members(tmp_path, s3=S3, cluster="plant") as (alone,):
+            engine = alone.objects._engine
+            await engine.change(Put(UNMOVED + b"2", b"1"))
+            alone.objects._numbers = frozenset()
+            await alone.upload("film", b"content")
+            bucket.objects.clear()
             await asyncio.sleep(0.5)
-            assert alone.objects.status().lost
+            assert not alone.objects.status().lost
+            await engine.change(Delete(UNMOVED + b"2"))
+            await until(lambda: alone.objects.status().lost)
 
     asyncio.run(run())
 
