@@ -69,6 +69,7 @@ class MemoryChunks(ChunkFiles):
         self.is_full = False
         self.is_short = False
         self.owner: bytes | None = None
+        self.marked: frozenset[bytes] = frozenset()
         self.on_remove: Callable[[bytes], None] = lambda _content: None
 
     def measure(self, folder: int) -> None:
@@ -82,6 +83,12 @@ class MemoryChunks(ChunkFiles):
 
     def write_owner(self, record: bytes) -> None:
         self.owner = record
+
+    def marked_damaged(self) -> set[bytes]:
+        return self.chunks.keys() & self.marked
+
+    def mark_damaged(self, digests: frozenset[bytes]) -> None:
+        self.marked = digests
 
     def prepare(self) -> None:
         """Do nothing: there are no temporary files."""

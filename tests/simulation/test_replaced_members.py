@@ -104,7 +104,6 @@ def test_the_status_says_that_repair_waits_for_a_stopped_member():
     on_an_idle_cluster(story)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="damage is remembered only in memory")
 def test_a_damaged_copy_that_could_not_be_replaced_is_not_counted_after_a_restart():
     promises = []
 

@@ -16,11 +16,13 @@ from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 from gateway.disk.free_space import FREE_BYTES_MIN, check_free_space
+from gateway.disk.marker_files import MarkerFiles
 
 FOLDERS: Final = 256  # one per value of the digest's first byte
 # suffix of a randomly named temporary file, used until the chunk is durable
 _TEMPORARY_SUFFIX: Final = ".new"
 _OWNER: Final = "owner"  # the file that names the store to which the chunks belong
+_DAMAGED: Final = "damaged-"  # followed by a digest: the marker of a chunk that is known to be damaged
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
 
 
@@ -50,6 +52,7 @@ class ChunkFiles:
         self.directory: Final = directory
         self._filesystem: Final = filesystem
         self._sizes: Final = [0] * FOLDERS  # bytes in each folder; only the writing thread changes them
+        self._markers: Final = MarkerFiles(filesystem, directory, prefix=_DAMAGED)
 
     def prepare(self) -> None:
         """Remove temporary files left by an earlier run, and sync the directories so that its chunks are
@@ -163,6 +166,18 @@ class ChunkFiles:
         with self._translate_errors():
             existing = next(path for path in (self.directory, *self.directory.parents) if path.exists())
             return max(0, sum(self._sizes)), max(0, self._filesystem.free_bytes(existing) - FREE_BYTES_MIN)
+
+    def marked_damaged(self) -> set[bytes]:
+        """Return the stored chunks that were last given to `mark_damaged`, also in an earlier run."""
+        with self._translate_errors():
+            self._markers.load()
+            names = [name.removeprefix(_DAMAGED) for name in self._markers.names]
+            return set(filter(self.has, map(bytes.fromhex, filter(_NAME.fullmatch, names))))
+
+    def mark_damaged(self, digests: frozenset[bytes]) -> None:
+        """Record durably that exactly these chunks are damaged."""
+        with self._translate_errors():
+            self._markers.replace(_DAMAGED + digest.hex() for digest in digests)
 
     def read_owner(self) -> bytes | None:
         """Return the record of the chunks' owner, or None. Raises `DamagedChunkError` if it is unreadable."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import threading
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -13,7 +14,9 @@ from gateway.aio.environment import current_environment
 from gateway.aio.tasks.threads import Worker
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError
 from gateway.cluster.storage.objects.s3_chunks import S3Chunks
-from gateway.core.errors import StorageFull
+from gateway.core.errors import StorageError, StorageFull
+
+_log = logging.getLogger("gateway.storage")
 
 # maximum number of new chunks tracked for `discard`; older ones are left to the sweep
 DISCARDABLE_MAX: Final = 32_768
@@ -54,6 +57,23 @@ class ChunkDisk:
     async def prepare(self) -> None:
         """Prepare the chunk storage after a start. Raises `StorageError`."""
         await self.writer.run(self.files.prepare)
+        if isinstance(self.files, ChunkFiles):
+            self.damaged.update(await self.writer.run(self.files.marked_damaged))
+
+    async def _save_damaged(self) -> None:
+        """Keep the damaged chunks from counting as copies after a restart."""
+        files, digests = self.files, frozenset(self.damaged)
+        if isinstance(files, ChunkFiles):
+            try:
+                await self.writer.run(lambda: files.mark_damaged(digests))
+            except StorageError as error:
+                _log.warning("cannot record which chunks are damaged", extra={"reason": str(error)})
+
+    async def _on_intact(self, digest: bytes) -> None:
+        if digest in self.damaged:
+            self.damaged.discard(digest)
+            self.repaired_count += 1
+            await self._save_damaged()
 
     async def keep(self, digest: bytes, data: bytes) -> None:
         """Store a chunk durably. Raises `GatewayError`."""
@@ -65,9 +85,7 @@ class ChunkDisk:
             self.is_full = True
             raise
         self.is_full = False
-        if digest in self.damaged:
-            self.damaged.discard(digest)
-            self.repaired_count += 1
+        await self._on_intact(digest)
 
     def _keep(self, digest: bytes, data: bytes) -> None:
         self._untouched.discard(digest)
@@ -82,7 +100,7 @@ class ChunkDisk:
         try:
             self.files.keep(digest, data)
         except StorageFull:
-            if digest in self.damaged:  # after a restart, the damaged file would count as a copy
+            if digest in self.damaged:  # frees space, which its marker may also have lacked
                 self.files.remove(digest)
             raise
 
@@ -109,13 +127,17 @@ class ChunkDisk:
     async def read(self, digest: bytes) -> bytes | None:
         """Return a chunk, or None if it is missing or damaged. A damaged chunk is recorded in `damaged`."""
         try:
-            return await self.reader.run(lambda: self.files.read(self._pin(digest)))
+            data = await self.reader.run(lambda: self.files.read(self._pin(digest)))
         except DamagedChunkError:
             if digest not in self.damaged:
                 self.damaged.add(digest)
                 self.damaged_count += 1
                 self.renew_epoch()
+                await self._save_damaged()
             return None
+        if data is not None:  # a marker can outlast the damage, as after a crash during the repair
+            await self._on_intact(digest)
+        return data
 
     async def has(self, digests: Sequence[bytes]) -> set[bytes]:
         """Return the digests of those chunks that are stored here and not known to be damaged."""

@@ -7,6 +7,7 @@ import os
 import random
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +16,11 @@ import pytest
 
 from gateway.cluster import scrub
 from gateway.cluster.storage.generated import error_pb2, storage_service_pb2
+from gateway.cluster.storage.objects.chunk_files import ChunkFiles, digest_of
+from gateway.cluster.storage.objects.disk import ChunkDisk
 from gateway.cluster.storage.objects.members import SERVICE
 from gateway.cluster.wire.commands import Delete
+from gateway.disk.filesystem import RealFileSystem
 from tests.cluster.storage.objects.site import Member, chunks_of, members, until
 from tests.cluster.storage.serving import expect_error
 
@@ -269,3 +273,26 @@ def test_only_members_may_request_chunks(tmp_path: Path) -> None:
             assert failed.value.code() is grpc.StatusCode.UNAUTHENTICATED
 
     with_members(tmp_path, 2, scene)
+
+
+def test_damage_is_known_after_a_restart_until_the_chunk_is_intact(tmp_path: Path) -> None:
+    async def run() -> None:
+        digest = digest_of(b"content")
+        path = tmp_path / digest.hex()[:2] / digest.hex()
+
+        async def start(stack: ExitStack) -> ChunkDisk:
+            disk = stack.enter_context(closing(ChunkDisk(ChunkFiles(tmp_path, RealFileSystem()))))
+            await disk.prepare()
+            return disk
+
+        with ExitStack() as stack:
+            disk = await start(stack)
+            await disk.keep(digest, b"content")
+            path.write_bytes(b"damaged")
+            assert await disk.read(digest) is None
+            assert await (await start(stack)).has([digest]) == set()
+            path.write_bytes(b"content")
+            assert await (await start(stack)).read(digest) == b"content"
+            assert await (await start(stack)).has([digest]) == {digest}
+
+    asyncio.run(run())
