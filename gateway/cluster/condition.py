@@ -62,6 +62,10 @@ class Conditions:
         """Record the local commit index. Called with each report that this member sends."""
         self._committed.append(committed)
 
+    def lacks_files(self, node: NodeId) -> bool:
+        """Return whether another member has reported that it has yet to fetch a file."""
+        return node in self._reports and self._reports[node][1].lacks_files
+
     def error_of(self, node: NodeId, now_ns: int) -> str:
         """Return why a connected member does not count as healthy, or an empty string.
 
@@ -115,7 +119,7 @@ class MemberHealth:
         self._next_report_ns = 0
         self.is_removed = False  # whether enough members have reported that
 
-    def poll(self, now_ns: int) -> None:
+    def poll(self, now_ns: int, *, lacks_files: bool) -> None:
         """Probe the disk, and send this member's condition to the others every `REPORT_INTERVAL_NS`.
 
         Call this frequently.
@@ -132,7 +136,7 @@ class MemberHealth:
         error = self.local_error(now_ns)
         for node in self._peers.connected():
             removed_at = 0 if node in all_members else audit.committed
-            self._peers.send_condition(node, Condition(audit.applied, error, removed_at))
+            self._peers.send_condition(node, Condition(audit.applied, error, removed_at, lacks_files))
 
     def announce(self) -> None:
         """Send the condition with the next `poll`, because the others record a run only with its first

@@ -332,7 +332,7 @@ class ClusterMember:
         self._next_poll_ns = now_ns + POLL_INTERVAL_NS
         self.node.tick(now_ns)
         self._save_runs(now_ns)
-        self.health.poll(now_ns)
+        self.health.poll(now_ns, lacks_files=self.files.missing > 0)
         # A leader could apply commits and respond only once its disk works again, so transfer leadership.
         if self.node.log.is_full or self.health.disk.unresponsive_ns(now_ns):
             for member in self.node.members.values():

@@ -33,7 +33,7 @@ def with_object_copies(view: ClusterView, state: ObjectState) -> ClusterView:
     count = state.count
     if count is None:
         uncounted = ObjectCopiesView(trouble="not counted yet, or the storage platform is not serving")
-        return replace(view, survives=0, quorum_survives=view.survives, objects=uncounted)
+        return replace(view, survives=0, quorum_survives=view.spare_voters, objects=uncounted)
     able = {str(member.number) for member in view.members if member.is_connected and member.role != "outside"}
     # An object that is too new for the count has `copies`.
     spare = min([count.copies, *(len(able.intersection(names)) for names, _ in count.placements)]) - 1
@@ -44,7 +44,7 @@ def with_object_copies(view: ClusterView, state: ObjectState) -> ClusterView:
     return replace(
         view,
         survives=0 if count.is_late else max(0, min(view.survives, spare)),
-        quorum_survives=view.survives,
+        quorum_survives=view.spare_voters,
         members=tuple(replace(member, chunks=chunks_of(member.number)) for member in view.members),
         objects=ObjectCopiesView(
             copies=count.copies,

@@ -30,6 +30,12 @@ def member_view(section: ClusterSection, service: ClusterMember, member: Member,
     # A member that is still catching up may know only an earlier membership.
     is_current = section.member in voters and audit.leader != NOBODY
     unlisted = {*voters, *members.learners} - section.members.keys()
+    spare = service.health.spare(now_ns)
+    with_all_files = sum(
+        not (service.files.missing if node == section.member else service.health.conditions.lacks_files(node))
+        for node in able
+    )
+    survives = max(0, min(spare, with_all_files - 1))
     return ClusterView(
         name=section.name,
         member=section.member,
@@ -42,7 +48,8 @@ def member_view(section: ClusterSection, service: ClusterMember, member: Member,
         keys=len(member.store),
         size_bytes=member.store.size_bytes,
         revision=member.store.revision,
-        survives=service.health.spare(now_ns),
+        survives=survives,
+        quorum_survives=None if survives == spare else spare,
         members=tuple(
             MemberView(
                 number=number,

@@ -72,6 +72,7 @@ class Condition(msgspec.Struct, frozen=True, array_like=True):
     trouble: str = ""  # human-readable reason why the sender is not working properly
     # index of the entry that removed the receiver; 0 if it is a member or this is unknown
     removed_at: int = 0
+    lacks_files: bool = False  # it has yet to fetch a file that the store refers to
 
 
 class Messages(msgspec.Struct, frozen=True, array_like=True, tag=3):

@@ -327,7 +327,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[MemberView, ...] = ()
     size_bytes: int = 0  # total size of the store's keys and values
     objects: ObjectCopiesView | None = None  # null if the members store no objects
-    quorum_survives: int | None = None  # `survives` regardless of objects; null if they do not affect it
+    quorum_survives: int | None = None  # `survives` regardless of objects and files; null without effect
     unlisted: tuple[int, ...] = ()  # members of the cluster that this gateway's `members` omits
     # If one of these holds the keys, the fields above describe only the gateways' own store.
     external: tuple[ExternalStoreView, ...] = ()

@@ -13,7 +13,9 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.client import ClusterClient, NoAnswer
+from gateway.cluster.config import ClusterSection
 from gateway.cluster.embedded.object_copies import StillMovingError, move_files
+from gateway.cluster.embedded.status import member_view
 from gateway.cluster.files.checked_contents import BLOCK_BYTES, CheckedContents
 from gateway.cluster.files.contents import Contents
 from gateway.cluster.files.file_exchange import FileExchange
@@ -21,7 +23,7 @@ from gateway.cluster.remote.link import open_link
 from gateway.cluster.scrub import scrub
 from gateway.cluster.wire.files import FileReference
 from gateway.disk.filesystem import RealFileSystem
-from tests.cluster.in_process_cluster import NAME, InProcessCluster
+from tests.cluster.in_process_cluster import GROUP, NAME, InProcessCluster
 from tests.support.timeouts import scaled_timeout
 
 DATA = random.Random(1).randbytes(2 * BLOCK_BYTES + 100)
@@ -163,5 +165,35 @@ def test_a_removal_waits_for_a_file_that_only_the_member_has(tmp_path):
             assert DATA in [path.read_bytes() for path in paths if path.exists()]
             lost = FileReference("0" * 64, 1)
             assert await exchange.move_from(3, [lost], [1, 2]) == 0
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.integration
+def test_failures_tolerated_counts_the_members_that_have_the_files(tmp_path, monkeypatch):
+    async def scenario():
+        async with cluster_with_file(tmp_path, 3) as (members, _):
+            first = members.running[1]
+            addresses = {number: f"{at.host}:{at.port}" for number, at in members.addresses.items()}
+            section = ClusterSection(name=NAME, member=1, members=addresses)
+
+            def figures():
+                view = member_view(section, first, first.member(GROUP), SystemClock().monotonic_ns())
+                return view.survives, view.spare_voters
+
+            async def stalled(*_):
+                await line_works.wait()
+                await fetch(*_)
+
+            line_works, fetch = asyncio.Event(), FileExchange.fetch
+            monkeypatch.setattr(FileExchange, "fetch", stalled)
+            await members.until(lambda: figures() == (1, 1), "a spare member")
+            for number in (1, 2):
+                files = members.running[number].files
+                files.contents.path(FILE.digest).unlink()
+                await files.check_copy(FILE.digest)
+            await members.until(lambda: figures() == (0, 1), "a single copy", within_s=10)
+            line_works.set()
+            await members.until(lambda: figures() == (1, 1), "all copies")
 
     asyncio.run(scenario())
