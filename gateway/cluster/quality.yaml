@@ -35,12 +35,7 @@ files beside the store:
   a file that is corrupt on disk is never served, and is replaced: {status: done, proof: [tests/cluster/files/test_damaged_files.py]}
   corruption is detected in files that are never read: {status: done, proof: [tests/cluster/files/test_damaged_files.py::test_the_scrub_replaces_a_damaged_file_that_is_never_read]}
   a removal waits for the files that only a running member has: {status: done, proof: [tests/cluster/files/test_damaged_files.py::test_a_removal_waits_for_a_file_that_only_the_member_has]}
-  failures tolerated counts the copies of files:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "`failures tolerated` does not count the copies of files from `gateway cluster put --file`. A new member fetches them one at a time, so they can have fewer copies than the figure implies."
-    remedy: "Run `gateway cluster verify` on the new member, which fetches and reads every file; without `storage`, compare `cluster-files` with another member's."
+  failures tolerated counts the copies of files: {status: done, how: "it counts the members that have all files; those before 0.6.0 do not report missing ones", proof: [tests/cluster/files/test_damaged_files.py::test_failures_tolerated_counts_the_members_that_have_the_files]}
   with pbft: {status: exempt, why: "members that do not trust each other do not store files"}
 
 slow lines:
@@ -101,7 +96,7 @@ a redundant pair:
     remedy: "Give each command an `id`."
   a gateway that reconnects does not replace its partner's newer retained values: {status: done, proof: [tests/simulation/gateway/test_stories.py]}
   a retained value of a pair is restored after a delayed message: {status: done, proof: [tests/features/redundancy/test_pair_backlog.py]}
-  one gateway of a pair becomes active in every simulated story: {status: todo, kind: defect, why: "both stayed on standby in seed 9000 of the profile pair; the cause is unknown"}
+  a replacement never leaves two new gateways that wait for each other: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_a_gateway_becomes_active_if_the_first_is_replaced_just_after_a_conversion, tests/features/redundancy/test_pair_machines.py::test_a_newcomer_must_be_forced_before_it_replaces_its_partner]}
   a retained value of a pair never goes back in time:
     status: todo
     kind: defect
@@ -116,13 +111,7 @@ a redundant pair:
     when: "If the active gateway freezes and its disk fills up before a new partner has caught up, a few scans that only the partner has read can be lost."
     remedy: "Check the active gateway's free disk space before you replace its partner."
     proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]
-  a standby's total is right after its disk was full:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "After a takeover because of a full disk, the former active gateway can publish one good total that is too high once it has space again. The next total is right."
-    remedy: "Use the counter's own value to check a total that falls again."
-    proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]
+  a standby's total is right after its disk was full: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]}
   an increase is counted once after both gateways were down:
     status: todo
     kind: defect

@@ -117,13 +117,14 @@ engines:
     why: "the member protocol also serves the move and the gateways themselves, so only the commands, the control socket and current caches reject such reads"
   the move to S3 survives a rollback, and shows its progress: {status: done, proof: [tests/cluster/storage/objects/test_s3_move.py]}
   members with different buckets are reported, and so is a chunk that a download does not find: {status: done, proof: [tests/cluster/storage/objects/test_s3_losses.py]}
-  content that is missing from S3 is reported before it is needed:
+  an emptied or replaced S3 bucket is reported before its content is needed: {status: done, how: "by a sample of chunks", proof: [tests/cluster/storage/objects/test_s3_losses.py]}
+  single chunks that are missing from S3 are reported before they are needed:
     status: todo
     kind: defect
     risk: lost
-    when: "If the S3 bucket is emptied or replaced, health warns only after a download has failed or `gateway cluster verify` has run, and a restart clears the warning until then. Different buckets go unnoticed if every member has used both."
+    when: "If the S3 bucket loses only a small share of its chunks, or loses any before the move to S3 is complete, health may warn only after a download has failed or `gateway cluster verify` has run. A restart clears that warning."
     remedy: "Run `gateway cluster verify` after each change to the S3 store or its settings."
-    why: "a count lists the whole bucket, and would report the chunks that other members have yet to move"
+    why: "a count lists the whole bucket, so only a sample is checked"
   chunks in a real S3 store are deleted only by their owner: {status: done, proof: [tests/cluster/storage/objects/test_ownership.py]}
   NATS with credentials files (JWT) or keys: {status: todo, kind: not-planned, why: "users authenticate with passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/cluster/storage/engines/test_s3_chunks.py]}
@@ -334,12 +335,6 @@ proof that copies agree:
   every upload at a site that `at` forbids is rejected before its content is stored: {status: done, proof: [tests/clients/test_slow_uploads.py, tests/cluster/cache/test_file_copies.py, tests/cluster/storage/sites/changes/test_forbidden_content.py]}
   health reports a member that an earlier release's snapshot never reaches: {status: todo, kind: defect, why: "health only warns that the storage platform does not respond"}
   health reports an object immediately when its last good chunk is corrupted: {status: done, proof: [tests/cluster/storage/objects/test_members.py::test_health_names_an_object_whose_last_copy_is_found_damaged]}
-  a damaged chunk that could not be replaced stays known after a restart:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If a member finds a damaged chunk while no intact copy is reachable, and then restarts, `failures tolerated` counts that copy until a read or the check after the start finds it again."
-    remedy: "After such a restart, do not stop another member until `gateway cluster verify` has passed on this one."
-    proof: [tests/simulation/test_replaced_members.py::test_a_damaged_copy_that_could_not_be_replaced_is_not_counted_after_a_restart]
+  a damaged chunk that could not be replaced stays known after a restart: {status: done, proof: [tests/simulation/test_replaced_members.py::test_a_damaged_copy_that_could_not_be_replaced_is_not_counted_after_a_restart, tests/cluster/storage/objects/test_members.py::test_damage_is_known_after_a_restart_until_the_chunk_is_intact]}
   health and `leads` report that writes are rejected because no second site is available: {status: todo, kind: defect, why: "only the error of the rejected write reports this"}
   verification in the console: {status: todo, kind: not-planned, why: "only the command and the API exist"}
