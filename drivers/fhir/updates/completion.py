@@ -39,7 +39,7 @@ from drivers.fhir.updates.patient_details import with_former_names
 from drivers.fhir.updates.patient_links import link_patients
 from drivers.fhir.updates.patients import identify_patients
 from drivers.fhir.updates.pending import PendingState
-from drivers.fhir.updates.retired_details import update_survivors
+from drivers.fhir.updates.retired_deaths import pass_on_deaths
 from drivers.fhir.updates.separation import require_separate_patients
 from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 from drivers.fhir.updates.sets import as_member, end_omitted, find_sets
@@ -169,7 +169,7 @@ async def complete(
     pending = PendingState(ready, entries, server)
     for rule in RULES:
         await rule(pending)
-    await update_survivors(pending, now_s=now_s)
+    await pass_on_deaths(pending, now_s=now_s)
     optional = _types_in(ready).intersection(CHART_TYPES) - written
     return Completed({**bundle, "entry": ready}, created, labels, lenient.denied, optional)
 

@@ -32,19 +32,9 @@ def compare_details(patient: Resource, record: Resource) -> Match:
 
 def has_other_name_and_birth_date(patient: Resource, record: Resource) -> bool:
     """Return whether the dates of birth differ, and so does the family name or the given name."""
-    return contradicts(patient, record) or {"name", "birthDate"} <= identity_differences(patient, record)
-
-
-def identity_differences(patient: Resource, record: Resource) -> set[str]:
-    """Return which of `name`, `birthDate` and `gender` both have, with different values."""
     ours, theirs = _full_names(patient), _full_names(record)
-    differs = {
-        "name": bool(ours and theirs) and ours.isdisjoint(theirs),
-        "birthDate": _has_other_birth_date(patient, record),
-        "gender": len({str(person.get("gender", "unknown")) for person in (patient, record)} - {"unknown"})
-        > 1,
-    }
-    return {name for name, is_different in differs.items() if is_different}
+    has_other_name = bool(ours and theirs) and ours.isdisjoint(theirs)
+    return contradicts(patient, record) or (has_other_name and _has_other_birth_date(patient, record))
 
 
 def contradicts(patient: Resource, record: Resource) -> bool:

@@ -91,39 +91,36 @@ def details(history: History, number: str = "B") -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("event", ["A08", "A31", "A29"])
-def test_the_survivor_gets_what_is_new_and_keeps_its_identity(event: str) -> None:
-    expected = details(History(*identified())) | {"address": [{"city": "Basel"}]}
+def test_the_survivor_gets_a_death_and_keeps_its_details(event: str) -> None:
+    expected = details(History(*identified()))
     del expected["deceasedBoolean"]
     update = adt(event, f"{A}~7^^^HOSP^PI", UNKNOWN | {11: "^^Basel"} | DEATH, at=3)
     history = sent_twice(*identified(), update)
     assert details(history) == expected | {"deceasedDateTime": "2020-02-01T12:00:00+01:00"}
 
 
-def test_details_reach_the_last_survivor() -> None:
+def test_a_death_reaches_the_last_survivor() -> None:
     merge = adt("A40", C, ANN, f"MRG|{B}", at=3)
-    history = sent_twice(*identified(), merge, adt("A08", A, {13: "333"}, at=4))
-    assert details(history, "C")["telecom"][0]["value"] == "333"
+    history = sent_twice(*identified(), merge, adt("A08", A, DEATH, at=4))
+    assert "deceasedDateTime" in details(history, "C")
 
 
 @pytest.mark.parametrize(
-    ("fields", "at"),
+    "fields",
     [
-        (UNKNOWN, 3),
-        (ANN, 3),
-        ({5: "Doe^Jane^^^^^L"}, 3),
-        ({5: '""', 7: '""', 11: '""', 13: '""'}, 3),
-        ({5: "ROE^MARY", 11: "^^Basel"}, 1),
+        UNKNOWN,
+        ANN,
+        {11: "^^NOWHERE", 13: "1-11"},
+        {11: "UNKNOWN", 16: "U"},
+        {13: "111~333"},
+        {5: '""', 7: '""', 11: '""', 13: '""'},
+        {5: "UNKNOWN^FEMALE", 7: "19010101"},
     ],
-    ids=["repeated", "corrected", "in another form", "deleted", "late"],
+    ids=["repeated", "corrected", "in another form", "placeholders", "extended", "deleted", "another alias"],
 )
-def test_the_old_details_do_not_change_the_survivor(fields: dict[int, str], at: int) -> None:
-    history = History(*identified(), adt("A08", A, fields, at=at))
+def test_other_details_neither_change_the_survivor_nor_stop_the_message(fields: dict[int, str]) -> None:
+    history = History(*identified(), adt("A08", A, fields, at=3))
     assert details(history) == details(History(*identified()))
-
-
-def test_a_detail_that_both_records_have_is_deleted_in_both() -> None:
-    history = History(*identified(UNKNOWN | {13: "222"}), adt("A08", A, {13: '""'}, at=3))
-    assert "telecom" not in details(history)
 
 
 @pytest.mark.parametrize("retired", [UNKNOWN, {}])
@@ -132,16 +129,16 @@ def test_a_sender_that_has_not_heard_of_a_death_does_not_undo_it(retired: dict[i
     assert "deceasedDateTime" in details(history)
 
 
-def test_a_death_is_withdrawn_under_the_number_that_reported_it() -> None:
-    history = History(*identified({}), adt("A08", A, DEATH, at=3))
-    assert "deceasedDateTime" in details(history)
-    history.accept(adt("A08", A, {29: '""', 30: "N"}, at=4))
+@pytest.mark.parametrize("fields", [{30: "Y"}, {29: "20200201", 30: "Y"}])
+def test_a_less_exact_death_does_not_replace_the_survivors(fields: dict[int, str]) -> None:
+    history = History(*identified(), adt("A08", B, DEATH, at=3), adt("A08", A, fields, at=4))
+    assert details(history)["deceasedDateTime"] == "2020-02-01T12:00:00+01:00"
+
+
+def test_a_death_that_is_sent_again_after_its_withdrawal_changes_nothing() -> None:
+    death = adt("A08", A, DEATH, at=3)
+    history = History(*identified(), death, adt("A08", B, {29: '""', 30: "N"}, at=4), death)
     assert details(history) == details(History(*identified()))
-
-
-def test_a_flag_does_not_replace_the_survivors_time_of_death() -> None:
-    history = History(*identified(), adt("A08", B, DEATH, at=3), adt("A08", A, {30: "Y"}, at=4))
-    assert "deceasedDateTime" in details(history)
 
 
 def test_a_repeated_death_reaches_a_survivor_of_whom_nothing_was_said() -> None:
@@ -157,21 +154,26 @@ def test_a_message_from_before_the_retired_records_death_says_nothing_about_the_
 
 
 @pytest.mark.parametrize(
-    ("retired", "fields", "element"),
+    ("retired", "fields", "at", "reason"),
     [
-        (UNKNOWN, {5: "ROE^MARY"}, "name"),
-        (UNKNOWN, {7: "19800101"}, "birthDate"),
-        (ANN, {8: "M"}, "gender"),
-        ({}, {5: "ROE^MARY", 7: "19800101", 30: "Y"}, "birthDate, name"),
-        ({}, {11: "^^Basel"}, "address"),
-        (UNKNOWN | DEATH, DEATH, "deceased"),
+        (UNKNOWN, {5: "ROE^MARY", 7: "19800101"} | DEATH, 3, "that neither record has"),
+        (UNKNOWN | DEATH, DEATH, 3, "is stated to be alive"),
+        (UNKNOWN, DEATH, 1, "is stated to be alive"),
     ],
+    ids=["somebody else", "denied by the merge", "older than the merge"],
 )
-def test_a_detail_that_may_be_old_or_somebody_elses_is_dead_lettered(
-    retired: dict[int, str], fields: dict[int, str], element: str
+def test_a_death_in_doubt_is_dead_lettered(
+    retired: dict[int, str], fields: dict[int, str], at: int, reason: str
 ) -> None:
     history = History(*identified(retired))
-    assert f"differ from the surviving patient's ({element})" in history.rejection(
-        adt("A08", A, fields, at=3)
-    )
+    assert reason in history.rejection(adt("A08", A, fields, at=at))
     history.accept(adt("A08", B, fields, at=3))
+    assert "deceasedDateTime" in details(history)
+
+
+def test_a_death_is_withdrawn_only_under_the_surviving_number() -> None:
+    history = History(*identified(), adt("A08", A, DEATH, at=3))
+    assert "withdraws a death" in history.rejection(adt("A08", A, {30: "N"}, at=4))
+    history.accept(adt("A08", B, {29: '""', 30: "N"}, at=4))
+    history.accept(adt("A08", A, {30: "N"}, at=5))
+    assert details(history) == details(History(*identified()))
