@@ -264,7 +264,21 @@ client: # destinations and `gateway probe fhir`
       - tests/drivers/fhir/results/test_fhir_partial_corrections.py::test_a_partial_correction_with_a_comment_keeps_the_stored_one
   "visits, orders and results under a retired patient number": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py, tests/system/hospital/test_histories.py]}
   a pending result after the final one: {status: done, proof: [tests/drivers/fhir/results/test_fhir_pending_results.py]}
-  patient details under a retired patient number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
+  a death under a retired patient number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
+  a cancellation with only the placer's number and no time:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A cancelled report without `OBR-3` and `OBR-7` does not cancel a report that has a filler number. It is stored beside it, and the results stay valid."
+    remedy: "Have the sender repeat the filler number or the time in a cancellation."
+    why: "it can also mean a further sample of that order, which never got a number"
+  other details under a retired patient number:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "After a merge, a new address or telephone number in an ADT message with the retired number changes only the retired record."
+    remedy: "Have the sender repeat the update with the surviving number."
+    why: "such senders repeat old details in their own spelling, so a change can only be recognised by remembering what each sender has said"
   outdated texts of a sender that is not declared:
     status: exempt
     risk: wrong

@@ -165,9 +165,11 @@ def apply_stated_values(group: Group) -> None:
 
 
 def reopens_final(group: Group) -> bool:
-    """Return whether a result without a value announces one that is final. Only a correction changes that."""
-    is_pending = group.effect is Effect.STATUS and all(
-        (group.later_status or entry["resource"].get("status")) in UNFINISHED for entry in group.entries
+    """Return whether a pending result announces one that is final. Only a correction changes that."""
+    # With the status `I`, a value is a placeholder such as "PENDING".
+    pending = UNFINISHED if group.effect is Effect.STATUS else {"registered"}
+    is_pending = all(
+        (group.later_status or entry["resource"].get("status")) in pending for entry in group.entries
     )
     return is_pending and any(
         observed_value(line) and (line.get("status") == "final" or is_corrected(line))

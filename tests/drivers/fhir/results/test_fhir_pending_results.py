@@ -20,6 +20,12 @@ def test_a_pending_result_leaves_the_final_one(code: str, status: str, pending: 
         assert records.reports() == [["6.8", "120"]]
 
 
+@pytest.mark.parametrize("placeholder", ["PENDING", '""'])
+def test_the_placeholder_of_a_pending_result_replaces_no_final_value(placeholder: str) -> None:
+    records = after(oru(obx("6.8"), obr={25: "F"}), oru(obx(placeholder, "I"), obr={25: "I"}, sent=1))
+    assert records.valid() == ["A 6.8 final"]
+
+
 def test_a_pending_result_leaves_all_lines_of_a_final_text() -> None:
     records = after(oru(obx("one"), obx("two")), oru(obx("", "I"), sent=1))
     assert records.valid() == ["A one final", "A two final"]

@@ -166,13 +166,16 @@ def test_each_order_keeps_its_own_form_of_a_repeated_diagnosis(event: str) -> No
     assert [order["reasonCode"][0]["text"] for order in orders] == ["Knee left", "Knee right"]
 
 
-@pytest.mark.parametrize(
-    ("event", "line"), [("A08", "EVN"), ("T02", "TXA|1|CN||||||||||7"), ("V04", "RXA|0|1|20200101||08")]
-)
-def test_a_diagnosis_that_a_message_repeats_keeps_both_dates(event: str, line: str) -> None:
-    history = sent_twice(feed(event, pv1("V1"), line, "DG1|1||D||20190101", "DG1|2||D||20200101"))
+def test_a_diagnosis_that_an_update_repeats_keeps_both_dates() -> None:
+    history = sent_twice(feed("A08", pv1("V1"), "DG1|1||D||20190101", "DG1|2||D||20200101"))
     dates = [diagnosis["onsetDateTime"] for diagnosis in history.resources_of_type("Condition")]
     assert dates == ["2019-01-01", "2020-01-01"]
+
+
+@pytest.mark.parametrize(("event", "line"), [("T02", "TXA|1|CN||||||||||7"), ("V04", "RXA|0|1|20200101||08")])
+def test_a_diagnosis_that_is_repeated_for_each_dose_or_text_is_one_condition(event: str, line: str) -> None:
+    history = sent_twice(feed(event, pv1("V1"), line, "DG1|1||Z23", "DG1|2||Z23"))
+    assert len(history.resources_of_type("Condition")) == 1
 
 
 def insured(event: str, visit: str, insurer: int, minute: int, class_: str = "I"):
