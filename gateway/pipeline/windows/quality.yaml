@@ -16,11 +16,18 @@ figures:
     proof:
       - tests/pipeline/windows/test_continuity.py::test_a_result_is_that_of_an_uninterrupted_run_or_marked
       - tests/pipeline/flow/calculated/test_edge_counters.py::test_a_total_of_reported_readings_counts_the_step_across_a_restart_once
+  a total with a condition ignores the readings that a device repeats:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "After an outage, a device or broker can send an older reading again. A total whose `expr` takes a drop of `prev(tag)` for a reset then adds the whole reading, and stays good. One that ignores drops counts the rise twice."
+    remedy: "Use `delta` with `every`, or the plain `prev + energy - prev(energy)`."
+    why: "an older timestamp can also mean that the device's clock was set back"
   a total counts the step across a restart of both gateways of a pair:
     status: todo
     kind: defect
     risk: lost
-    when: "A total such as `prev + energy - prev(energy)` leaves out what the meter counted while both gateways of a pair were down, and stays good."
+    when: "A total such as `prev + energy - prev(energy)` leaves out what the meter counted while both gateways of a pair were down, and stays good. One with a condition or a function does so at any restart, if its device reports only changes."
     remedy: "Use `delta` with `every`."
   a total with dt is marked after it has omitted time:
     status: exempt

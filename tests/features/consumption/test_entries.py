@@ -229,7 +229,7 @@ def test_the_days_of_a_freeze_can_be_left_out(routes):
     assert figure(routes, "d/frozen", date="2026-01-10")["state"] != "exact"
 
 
-@pytest.mark.parametrize(("tag", "old_reading"), [("d/idle", 1206), ("d/frozen", 8070)])
+@pytest.mark.parametrize(("tag", "old_reading"), [("d/idle", 1206), ("d/frozen", 8070), ("d/frozen", 8070.4)])
 def test_a_meter_that_stood_still_before_its_replacement_is_not_taken_for_frozen(routes, tag, old_reading):
     routes.add(kind="replaced", tag=[tag], day="2026-01-15", old_reading=old_reading, reading=0)
     routes.add(kind="tenant", tag=[tag], day="2026-01-15", tenant="Newcomer")

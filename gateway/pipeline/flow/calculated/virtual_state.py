@@ -17,6 +17,7 @@ from gateway.pipeline.flow.calculated.snapshot import Cause, RunningTag, StateSn
 from gateway.pipeline.flow.calculated.virtual_evaluation import NEVER_READ, Evaluator
 from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag, UpdateContext
+from gateway.pipeline.flow.conversion.expressions import is_arithmetic
 from gateway.pipeline.flow.values.image import STALE_GRACE_NS, Image, stale_after_ns
 
 
@@ -206,8 +207,11 @@ def _total_of(tag: CalculatedTag, cause: Cause, now_ns: int) -> Total | None:
     count = replace(count_of(point, value), is_partial=True) if tag.is_partial else count_of(point, value)
     if memory is None:
         return Total(count)
+    # After a restart, a device may repeat older events. A plain difference undoes that drop, but a condition
+    # can take it for a reset.
+    has_step = tag.edges or not memory.sample.is_held or is_arithmetic(point.shown.expression.tree)
     # `dt` omits the time in between, and a partial count may already include the edge that is still open.
-    if cause is Cause.RESTART and "dt" not in point.names and not count.is_partial:
+    if cause is Cause.RESTART and has_step and "dt" not in point.names and not count.is_partial:
         inputs = zip(point.input_keys, point.inputs, memory.sample.values, strict=True)
         readings = [(key, old) for key, source, old in inputs if source.is_before and _is_storable(old)]
         count = replace(count, readings=tuple(readings))

@@ -127,6 +127,13 @@ def is_time_a_factor(node: ast.AST, *, is_in_product: bool = False) -> bool:
     return any(is_time_a_factor(child, is_in_product=is_in_product) for child in children)
 
 
+def is_arithmetic(tree: ast.AST) -> bool:
+    """Return whether an expression has no condition, function or remainder."""
+    return not any(
+        isinstance(node, ast.IfExp | ast.Compare | ast.BoolOp | ast.Call | ast.Mod) for node in ast.walk(tree)
+    )
+
+
 class _Memory(msgspec.Struct):
     """The last good raw value of a tag."""
 

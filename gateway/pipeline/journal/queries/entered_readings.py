@@ -68,8 +68,9 @@ def frozen_reading(entry: DatedEntry, recorded: Sequence[MeterReading]) -> float
     old = [item for item in recorded if since_ns < item.time_ns and is_of_old_meter(*item, entry)]
     if not old or old[-1].time_ns < entry.start_ns or any(item.value != value for item in old):
         return None
-    unrecorded = noted - value * noted / entry.old_reading  # in the unit of the entry
-    return value if in_counts(unrecorded, noted) >= 1 else None
+    shown = value * noted / entry.old_reading  # in the unit of the entry
+    # The display may have more decimals than the register, or fewer.
+    return value if min(in_counts(noted - shown, reading) for reading in (noted, shown)) >= 1 else None
 
 
 def is_of_old_meter(time_ns: int, value: float, replacement: DatedEntry) -> bool:

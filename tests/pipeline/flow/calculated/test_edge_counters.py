@@ -129,6 +129,16 @@ def test_a_total_of_reported_readings_counts_the_step_across_a_restart_once(is_k
     assert rig.current("rise") == (110, 0)
 
 
+def test_a_reading_that_is_repeated_after_a_restart_is_no_reset():
+    step = "x/u - prev(x/u) if x/u >= prev(x/u) else x/u"
+    rig = started(SITE + f"      rise: {{expr: prev + ({step}), start: 0}}\n")
+    happen(rig, "x/u", [101.0])
+    rig = rig.restarted(is_killed=False)
+    rig.respond(X | {"x/u": 98.0})
+    rig.wait(4000)
+    assert rig.current("rise") == (100, 0)
+
+
 def test_an_unknown_number_is_not_added():
     rig = started(TEXT)
     rig.lose(X)
