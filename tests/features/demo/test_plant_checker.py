@@ -185,6 +185,19 @@ def test_late_value_may_count_from_its_source_time() -> None:
     assert (bench.checker.values.right, bench.checker.values.wrong) == (2, 1)
 
 
+def test_a_late_result_does_not_count_its_time_twice() -> None:
+    bench = Bench()
+    began_ms = bench.now_ms
+    steps = (1000.0, -10, -10), (1100.0, 4000, 4000), (900.0, 1000, 4000), (1100.0, 4000, 4000)
+    for value, at_ms, received_ms in steps:
+        bench.checker.calculations.record(
+            "campus/power", value, at_ms=began_ms + at_ms, received_ms=began_ms + received_ms
+        )
+    for mean in (1060.0, 1070.0):
+        bench.publish("campus/power_mean", mean, t=began_ms)
+    assert (bench.checker.values.right, bench.checker.values.wrong) == (1, 1)
+
+
 def test_a_bridge_must_write_values_of_its_source() -> None:
     checker = Bench().checker
     checker.shows("boiler-1/flow_temp", 80.04, resolution=0.1)

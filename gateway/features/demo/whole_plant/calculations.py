@@ -64,11 +64,12 @@ class Calculations:
 
     def record(self, name: str, value: object, *, at_ms: int, received_ms: int) -> None:
         """Record a received value of any tag. Values must be passed in the gateway's order."""
-        if name in self._values:
+        if (steps := self._values.get(name)) is not None:
             number = value if isinstance(value, int | float) else math.nan
-            self._values[name].append(
-                _Step(min(at_ms, received_ms) - _SLACK_MS, received_ms + _SLACK_MS, number)
-            )
+            earliest_ms = min(at_ms, received_ms) - _SLACK_MS
+            if steps:  # a late result cannot take effect before the value that arrived before it
+                earliest_ms = max(earliest_ms, steps[-1].earliest_ms)
+            steps.append(_Step(earliest_ms, received_ms + _SLACK_MS, number))
 
     def window(self, name: str, from_ms: int) -> tuple[float, float]:
         """Return the lowest and highest correct result for a window.
