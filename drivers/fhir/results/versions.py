@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
@@ -217,17 +217,22 @@ async def replace_results(report: Group, lookup: ResultLookup, claimed: Collecti
         return
     paths = [path for path in dict.fromkeys(result_paths(report.stored)) if path not in claimed]
     listed = [line for path in paths if (line := await lookup.read(path))]
+    texts = list(filter(_is_text, listed))
     omitted = [
         line
         for line in await lookup.filter_by_patient(report.subject, listed)
         if line.get("status") != WITHDRAWN and (identifier_value(line, KEY) or is_legacy(line))
-        if in_scope(line)
+        if in_scope(line) or _is_blank_line(line, texts)
         if not (is_older(report, line) and (report.is_late or is_addendum(line)))
     ]
     report.unlisted = {path_of(line) for line in omitted if await is_in_other_report(line, report, lookup)}
     report.obsolete = [line for line in omitted if path_of(line) not in report.unlisted]
     if report.obsolete and not _declares_reports(report):
         require_no_gaps([group for group in report.observations if in_scope(group.resource)], report.obsolete)
+
+
+def _is_blank_line(result: Resource, texts: Iterable[Resource]) -> bool:
+    return not observed_value(result) and any(has_same_code(result, text) for text in texts)
 
 
 async def omits_results(report: Group, lookup: ResultLookup) -> bool:
@@ -243,7 +248,7 @@ async def omits_results(report: Group, lookup: ResultLookup) -> bool:
     if not report.is_whole or report.is_late:
         return bool(omitted)
     lines = [await lookup.read(path) for path in sorted(omitted)]  # `replace_results` has read them
-    return any(line and observed_value(line) and line.get("status") != WITHDRAWN for line in lines)
+    return any(line and line.get("status") != WITHDRAWN for line in lines)
 
 
 def _scope(report: Group) -> Callable[[Resource], bool]:

@@ -22,6 +22,11 @@ def translate(lines: list[str], declared: Declared) -> Any:
     return bundle(name, *lines, declared=("whole_reports",) * (declared is Declared.WHOLE_REPORTS))
 
 
+@pytest.mark.parametrize("seed", [26, 42], ids=["an omitted number without a value", "an omitted blank line"])
+def test_a_whole_text_keeps_the_comment_only_for_omitted_results(seed: int) -> None:
+    test_the_server_has_the_content_of_the_sender(Declared.WHOLE_TEXTS, seed)
+
+
 @seeds(6, of=60)
 @pytest.mark.parametrize("declared", Declared)
 def test_the_server_has_the_content_of_the_sender(declared: Declared, seed: int) -> None:
