@@ -18,7 +18,7 @@ def with_stored_times(stored: Resource, resource: Resource) -> Resource:
     that is derived from the times. A repeated message keeps that `id`, so it still changes nothing.
     """
     identifiers = resource.get("identifier")
-    if not isinstance(identifiers, list) or _content(stored) != _content(resource):
+    if not isinstance(identifiers, list) or not has_same_content(stored, resource):
         return resource
     if _source(stored) == _source(resource):
         return {**resource, "identifier": stored["identifier"]}
@@ -31,6 +31,11 @@ def with_stored_times(stored: Resource, resource: Resource) -> Resource:
     stamp = _GENERATED_ID_PREFIX + hashlib.sha256(_source(resource).encode(errors="replace")).hexdigest()[:8]
     identifiers[free] = {**identifiers[free], "id": stamp}
     return {**resource, "identifier": identifiers}
+
+
+def has_same_content(stored: Resource, resource: Resource) -> bool:
+    """Return whether an update changes at most event times and the targets of references."""
+    return bool(_content(stored) == _content(resource))
 
 
 def security_labels(resource: Mapping[str, Any]) -> dict[str, Resource]:

@@ -13,6 +13,7 @@ from drivers.fhir.results.groups import OBSERVATION, ORDER, REPORT, SPECIMEN
 from drivers.fhir.results.identity import targets
 from drivers.fhir.studies import TYPE as STUDY
 from drivers.fhir.updates.chart_merges import successors
+from drivers.fhir.updates.metadata import has_same_content
 from drivers.fhir.updates.pending import PendingState
 from drivers.fhir.updates.visit_lookup import VISIT
 
@@ -25,7 +26,9 @@ async def file_on_survivors(pending: PendingState) -> None:
     subjects = dict.fromkeys(subject for _, resource in written for subject in targets(resource, "subject"))
     if not any([await _is_merged(subject, pending) for subject in subjects]):
         return
-    for address, resource in written:
+    if all([await _is_repeated(address, resource, pending) for address, resource in written]):
+        return
+    for address, resource in list(pending.written(*_TYPES)):  # without those that were found
         if _may_move(address, resource, pending):
             await _move(address, pending)
     for address, report in list(pending.written(REPORT)):
@@ -42,6 +45,18 @@ async def _is_merged(subject: str, pending: PendingState) -> bool:
         return False
     patient = await pending.get(await pending.resolve(subject)) or {}
     return any(link.get("type") in {"replaces", "replaced-by"} for link in objects_in(patient, "link"))
+
+
+async def _is_repeated(address: str, resource: Resource, pending: PendingState) -> bool:
+    """Return whether the server has a resource as it is, as when a message is sent again after the merge."""
+    if await pending.resolve(address) != address:  # a conditional create has found it
+        return True
+    stored = await pending.lookup.read(address) if "id" in resource else None
+    if stored is None or not has_same_content(stored, resource):
+        return False
+    return targets(stored, "subject") == [
+        await pending.resolve(item) for item in targets(resource, "subject")
+    ]
 
 
 def _may_move(address: str, resource: Resource, pending: PendingState) -> bool:

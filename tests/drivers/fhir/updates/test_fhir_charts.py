@@ -274,10 +274,9 @@ def test_a_placeholder_code_is_told_apart_by_its_description() -> None:
 def test_a_merge_gives_the_chart_to_the_survivor_and_only_links_the_rest() -> None:
     history = History(*whole_chart(), feed("R01", "OBR|1|7||K", "OBX|1|NM|K||4"))
     history.accept(feed("A40", f"MRG|{A}", patient=B, at=1, name="adt-to-fhir"))
-    assert history.types_of("A") == ["DiagnosticReport", "Encounter", "Observation", "ServiceRequest"]
-    history.accept(*whole_chart(), *whole_chart(B)[1:])  # these update the visit
+    history.accept(*whole_chart(), *whole_chart(B)[1:])
     assert owners(history) == {type_: ["B"] for type_ in CHART_TYPES}
-    assert history.types_of("A") == ["DiagnosticReport", "Observation", "ServiceRequest"]
+    assert history.types_of("A") == ["DiagnosticReport", "Encounter", "Observation", "ServiceRequest"]
 
 
 def test_a_repeated_admission_does_not_change_a_retired_record() -> None:

@@ -32,6 +32,10 @@ def test_a_corrected_report_moves_to_the_survivor_with_all_its_results(numbers: 
     assert set(history.types_of("A")).isdisjoint(PANEL)
 
 
+def test_the_messages_from_before_a_merge_change_nothing_when_they_are_sent_again() -> None:
+    assert sent_twice(*merged()).types_of("B") == []
+
+
 def test_a_late_version_does_not_divide_a_report() -> None:
     history = History(*merged(), report("P", "CL", patient=B, at=0))
     assert set(history.types_of("A")).isdisjoint(PANEL)
