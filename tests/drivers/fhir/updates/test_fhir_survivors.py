@@ -164,7 +164,7 @@ def test_a_message_from_before_the_retired_records_death_says_nothing_about_the_
         (UNKNOWN | DEATH, DEATH, 3, "is stated to be alive"),
         (UNKNOWN, DEATH, 1, "is stated to be alive"),
     ],
-    ids=["somebody else", "denied by the merge", "older than the merge"],
+    ids=["another patient", "denied by the merge", "older than the merge"],
 )
 def test_a_death_in_doubt_is_dead_lettered(
     retired: dict[int, str], fields: dict[int, str], at: int, reason: str
