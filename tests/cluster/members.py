@@ -184,6 +184,16 @@ class Members:
 
         return until(find_leader, "a leader that a majority follows", within_s=within_s) or 0
 
+    def await_agreement(self) -> None:
+        """Wait until every running member names the leader. Until then, one may reject a request."""
+
+        def is_agreed() -> bool:
+            leader = self.leader()
+            running = [n for n, each in self.gateways.items() if each.process and each.process.poll() is None]
+            return all(self.view(number).get("leader") == leader for number in running)
+
+        until(is_agreed, "every running member follows the leader")
+
     def view(self, number: int) -> dict[str, Any]:
         """Return a member's `/v1/cluster`, or an empty dict if it does not respond."""
         gateway = self.gateways[number]

@@ -46,6 +46,7 @@ def members(tmp_path: Path) -> Iterator[Members]:
     members = Members(tmp_path / "members")
     try:
         members.start_all()
+        members.await_agreement()
         yield members
     finally:
         members.stop()
@@ -93,12 +94,12 @@ def test_every_member_has_the_complete_old_or_new_file(members: Members, tmp_pat
     gateways[1].running.send_signal(signal.SIGKILL)
     assert putting.wait(scaled_timeout(60))
     gateways[1].running.wait()
-    members.leader()  # member 1 may have been the leader
+    members.await_agreement()  # member 1 may have been the leader
     either = {hashlib.sha256(data).hexdigest() for data in (first, second)}
     assert stored_digest(gateways[2]) in either
     members.launch(1)
     gateways[1].await_log("gateway runs")
-    members.leader()
+    members.await_agreement()
     put(gateways[1], file)
     assert {stored_digest(gateway) for gateway in gateways.values()} == {hashlib.sha256(second).hexdigest()}
     assert not list(folder.glob("*.new"))
