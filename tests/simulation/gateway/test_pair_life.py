@@ -53,7 +53,7 @@ CASES = {
     ),
     "lost meter": Case(
         {},
-        "wait 1; pair cut 1 meter in 11; wait 2; pair cut 1 members out 3; wait 8.1; pair switch 1",
+        "wait 1; pair cut 1 meter in 14; wait 4; pair cut 1 members out 3; wait 8; pair switch 1",
         "stalled-total-adopted",
         "good total is outdated",
     ),
@@ -66,7 +66,7 @@ CASES = {
     ),
     "majority lost at the end of a span": Case(
         {"scan": 0.5, "bus": True, "leader": 3},
-        "wait 9.6; pair cut 3 1 both 5.5",
+        "wait 8.6; pair cut 3 1 both 7",
         "isolated-results-not-shared",
         "span has two results",
     ),
