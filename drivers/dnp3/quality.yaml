@@ -74,6 +74,7 @@ master as a driver:
   one frozen total for each period: {status: done, how: "with the gateway's own outstation session", proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py]}
   a frozen total keeps its time after a lost link: {status: done, proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_a_total_that_is_polled_again_after_a_lost_link_keeps_its_time]}
   a total that an event has reported keeps its time in polls, also without `freeze`: {status: done, proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_polls_keep_the_time_of_a_total_that_the_outstation_froze_and_reported]}
+  frozen totals stay in order if buffered events span several responses: {status: todo, kind: missing-test, why: "a scripted outstation has produced times that run backwards; no real one has been tried"}
   a frozen total without a timestamp keeps its time across a restart:
     status: todo
     kind: defect

@@ -100,7 +100,7 @@ maps: # translation_maps/documents
   allergies of a retired number:
     status: exempt
     risk: wrong
-    when: "After a merge, lists with the surviving number do not end the allergies of the retired one. An allergen that both have is stored twice. If their numbers in `IAM-7` differ, a deletion ends only one."
+    when: "After a merge, lists with the surviving number do not end the allergies of the retired one. An allergen that both have is stored twice. If their numbers in `IAM-7` differ, a deletion ends only one. A weight without a time that ADT repeats with the surviving number is stored twice too."
     remedy: "Have the sender delete the other entry, or end it on the server."
     why: "a list covers one patient number, and a deletion may only remove a duplicate"
   an older list that arrives after an empty first list:
@@ -276,9 +276,15 @@ client: # destinations and `gateway probe fhir`
     status: todo
     kind: defect
     risk: lost
-    when: "After a merge, a new address or telephone number in an ADT message with the retired number changes only the retired record."
+    when: "After a merge, a new address or telephone number in an ADT message with the retired number changes only the retired record. A death that this record had before the merge reaches the survivor only if a later message repeats it."
     remedy: "Have the sender repeat the update with the surviving number."
     why: "such senders repeat old details in their own spelling, so a change can only be recognised by remembering what each sender has said"
+  a date of death beside the flag for alive:
+    status: exempt
+    risk: wrong
+    when: "A message with `PID-30` `N` that still has a date in `PID-29` leaves the patient dead."
+    remedy: "Have the sender clear `PID-29` when it withdraws a death."
+    why: "the message contradicts itself, and the date is the more specific statement"
   outdated texts of a sender that is not declared:
     status: exempt
     risk: wrong

@@ -97,6 +97,7 @@ from drivers.fhir.results.versions import (
     keep_earlier_addenda,
     omits_results,
     reopens_final,
+    reopens_final_report,
     replace_results,
     require_all_values,
 )
@@ -162,8 +163,10 @@ class Matcher:
             await replace_results(group, self._lookup, self._claimed)
             self._claimed.update(map(path_of, group.obsolete))
         for group in of_type[OBSERVATION]:
-            group.is_late = group.is_late or reopens_final(group)
+            group.is_late = group.is_late or reopens_final(group, group.stored)
             require_all_values(group)
+        for group in of_type[REPORT]:
+            group.is_late = group.is_late or reopens_final_report(group)
         for group in of_type[SPECIMEN]:
             group.is_late = bool(group.stored and group.report and group.report.is_late)
         leftovers = Leftovers(self._lookup, self._claimed)
@@ -381,6 +384,9 @@ class Matcher:
                 for observation in group.report.observations
             )
             self._claim(group, earlier_in_report(group, versions, is_series=is_series))
+            if not group.stored and not is_series and group.instruction("inherits-time"):
+                for version in versions:  # a pending result has no time of its own yet
+                    self._claim(group, version if reopens_final(group, version) else [])
         if group.stored:
             return
         require_certainty(group, lines)

@@ -192,8 +192,8 @@ class _Rewriter:
             resource = {**resource, "status": status}
         elif group.type_ == OBSERVATION and group.effect is not Effect.STATUS:
             base, resource = _next_content(group, entry, stored, resource)
-        elif group.type_ == OBSERVATION and stored.get("status") == WITHDRAWN:
-            resource = {**resource, "status": WITHDRAWN}  # a status alone does not bring a wrong value back
+        elif group.type_ == OBSERVATION and _stays_invalid(group, stored):
+            resource = {**resource, "status": stored["status"]}
         if _keeps_time(group, stored):
             resource = {
                 name: value for name, value in _without_identity(resource).items() if name not in _TIMES
@@ -230,7 +230,7 @@ class _Rewriter:
         if _is_cancelled(group):
             named["status"] = CANCELLED
         for stored in others:
-            if stored.get("status") == WITHDRAWN or is_overtaken_by(group, stored):
+            if _stays_invalid(group, stored) or is_overtaken_by(group, stored):
                 continue
             if group.type_ == ORDER:  # a status message can also assign the filler number
                 numbers = [] if numbers_of(stored, FILLER) else numbers_of(entry["resource"], FILLER)
@@ -252,6 +252,13 @@ class _Rewriter:
 
 def _is_cancelled(group: Group) -> bool:
     return group.type_ == OBSERVATION and group.later_status == CANCELLED
+
+
+def _stays_invalid(group: Group, stored: Resource) -> bool:
+    """Return whether a status alone would bring a withdrawn or cancelled value back."""
+    if stored.get("status") != CANCELLED or not observed_value(stored):
+        return stored.get("status") == WITHDRAWN
+    return not observed_value(group.resource) and group.resource.get("status") not in {WITHDRAWN, CANCELLED}
 
 
 def _instructions(group: Group, entry: BundleEntry) -> dict[str, list[str]]:

@@ -76,7 +76,7 @@ def _classify_report(report: Group) -> None:
         report.effect = Effect.REPLACES
     texts = [entry["resource"] for group in stated for entry in group.entries if _is_text(entry["resource"])]
     is_declared = _declares_reports(report) or (bool(texts) and "whole" in report.instruction("texts"))
-    report.is_whole = is_declared and report.effect is Effect.REPLACES
+    report.is_whole = is_declared and report.effect is Effect.REPLACES and not all(map(_is_pending, stated))
     for group in report.observations:
         if group.effect is Effect.ADDS:
             group.effect = Effect.REPLACES if report.is_whole else Effect.ADDS
@@ -164,17 +164,26 @@ def apply_stated_values(group: Group) -> None:
         group.effect = Effect.REPLACES
 
 
-def reopens_final(group: Group) -> bool:
-    """Return whether a pending result announces one that is final. Only a correction changes that."""
-    # With the status `I`, a value is a placeholder such as "PENDING".
+def _is_pending(group: Group) -> bool:
+    """Return whether a result is only announced. With the status `I`, a value is a mere placeholder."""
     pending = UNFINISHED if group.effect is Effect.STATUS else {"registered"}
-    is_pending = all(
-        (group.later_status or entry["resource"].get("status")) in pending for entry in group.entries
-    )
-    return is_pending and any(
-        observed_value(line) and (line.get("status") == "final" or is_corrected(line))
-        for line in group.stored
-    )
+    return all((group.later_status or entry["resource"].get("status")) in pending for entry in group.entries)
+
+
+def reopens_final(group: Group, lines: Iterable[Resource]) -> bool:
+    """Return whether a pending result announces one that is final. Only a correction changes that."""
+    return _is_pending(group) and any(observed_value(line) and _is_final(line) for line in lines)
+
+
+def reopens_final_report(report: Group) -> bool:
+    """Return whether a version of a final report only announces results that are final."""
+    is_reopening = report.resource.get("status") in UNFINISHED and any(map(_is_final, report.stored))
+    results = report.observations
+    return is_reopening and bool(results) and all(reopens_final(group, group.stored) for group in results)
+
+
+def _is_final(stored: Resource) -> bool:
+    return stored.get("status") == "final" or is_corrected(stored)
 
 
 def require_all_values(group: Group) -> None:
@@ -245,10 +254,12 @@ async def omits_results(report: Group, lookup: ResultLookup) -> bool:
         for line in (*group.stored, *group.obsolete, *filter(None, [group.repeats]))
     ]
     omitted = set(result_paths(report.stored)).difference(map(path_of, [*covered, *report.obsolete]))
-    if not report.is_whole or report.is_late:
-        return bool(omitted)
-    lines = [await lookup.read(path) for path in sorted(omitted)]  # `replace_results` has read them
-    return any(line and line.get("status") != WITHDRAWN for line in lines)
+    if report.is_late or not (report.is_whole or any("conclusion" in stored for stored in report.stored)):
+        return bool(omitted)  # not worth a request for each result
+    for path in sorted(omitted):
+        if (line := await lookup.read(path)) and line.get("status") != WITHDRAWN:
+            return True
+    return False
 
 
 def _scope(report: Group) -> Callable[[Resource], bool]:

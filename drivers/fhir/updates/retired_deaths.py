@@ -34,7 +34,9 @@ async def pass_on_deaths(pending: PendingState, *, now_s: float) -> None:
         if _is_dead(survivor):
             if _is_dead(before) and not _is_dead(after):
                 raise _doubt("the message withdraws a death that the surviving patient has")
-            continue
+            # Only a death that both records shared is corrected. The survivor's own is better known.
+            if _death(before) != _death(survivor) or _death(after) in {_death(before), True}:
+                continue
         if not (_is_dead(stated) and _is_dead(after)):
             continue
         death = assemble_resource(item for item in split_resource(stated) if item.part == _DEATH)
@@ -42,7 +44,7 @@ async def pass_on_deaths(pending: PendingState, *, now_s: float) -> None:
         if _is_dead(before) and not _is_dead(merged):  # it is sent again after a newer message has denied it
             continue
         is_denied = _is_dead(before) and ("deceasedBoolean" in survivor or part_time(survivor, _DEATH))
-        if is_denied or not _is_dead(merged):
+        if (is_denied and not _is_dead(survivor)) or not _is_dead(merged):
             raise _doubt("the message reports a death, but the surviving patient is stated to be alive")
         if contradicts(stated, survivor) and contradicts(stated, before):
             raise _doubt("the message reports a death with a name and date of birth that neither record has")
@@ -58,3 +60,7 @@ def _doubt(reason: str) -> UpdateRejectedError:
 
 def _is_dead(patient: Resource) -> bool:
     return "deceasedDateTime" in patient or patient.get("deceasedBoolean") is True
+
+
+def _death(patient: Resource) -> object:
+    return patient.get("deceasedDateTime", patient.get("deceasedBoolean"))

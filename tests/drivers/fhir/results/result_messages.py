@@ -34,10 +34,14 @@ def oru(
     obr: Fields | None = None,
     sent: int = 0,
     old: bool = False,
+    is_whole: bool = False,
 ) -> Any:
     order = segment("OBR", {3: "17", 4: "E^Electrolytes", 7: at, **(obr or {})})
     name = LEGACY if old else "hl7/oru-to-fhir"
-    return bundle(name, header("ORU^R01", sent), f"PID|||{patient}^^^CLINIC", order, *lines)
+    declared = ("whole_reports",) if is_whole else ()
+    return bundle(
+        name, header("ORU^R01", sent), f"PID|||{patient}^^^CLINIC", order, *lines, declared=declared
+    )
 
 
 class Records(MemoryServer):

@@ -25,6 +25,13 @@ def test_a_complete_correction_or_a_null_removes_the_comment() -> None:
     assert conclusion_after('NTE|1||""', SODIUM) is None
 
 
+def test_a_deleted_result_does_not_keep_the_comment() -> None:
+    first = oru(obx("6.8"), obx("120", code="NA"), obr={25: "F"})
+    deleted = oru("NTE|1||Critical", obx("", "D"), obx("170", "C", "NA"), obr={25: "C"}, sent=1)
+    [report] = after(first, deleted, oru(SODIUM, obr={25: "C"}, sent=2)).resources_of_type("DiagnosticReport")
+    assert "conclusion" not in report
+
+
 @pytest.mark.xfail(strict=True, reason="a new comment may also correct the stored one")
 def test_a_partial_correction_with_a_comment_keeps_the_stored_one() -> None:
     assert HAEMOLYSED in str(conclusion_after("NTE|1||Ward informed", SODIUM))

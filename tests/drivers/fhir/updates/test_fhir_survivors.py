@@ -139,6 +139,14 @@ def test_a_less_exact_death_does_not_replace_the_survivors(fields: dict[int, str
     assert details(history)["deceasedDateTime"] == "2020-02-01T12:00:00+01:00"
 
 
+@pytest.mark.parametrize("first", [{30: "Y"}, {29: "20200131", 30: "Y"}])
+def test_a_corrected_time_of_death_reaches_the_survivor(first: dict[int, str]) -> None:
+    updates = [adt("A08", A, fields, at=3 + n) for n, fields in enumerate([first, DEATH, {30: "Y"}])]
+    survivor = details(History(*identified(), *updates, *updates))
+    assert survivor["deceasedDateTime"] == "2020-02-01T12:00:00+01:00"
+    assert "deceasedBoolean" not in survivor
+
+
 def test_a_death_that_is_sent_again_after_its_withdrawal_changes_nothing() -> None:
     death = adt("A08", A, DEATH, at=3)
     history = History(*identified(), death, adt("A08", B, {29: '""', 30: "N"}, at=4), death)
