@@ -31,10 +31,7 @@ def member_view(section: ClusterSection, service: ClusterMember, member: Member,
     is_current = section.member in voters and audit.leader != NOBODY
     unlisted = {*voters, *members.learners} - section.members.keys()
     spare = service.health.spare(now_ns)
-    with_all_files = sum(
-        not (service.files.missing if node == section.member else service.health.conditions.lacks_files(node))
-        for node in able
-    )
+    with_all_files = sum(not _lacks_files(service, section, node) for node in able)
     survives = max(0, min(spare, with_all_files - 1))
     return ClusterView(
         name=section.name,
@@ -66,10 +63,17 @@ def member_view(section: ClusterSection, service: ClusterMember, member: Member,
     )
 
 
+def _lacks_files(service: ClusterMember, section: ClusterSection, node: NodeId) -> bool:
+    is_own = node == section.member
+    return service.files.missing > 0 if is_own else service.health.conditions.lacks_files(node)
+
+
 def member_health(section: ClusterSection, service: ClusterMember | None, view: ClusterView) -> ServiceHealth:
     """Return the member's health. `service` is None if the member could not be created."""
     reason, warning = _reason_of(view), _warning_of(section, view)
-    files = () if service is None else service.files.warnings()
+    files = (
+        () if service is None else (*service.files.warnings(),) or (_fetch_warning(section, service, view),)
+    )
     warnings = (
         warning,
         *unlisted_warnings(view.unlisted),
@@ -78,6 +82,15 @@ def member_health(section: ClusterSection, service: ClusterMember | None, view: 
         *files,
     )
     return ServiceHealth(reasons=(reason,) if reason else (), warnings=tuple(filter(None, warnings)))
+
+
+def _fetch_warning(section: ClusterSection, service: ClusterMember, view: ClusterView) -> str:
+    """Return a warning if only the copies of files keep the cluster from tolerating a failure."""
+    running = [member.number for member in view.members if member.is_connected]
+    lacking = [f"member {node}" for node in running if _lacks_files(service, section, node)]
+    if not (view.spare_voters and lacking) or len(running) - len(lacking) > 1:
+        return ""
+    return f"no other member may fail now: files have yet to be fetched by {', '.join(lacking)}"
 
 
 def _size_warning(view: ClusterView) -> str:

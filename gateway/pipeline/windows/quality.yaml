@@ -27,7 +27,7 @@ figures:
     status: todo
     kind: defect
     risk: lost
-    when: "A total such as `prev + energy - prev(energy)` leaves out what the meter counted while both gateways of a pair were down, and stays good. One with a condition or a function does so at any restart, if its device reports only changes."
+    when: "A total such as `prev + energy - prev(energy)` leaves out what the meter counted while both gateways of a pair were down, and stays good. A total with a condition or a function leaves it out at any restart, also of a single gateway, if its device reports only changes."
     remedy: "Use `delta` with `every`."
   a total with dt is marked after it has omitted time:
     status: exempt

@@ -15,7 +15,7 @@ from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.client import ClusterClient, NoAnswer
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.embedded.object_copies import StillMovingError, move_files
-from gateway.cluster.embedded.status import member_view
+from gateway.cluster.embedded.status import member_health, member_view
 from gateway.cluster.files.checked_contents import BLOCK_BYTES, CheckedContents
 from gateway.cluster.files.contents import Contents
 from gateway.cluster.files.file_exchange import FileExchange
@@ -181,6 +181,10 @@ def test_failures_tolerated_counts_the_members_that_have_the_files(tmp_path, mon
                 view = member_view(section, first, first.member(GROUP), SystemClock().monotonic_ns())
                 return view.survives, view.spare_voters
 
+            def warnings():
+                view = member_view(section, first, first.member(GROUP), SystemClock().monotonic_ns())
+                return member_health(section, first, view).warnings
+
             async def stalled(*_):
                 await line_works.wait()
                 await fetch(*_)
@@ -188,12 +192,17 @@ def test_failures_tolerated_counts_the_members_that_have_the_files(tmp_path, mon
             line_works, fetch = asyncio.Event(), FileExchange.fetch
             monkeypatch.setattr(FileExchange, "fetch", stalled)
             await members.until(lambda: figures() == (1, 1), "a spare member")
-            for number in (1, 2):
+            for number in (3, 2):
+                assert warnings() == ()
                 files = members.running[number].files
                 files.contents.path(FILE.digest).unlink()
                 await files.check_copy(FILE.digest)
             await members.until(lambda: figures() == (0, 1), "a single copy", within_s=10)
+            assert warnings() == (
+                "no other member may fail now: files have yet to be fetched by member 2, member 3",
+            )
             line_works.set()
             await members.until(lambda: figures() == (1, 1), "all copies")
+            assert warnings() == ()
 
     asyncio.run(scenario())

@@ -322,12 +322,14 @@ class Census:
             return None
         placements = self._placements()
         missing = self._missing(placements)
-        self._missing_max = max(self._missing_max, missing) if missing else 0
+        # A chunk whose last holder fails can no longer be repaired, which is not progress.
+        absent = missing + self._replicas.copies * placements[frozenset()]
+        self._missing_max = max(self._missing_max, absent) if missing else 0
         return CopyCount(
             copies=self._replicas.copies,
             placements=tuple(sorted((tuple(sorted(names)), chunks) for names, chunks in placements.items())),
             missing=missing,
-            repaired=self._missing_max - missing,
+            repaired=max(0, self._missing_max - absent),
             is_late=self._clock.monotonic_ns() - self._counted_ns > LATE_S * NS_PER_S,
         )
 

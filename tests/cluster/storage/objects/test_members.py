@@ -178,6 +178,23 @@ def test_missing_chunks_are_replicated_and_lost_ones_reported(tmp_path: Path) ->
     with_members(tmp_path, 3, scene)
 
 
+def test_the_loss_of_a_last_copy_does_not_count_as_a_repair(tmp_path: Path) -> None:
+    async def scene(*cluster: Member) -> None:
+        await cluster[0].upload("a", CONTENT)
+        await caught_up(*cluster)
+        census, counts = cluster[0].objects.census, []
+        for paths in (cluster[0].chunk_files(), cluster[1].chunk_files()[:1]):
+            for path in paths:
+                path.unlink()
+            await census.count_all()
+            count = census.result()
+            counts.append((count.missing, count.repaired))
+        chunks = len(copies(*cluster))
+        assert counts == [(chunks + 1, 0), (chunks, 0)]
+
+    with_members(tmp_path, 2, scene)
+
+
 def test_health_names_an_object_whose_last_copy_is_found_damaged(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         await member.upload("a", b"content")
