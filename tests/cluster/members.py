@@ -161,7 +161,8 @@ class Members:
 
     def remove(self, number: int) -> None:
         """Run `gateway cluster remove` on the current leader."""
-        accepted = re.compile(rf"in progress.*\nStop member {number} once")
+        # A slow move of objects prints its progress between these lines.
+        accepted = re.compile(rf"in progress.*\nStop member {number} once", re.DOTALL)
         until(lambda: accepted.search(self.cluster(self.leader(), "remove", str(number))), "the removal")
 
     def launch(self, number: int) -> None:
