@@ -150,6 +150,11 @@ def later_status(group: Group) -> str:
     return ""
 
 
+def is_final(stored: Resource) -> bool:
+    """Return whether a result or report is final, with or without a correction."""
+    return stored.get("status") == "final" or is_corrected(stored)
+
+
 def is_corrected(stored: Resource) -> bool:
     """Return whether the status marks a resource as corrected."""
     return stored.get("status") in _CORRECTED_STATUSES

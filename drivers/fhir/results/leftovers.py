@@ -25,7 +25,7 @@ from drivers.fhir.results.identity import (
     path_of,
     time_of,
 )
-from drivers.fhir.results.lateness import is_corrected, is_older, reported_at
+from drivers.fhir.results.lateness import is_final, is_older, reported_at
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import FILLER, derived_urn, value_tokens
 from drivers.fhir.results.originals import ADJUSTED_S, PANEL_RESULTS_MAX, finished_report, shares_both_numbers
@@ -70,7 +70,7 @@ class Leftovers:
             return False
         if not finished_report(report, [[stored]], lambda version: shares_both_numbers(report, version)):
             return False
-        if not any(map(_is_finished, report.stored)):
+        if not any(map(is_final, report.stored)):
             return True
         # The report was final already, so only its results can be in doubt.
         pairs = await self._other_times(report.observations, [stored])
@@ -113,10 +113,10 @@ class Leftovers:
 
     async def _supersede_preliminary(self, report: Group) -> None:
         """Withdraw the preliminary findings of a report that becomes final. Numbers may be a series."""
-        if report.is_late or report.effect is not Effect.REPLACES or not _is_finished(report.resource):
+        if report.is_late or report.effect is not Effect.REPLACES or not is_final(report.resource):
             return
-        finished = [group for group in report.observations if _is_finished(group.resource)]
-        unfinished = [stored for stored in report.stored if not _is_finished(stored)]
+        finished = [group for group in report.observations if is_final(group.resource)]
+        unfinished = [stored for stored in report.stored if not is_final(stored)]
         for group, line in await self._other_times(finished, unfinished):
             if line.get("status") not in UNFINISHED or group.is_late or not _may_replace(group, line):
                 continue
@@ -129,7 +129,7 @@ class Leftovers:
     async def _require_no_preliminary(self, report: Group, versions: Sequence[Resource]) -> None:
         """Reject a new report that may finish a preliminary result of a stored one with its number."""
         near = [stored for stored in versions if (time_distance(report, [stored]) or 0) <= FAR_S]
-        added = [group for group in report.observations if not group.stored and _is_finished(group.resource)]
+        added = [group for group in report.observations if not group.stored and is_final(group.resource)]
         for stored in near:
             pairs = await self._other_times(added, [stored]) if _was_sampled(report, stored) else []
             if any(line.get("status") in UNFINISHED and _may_replace(group, line) for group, line in pairs):
@@ -141,15 +141,13 @@ class Leftovers:
 
     async def _require_no_newer_final(self, report: Group, versions: Sequence[Resource]) -> None:
         near = [stored for stored in versions if (time_distance(report, [stored]) or 0) < ADJUSTED_S]
-        newer = [
-            stored for stored in report.stored or near if _is_finished(stored) and is_older(report, stored)
-        ]
+        newer = [stored for stored in report.stored or near if is_final(stored) and is_older(report, stored)]
         added = [
             group
             for group in report.observations
             if not group.stored and group.resource.get("status") in UNFINISHED
         ]
-        if any(_is_finished(line) for _, line in await self._other_times(added, newer)):
+        if any(is_final(line) for _, line in await self._other_times(added, newer)):
             raise UpdateRejectedError(
                 "found a preliminary result that is older than a final one at another time: skip this "
                 "message if that replaces it, otherwise have it sent again with a new MSH-7"
@@ -163,7 +161,7 @@ class Leftovers:
         if revisions and not has_filler and not others and report.time:
             others = await self._reports_at_same_time(report)
         for stored in others:
-            is_finishing = _is_finished(report.resource) and stored.get("status") in UNFINISHED
+            is_finishing = is_final(report.resource) and stored.get("status") in UNFINISHED
             is_other_key = identifier_value(stored, KEY) not in {report.key, *report.instruction("alias")}
             distance = time_distance(report, [stored]) or 0
             if not is_other_key or not (distance < NEAR_S if revisions else is_finishing and distance == 0):
@@ -192,10 +190,6 @@ class Leftovers:
             for stored in await self._similar_reports(report, reports)
             if order_numbers(stored, FILLER) and time_distance(report, [stored]) == 0
         ]
-
-
-def _is_finished(resource: Resource) -> bool:
-    return resource.get("status") == "final" or is_corrected(resource)
 
 
 def _was_sampled(report: Group, stored: Resource) -> bool:

@@ -28,7 +28,7 @@ from drivers.fhir.results.identity import (
 )
 from drivers.fhir.results.lateness import (
     is_before_whole_version,
-    is_corrected,
+    is_final,
     is_older,
 )
 from drivers.fhir.results.lookup import ResultLookup
@@ -172,18 +172,14 @@ def _is_pending(group: Group) -> bool:
 
 def reopens_final(group: Group, lines: Iterable[Resource]) -> bool:
     """Return whether a pending result announces one that is final. Only a correction changes that."""
-    return _is_pending(group) and any(observed_value(line) and _is_final(line) for line in lines)
+    return _is_pending(group) and any(observed_value(line) and is_final(line) for line in lines)
 
 
 def reopens_final_report(report: Group) -> bool:
     """Return whether a version of a final report only announces results that are final."""
-    is_reopening = report.resource.get("status") in UNFINISHED and any(map(_is_final, report.stored))
+    is_reopening = report.resource.get("status") in UNFINISHED and any(map(is_final, report.stored))
     results = report.observations
     return is_reopening and bool(results) and all(reopens_final(group, group.stored) for group in results)
-
-
-def _is_final(stored: Resource) -> bool:
-    return stored.get("status") == "final" or is_corrected(stored)
 
 
 def require_all_values(group: Group) -> None:

@@ -71,9 +71,9 @@ def _lacks_files(service: ClusterMember, section: ClusterSection, node: NodeId) 
 def member_health(section: ClusterSection, service: ClusterMember | None, view: ClusterView) -> ServiceHealth:
     """Return the member's health. `service` is None if the member could not be created."""
     reason, warning = _reason_of(view), _warning_of(section, view)
-    files = (
-        () if service is None else (*service.files.warnings(),) or (_fetch_warning(section, service, view),)
-    )
+    files: list[str] = []
+    if service is not None:
+        files = list(service.files.warnings()) or [_fetch_warning(section, service, view)]
     warnings = (
         warning,
         *unlisted_warnings(view.unlisted),
