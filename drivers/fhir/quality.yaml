@@ -279,6 +279,12 @@ client: # destinations and `gateway probe fhir`
     when: "After a merge, a new address or telephone number in an ADT message with the retired number changes only the retired record. A death that this record had before the merge reaches the survivor only if a later message repeats it."
     remedy: "Have the sender repeat the update with the surviving number."
     why: "such senders repeat old details in their own spelling, so a change can only be recognised by remembering what each sender has said"
+  a result that its report lists twice:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If `DiagnosticReport.result` lists one result twice, for example by a relative and an absolute reference, `bundle-to-oru` writes it twice."
+    remedy: "Have the sender list each result once."
   a date of death beside the flag for alive:
     status: exempt
     risk: wrong

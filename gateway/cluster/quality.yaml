@@ -35,6 +35,8 @@ files beside the store:
   a file that is corrupt on disk is never served, and is replaced: {status: done, proof: [tests/cluster/files/test_damaged_files.py]}
   corruption is detected in files that are never read: {status: done, proof: [tests/cluster/files/test_damaged_files.py::test_the_scrub_replaces_a_damaged_file_that_is_never_read]}
   a removal waits for the files that only a running member has: {status: done, proof: [tests/cluster/files/test_damaged_files.py::test_a_removal_waits_for_a_file_that_only_the_member_has]}
+  failures tolerated is right in a member's first second: {status: todo, kind: defect, why: "a member counts as having all files until it has first compared them with the store"}
+  a member that has just started knows of the leader: {status: todo, kind: defect, why: "until the leader reconnects, for up to about 2 s, it rejects requests with `there is no leader`"}
   failures tolerated counts the copies of files: {status: done, how: "it counts the members that have all files; those before 0.6.0 do not report missing ones", proof: [tests/cluster/files/test_damaged_files.py::test_failures_tolerated_counts_the_members_that_have_the_files]}
   with pbft: {status: exempt, why: "members that do not trust each other do not store files"}
 

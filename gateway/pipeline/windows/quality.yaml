@@ -29,6 +29,8 @@ figures:
     risk: lost
     when: "A total such as `prev + energy - prev(energy)` leaves out what the meter counted while both gateways of a pair were down, and stays good. A total with a condition or a function leaves it out at any restart, also of a single gateway, if its device reports only changes."
     remedy: "Use `delta` with `every`."
+  a meter that was stuck at 0 is replaced without a note: {status: todo, kind: defect, why: "the amounts are right, but have the note that an entry does not fit, because the readings show no step"}
+  a right count of edges is not marked: {status: todo, kind: defect, why: "it is marked if two stages rise while a third input is bad"}
   a total with dt is marked after it has omitted time:
     status: exempt
     risk: lost
