@@ -13,6 +13,7 @@ class Release(StrEnum):
     V0_3_0 = "76007e6"
     V0_4_0 = "c18b5d3"
     V0_5_0 = "2ee11ae"
+    V0_6_0 = "c6a6c77"
 
 
 PREVIOUS_RELEASE: Final = list(Release)[-1]
