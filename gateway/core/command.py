@@ -143,11 +143,10 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
         *,
         cause: RejectionCause | None = None,
         is_transient: bool = False,
-        is_passing: bool = False,
     ) -> CommandResult:
         """Create a `CommandResult` for this command.
 
-        `is_transient` means that nothing was sent and a retry may succeed. `is_passing` is its earlier name.
+        `is_transient` means that nothing was sent and a retry may succeed.
         """
         return CommandResult(
             id=self.id,
@@ -155,7 +154,7 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
             reason=reason,
             value=value,
             cause=cause,
-            is_passing=is_transient or is_passing,
+            is_transient=is_transient,
         )
 
 
@@ -167,14 +166,9 @@ class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""  # human-readable explanation: what was found and what was expected
     value: Value = None  # the value that was read back
     cause: RejectionCause | None = None  # cause of the rejection, if known
-    is_passing: bool = False  # the released name of `is_transient`
+    is_transient: bool = False  # nothing was sent, and the same command may succeed later
     native: str = ""  # the device's error code, for servers with the same protocol: "KIND CODE"
     parts: tuple[PartResult, ...] = ()  # for a command with several values: the result of each, in order
-
-    @property
-    def is_transient(self) -> bool:
-        """Whether nothing was sent, and the same command may succeed later."""
-        return self.is_passing
 
     def of_selection(self) -> CommandResult:
         """Return the result to report when the select step failed.
@@ -216,6 +210,3 @@ class Arrival(msgspec.Struct, frozen=True, kw_only=True):
     has_own_id: bool = True  # False if the gateway generated the id, so a redelivery cannot be detected
     has_response: bool = True  # False if the sender does not learn the outcome, and so cannot retry
     is_leader_only: bool = False  # its rule has `when: leading`, so other gateways receive it too
-
-
-RefusalCause = RejectionCause  # the name in earlier releases

@@ -191,8 +191,8 @@ class ValidatingTarget(Protocol):
 
 
 def validate_command(target: object, command: Command) -> str:
-    """Call the hook of a `ValidatingTarget` by its released or current name. Return "" if it has none."""
-    hook = getattr(target, "value_objection", None) or getattr(target, "validate_command", None)
+    """Call the hook of a `ValidatingTarget`. Return "" if it has none."""
+    hook = getattr(target, "validate_command", None)
     return "" if hook is None else hook(command)
 
 

@@ -73,7 +73,7 @@ def test_server_that_cannot_be_created_is_down_and_the_other_keeps_serving(
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("asked", ["validate_command", "value_objection", "offline_reason"])
+@pytest.mark.parametrize("asked", ["validate_command", "offline_reason"])
 def test_command_gets_a_result_even_if_its_driver_raises(tmp_path: Path, asked: str) -> None:
     def fail(_argument: object) -> str:
         raise OSError("the library is gone")

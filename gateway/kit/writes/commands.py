@@ -18,7 +18,6 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RejectionCause
 from gateway.core.pair.late_inhibition import reject_if_inhibited
 from gateway.core.point import Value
-from gateway.kit.aliases import MethodAliases
 from gateway.kit.line_queue import URGENCY, Urgency
 from gateway.kit.writes.command_slots import CommandSlots
 from gateway.kit.writes.conflicts import Conflicts
@@ -108,7 +107,7 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
     # used by subclasses
     async def cancel(self, target: TargetT, value: Value, selection: SelectionT) -> None:  # noqa: ARG002
         """Cancel a selection, and notify the device if the protocol supports that."""
-        self.forget(target, selection)
+        self.discard_selection(target, selection)
 
     def rounded(self, target: TargetT, value: Value) -> Value:  # noqa: ARG002 - used by subclasses
         """Return `value` rounded to the steps of the target. The default is for targets without steps."""
@@ -119,16 +118,6 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
         """Return how to verify the command by read-back, or None if the device's confirmation is enough."""
         return None
 
-    # The hooks of earlier releases. `CommandExecutor` calls these, so that a driver can define either name.
-
-    def objection(self, target: TargetT, value: Value) -> str:
-        """Call `check_value`."""
-        return self.check_value(target, value)
-
-    def forget(self, target: TargetT, selection: SelectionT) -> None:
-        """Call `discard_selection`."""
-        self.discard_selection(target, selection)
-
 
 class _Selected(msgspec.Struct, Generic[TargetT, SelectionT], frozen=True):
     target: TargetT
@@ -136,7 +125,7 @@ class _Selected(msgspec.Struct, Generic[TargetT, SelectionT], frozen=True):
     selection: SelectionT | None
 
 
-class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
+class CommandExecutor(Generic[TargetT, SelectionT]):
     """A `CommandTarget`, `ValidatingTarget` and `SelectTarget` for the devices of one link."""
 
     def __init__(
@@ -198,7 +187,9 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
         target = self._targets.get((command.device, command.tag))
         if target is None:
             return ""
-        return self._commands.objection(target, command.value) or self._commands.check_action(target, command)
+        return self._commands.check_value(target, command.value) or self._commands.check_action(
+            target, command
+        )
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
         """Return the value rounded as it would be written. Implements `RoundingTarget.written_value`."""
@@ -278,7 +269,7 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
 
         Return the result on failure.
         """
-        if reason := self._commands.objection(target, command.value):
+        if reason := self._commands.check_value(target, command.value):
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.VALUE)
         if reason := self._commands.check_action(target, command):
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.OPERATION)
@@ -302,7 +293,7 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
 
     def _discard(self, target: TargetT, selection: SelectionT | None) -> None:
         if selection is not None:
-            self._commands.forget(target, selection)
+            self._commands.discard_selection(target, selection)
 
     async def _operate(
         self,
@@ -330,14 +321,7 @@ class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
         finally:
             verification.end()
 
-    # Names in earlier releases
-    forget_selections = discard_selections
-    value_objection = validate_command
-
 
 def _not_writable(command: Command) -> CommandResult:
     reason = f"{command.target} is not writable"
     return command.result(Outcome.REJECTED, reason, cause=RejectionCause.NOT_WRITABLE)
-
-
-command_bounds = command_limits  # the name in earlier releases

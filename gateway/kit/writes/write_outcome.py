@@ -74,6 +74,3 @@ def _failure(command: Command, error: Exception, sent: int) -> CommandResult:
         return command.result(Outcome.UNKNOWN, reason)
     cause = RejectionCause.VALUE if isinstance(error, ValueError) else RejectionCause.OFFLINE
     return command.result(Outcome.REJECTED, reason, cause=cause)
-
-
-Sending = OnSending  # the name in earlier releases

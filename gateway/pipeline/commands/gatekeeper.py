@@ -304,7 +304,7 @@ class Gatekeeper:
             self._admission.record_acceptance(command)
             (result,) = await self._execution.send([command], route, lambda: None)
             if result.outcome is Outcome.REJECTED and result.cause in _WITHDRAWN:
-                result = msgspec.structs.replace(result, is_passing=True)  # while it waited in the driver
+                result = msgspec.structs.replace(result, is_transient=True)  # while it waited in the driver
             self._ledger.report(command, result, is_listed=not result.is_transient)
         finally:
             self._queues.leave(queue_entry)

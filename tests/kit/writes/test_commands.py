@@ -55,7 +55,7 @@ class Device(DeviceCommands[Target, int]):
         self.done.append(("operate", command.value, selection))
         return command.result(Outcome.REJECTED, self.refusal) if self.refusal else None
 
-    def forget(self, target: Target, selection: int) -> None:
+    def discard_selection(self, target: Target, selection: int) -> None:
         self.done.append(("forget", selection))
 
     def read_back(self, target: Target, value: Value) -> ReadBack | None:
@@ -174,7 +174,7 @@ def test_oldest_selection_is_discarded_at_the_limit() -> None:
         assert device.done[-1] == ("forget", 1)
         _, selections = executor.levels()
         assert (selections.depth, selections.limit, selections.lost) == (SELECTIONS_MAX, SELECTIONS_MAX, 1)
-        executor.forget_selections()
+        executor.discard_selections()
         assert executor.levels()[1].depth == 0
 
     run_script(script)

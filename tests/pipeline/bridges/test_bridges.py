@@ -55,7 +55,7 @@ RESULTS = {
     "sent": CommandResult(id="", outcome=Outcome.SENT),
     "unknown": CommandResult(id="", outcome=Outcome.UNKNOWN),
     "rejected": CommandResult(id="", outcome=Outcome.REJECTED),
-    "busy": CommandResult(id="", outcome=Outcome.REJECTED, is_passing=True),
+    "busy": CommandResult(id="", outcome=Outcome.REJECTED, is_transient=True),
     "expired": CommandResult(id="", outcome=Outcome.EXPIRED),
 }
 
@@ -305,7 +305,7 @@ def test_the_quality_is_written_when_it_changes_and_again_with_a_heartbeat() -> 
 def test_only_commands_that_were_never_sent_are_retried(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         rig.commands.results = [
-            CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_passing=True),
+            CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_transient=True),
             CommandResult(id="", outcome=Outcome.EXPIRED, reason="its time ran out"),
             CommandResult(id="", outcome=Outcome.UNKNOWN, reason="no answer"),
             CommandResult(id="", outcome=Outcome.REJECTED, reason="exception 4"),
@@ -410,7 +410,7 @@ def test_retries_stop_at_the_limit_if_the_target_never_responds() -> None:
 def test_busy_tag_does_not_block_other_tags_of_its_device() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.results = [
-            CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_passing=True)
+            CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_transient=True)
         ]
         rig.report(1)
         rig.report(2, tag="y")
@@ -564,7 +564,7 @@ def test_an_edge_that_meets_a_busy_target_is_retried_before_later_edges() -> Non
         await asyncio.sleep(1)
         rig.commands.written.clear()
         rig.commands.results.append(
-            CommandResult(id="", outcome=Outcome.REJECTED, is_passing=True, cause=RejectionCause.BUSY)
+            CommandResult(id="", outcome=Outcome.REJECTED, is_transient=True, cause=RejectionCause.BUSY)
         )
         rig.report(1)
         rig.report(0)
