@@ -13,7 +13,7 @@ RUN apt-get update \
 FROM runtime AS build
 RUN apt-get update \
     && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends python3-venv
-ARG EXTRAS=opcua,can,s7,openid,dicom,storage,nats,fleet,postgres,mysql,kafka,sunspec
+ARG EXTRAS=opcua,can,s7,dicom,storage,nats,fleet,postgres,mysql,kafka,sunspec
 WORKDIR /source
 # The libraries come first, so that their layer stays cached when only the gateway changes. All are hash-checked wheels.
 COPY pyproject.toml ./

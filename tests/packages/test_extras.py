@@ -28,7 +28,6 @@ NEEDS = [  # a module, and a configuration that needs it
     ("asyncua", 'links: {press: {driver: opcua, url: "opc.tcp://127.0.0.1:4840"}}'),
     ("can", "links: {bus: {driver: can, interface: slcan, channel: /dev/ttyACM0}}"),
     ("snap7", "links: {plc: {driver: s7, host: 127.0.0.1}}"),
-    ("joserfc", 'console: {openid: {issuer: "https://a", client: g, url: "https://b", groups: {a: viewer}}}'),
     ("pynetdicom", 'documents: {sources: {ct: {driver: dicom, listen: "127.0.0.1:11112", title: GW}}}'),
     ("pynetdicom", "documents: {destinations: {pacs: {driver: dicom, host: 127.0.0.1, title: PACS}}}"),
     ("grpc", CLUSTER + "storage: {}"),

@@ -1,52 +1,39 @@
 """Signing and verification of JSON Web Tokens (RFC 7515, 7518, 7519).
 
 Only asymmetric keys are supported. A token is accepted only with an algorithm that suits its key, whatever
-the token specifies.
+the token specifies. joserfc converts keys and computes signatures; it is imported on first use. It does not
+split incoming tokens, because it rejects padding and long headers, which some issuers send.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
-from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
-from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from gateway.core.encoding.jwt import (
-    MalformedTokenError,
-    UnverifiedToken,
-    base64url,
-    decode_base64url,
-    encode_token,
-)
+from gateway.core.encoding.jwt import MalformedTokenError, UnverifiedToken, base64url, decode_base64url
+
+if TYPE_CHECKING:
+    from joserfc.jwk import ECKey, RSAKey
 
 TOKEN_BYTES_MAX: Final = 16_384
 RSA_BITS_MIN: Final = 2048
 LEEWAY_S: Final = 60  # allowed clock skew
-_HASHES: Final = {"256": hashes.SHA256(), "384": hashes.SHA384(), "512": hashes.SHA512()}
-_CURVES: Final[Mapping[str, tuple[str, ec.EllipticCurve]]] = {
-    "ES256": ("P-256", ec.SECP256R1()),
-    "ES384": ("P-384", ec.SECP384R1()),
-    "ES512": ("P-521", ec.SECP521R1()),
-}
 ALGORITHMS: Final = ("ES256", "ES384", "ES512", "RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
+_CURVES: Final = ("P-256", "P-384", "P-521")
+_NUMBERS: Final = ("n", "e", "x", "y")  # of a public RSA or EC key
+
+PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
 
 
 class InvalidTokenError(Exception):
     """A token is invalid. The message gives the reason and never quotes the token's content."""
 
 
-class _PublicKey(NamedTuple):
-    kid: str
-    algorithm: str  # the only algorithm allowed for the key; empty means any that suits its type
-    key: rsa.RSAPublicKey | ec.EllipticCurvePublicKey
-
-
-def read_private_key(data: bytes) -> PrivateKeyTypes:
+def read_private_key(data: bytes) -> PrivateKey:
     """Load a PEM private key that can sign with ES384 or RS384.
 
     Raises ValueError with a message for the operator.
@@ -64,19 +51,27 @@ def read_private_key(data: bytes) -> PrivateKeyTypes:
     raise ValueError(f"found an unsupported key, expected P-384, or RSA with at least {RSA_BITS_MIN} bits")
 
 
-def sign(claims: Mapping[str, Any], key: PrivateKeyTypes, *, kid: str) -> str:
+def sign(claims: Mapping[str, Any], key: PrivateKey, *, kid: str) -> str:
     """Return a token signed with ES384 or RS384, depending on the key type."""
-    is_rsa = isinstance(key, rsa.RSAPrivateKey)
-    head = {"alg": "RS384" if is_rsa else "ES384", "typ": "JWT", **({"kid": kid} if kid else {})}
-    return encode_token(header=_json(head), claims=_json(claims), sign=lambda data: _signature(data, key))
+    from joserfc import jwt
+
+    algorithm, jwk = _signing_key(key)
+    header = {"alg": algorithm, "typ": "JWT", **({"kid": kid} if kid else {})}
+    return jwt.encode(header, dict(claims), jwk, algorithms=[algorithm])
 
 
-def _signature(data: bytes, key: PrivateKeyTypes) -> bytes:
+def public_jwk(key: PrivateKey, *, kid: str) -> Mapping[str, object]:
+    """Return the public key as a JWK, for registration with an authorization server."""
+    algorithm, jwk = _signing_key(key)
+    return {**jwk.as_dict(private=False), "alg": algorithm, "use": "sig", **({"kid": kid} if kid else {})}
+
+
+def _signing_key(key: PrivateKey) -> tuple[str, RSAKey | ECKey]:
+    from joserfc.jwk import ECKey, RSAKey
+
     if isinstance(key, rsa.RSAPrivateKey):
-        return key.sign(data, padding.PKCS1v15(), hashes.SHA384())
-    assert isinstance(key, ec.EllipticCurvePrivateKey)
-    r, s = decode_dss_signature(key.sign(data, ec.ECDSA(hashes.SHA384())))
-    return r.to_bytes(48, "big") + s.to_bytes(48, "big")  # RFC 7518, 3.4
+        return "RS384", RSAKey.import_key(key)
+    return "ES384", ECKey.import_key(key)
 
 
 class TokenVerifier:
@@ -143,65 +138,35 @@ def _numeric_claim(claims: Mapping[str, Any], name: str) -> float | None:
     raise InvalidTokenError(f"its {name} claim is not a timestamp")
 
 
-def _is_signed(public_key: _PublicKey, algorithm: str, signature: bytes, signed: bytes) -> bool:
-    if public_key.algorithm and public_key.algorithm != algorithm:
-        return False
-    digest = _HASHES[algorithm[2:]]
+def _is_signed(key: RSAKey | ECKey, algorithm: str, signature: bytes, signed: bytes) -> bool:
+    from joserfc.errors import JoseError
+    from joserfc.jws import JWSRegistry
+
+    scheme = JWSRegistry(algorithms=list(ALGORITHMS)).get_alg(algorithm)
     try:
-        if isinstance(public_key.key, rsa.RSAPublicKey):
-            if algorithm.startswith("ES"):
-                return False
-            salt = padding.PSS(padding.MGF1(digest), digest.digest_size)
-            public_key.key.verify(
-                signature, signed, salt if algorithm.startswith("PS") else padding.PKCS1v15(), digest
-            )
-            return True
-        if algorithm not in _CURVES or not isinstance(public_key.key.curve, type(_CURVES[algorithm][1])):
-            return False
-        size = (public_key.key.curve.key_size + 7) // 8
-        if len(signature) != 2 * size:
-            return False
-        pair = int.from_bytes(signature[:size], "big"), int.from_bytes(signature[size:], "big")
-        public_key.key.verify(encode_dss_signature(*pair), signed, ec.ECDSA(digest))
-    except InvalidSignature:
+        scheme.check_key(key)  # its type, its curve and its `alg`
+        return scheme.verify(signed, signature, key)
+    except JoseError:
         return False
-    return True
 
 
-def _public_key(jwk: object) -> _PublicKey | None:
+def _public_key(jwk: object) -> RSAKey | ECKey | None:
     """Parse a JWK. Return None if it is not a supported signature key."""
+    from joserfc.errors import JoseError
+    from joserfc.jwk import ECKey, RSAKey
+
     if not isinstance(jwk, dict) or jwk.get("use", "sig") != "sig":
         return None
-    key: rsa.RSAPublicKey | ec.EllipticCurvePublicKey
+    members: dict[str, Any] = {name: str(jwk.get(name, "")) for name in ("kty", "crv", "kid", "alg")}
     try:
-        if jwk.get("kty") == "RSA":
-            key = rsa.RSAPublicNumbers(_number(jwk["e"]), _number(jwk["n"])).public_key()
-            if key.key_size < RSA_BITS_MIN:
-                return None
-        elif jwk.get("kty") == "EC":
-            curve = next((curve for name, curve in _CURVES.values() if name == jwk.get("crv")), None)
-            if curve is None:
-                return None
-            key = ec.EllipticCurvePublicNumbers(_number(jwk["x"]), _number(jwk["y"]), curve).public_key()
-        else:
-            return None
-    except (KeyError, TypeError, ValueError, AttributeError):
+        # Some issuers pad these numbers, or use plain base64.
+        members |= {name: base64url(decode_base64url(jwk[name])) for name in _NUMBERS if jwk.get(name)}
+        if members["kty"] == "RSA":
+            key = RSAKey.import_key(members)
+            return key if key.public_key.key_size >= RSA_BITS_MIN else None
+        return ECKey.import_key(members) if members["kty"] == "EC" and members["crv"] in _CURVES else None
+    except (JoseError, TypeError, ValueError):
         return None
-    return _PublicKey(str(jwk.get("kid", "")), str(jwk.get("alg", "")), key)
-
-
-def public_jwk(key: PrivateKeyTypes, *, kid: str) -> dict[str, str]:
-    """Return the public key as a JWK, for registration with an authorization server."""
-    public = key.public_key()
-    if isinstance(public, rsa.RSAPublicKey):
-        numbers = public.public_numbers()
-        parts = {"kty": "RSA", "alg": "RS384", "n": _integer(numbers.n), "e": _integer(numbers.e)}
-    else:
-        assert isinstance(public, ec.EllipticCurvePublicKey)
-        point = public.public_numbers()
-        x, y = (base64url(coordinate.to_bytes(48, "big")) for coordinate in (point.x, point.y))
-        parts = {"kty": "EC", "alg": "ES384", "crv": "P-384", "x": x, "y": y}
-    return {**parts, "use": "sig", **({"kid": kid} if kid else {})}
 
 
 def _parse_object(data: bytes) -> Mapping[str, Any]:
@@ -212,15 +177,3 @@ def _parse_object(data: bytes) -> Mapping[str, Any]:
     if not isinstance(parsed, dict):
         raise MalformedTokenError
     return parsed
-
-
-def _json(value: Mapping[str, Any]) -> bytes:
-    return json.dumps(value, separators=(",", ":")).encode()
-
-
-def _number(text: str) -> int:
-    return int.from_bytes(decode_base64url(text), "big")
-
-
-def _integer(value: int) -> str:
-    return base64url(value.to_bytes((value.bit_length() + 7) // 8, "big"))

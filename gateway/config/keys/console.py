@@ -10,7 +10,6 @@ from urllib.parse import urlsplit
 from pydantic import Field
 
 from gateway.config.model import Model
-from gateway.config.plugins.installing import missing_library
 from gateway.config.secret_marks import NotSecret, SecretInUrl
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text
 from gateway.core.errors import Problem
@@ -72,8 +71,6 @@ class ConsoleOpenId(Model):
             is_local = parts.hostname in {"localhost", "127.0.0.1", "::1"}
             if not parts.hostname or parts.scheme not in ({"http", "https"} if is_local else {"https"}):
                 yield Problem((key,), getattr(self, key), "an https:// URL")
-        if missing_package := missing_library("joserfc", package="joserfc", extra="openid"):
-            yield Problem((), *missing_package)
 
 
 class ConsoleSection(Model):

@@ -15,7 +15,6 @@ Libraries = Mapping[str, tuple[str, str]]
 """Module name → (package name, extra that provides it)."""
 
 LIBRARIES: Final[Libraries] = {  # the libraries of drivers are listed in drivers/kinds.py
-    "joserfc": ("joserfc", "openid"),
     "grpc": ("grpcio", "storage"),
     "grpc_health": ("grpcio-health-checking", "storage"),
     "grpc_reflection": ("grpcio-reflection", "storage"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 import logging
 import re
@@ -10,12 +11,20 @@ import time
 from pathlib import Path
 from urllib.parse import parse_qsl
 
+import jwt as pyjwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from joserfc import jwt as other_jwt
-from joserfc.jwk import ECKey, KeySet, OctKey, RSAKey
+from joserfc.jwk import KeySet, OctKey
 
-from drivers.fhir.rest.jwt import InvalidTokenError, TokenVerifier, public_jwk, read_private_key, sign
+from drivers.fhir.rest.jwt import (
+    ALGORITHMS,
+    InvalidTokenError,
+    TokenVerifier,
+    public_jwk,
+    read_private_key,
+    sign,
+)
 from gateway.aio.tls import TlsFiles, server_context
 from gateway.core.errors import LinkError
 from tests.drivers.fhir.rest.fhir_servers import (
@@ -42,13 +51,55 @@ KEYS = {"ES384": ec.generate_private_key(ec.SECP384R1()), "RS384": rsa.generate_
 def test_tokens_interoperate_with_another_library(algorithm: str) -> None:
     key = read_private_key(pem(KEYS[algorithm]))
     jwk = public_jwk(key, kid="k1")
-    key_set = KeySet.import_key_set({"keys": [jwk]})
-    decoded = other_jwt.decode(sign(CLAIMS, key, kid="k1"), key_set, algorithms=[algorithm])
-    assert decoded.claims == CLAIMS
-    assert decoded.header == {"alg": algorithm, "typ": "JWT", "kid": "k1"}
-    imported = (ECKey if algorithm == "ES384" else RSAKey).import_key(pem(KEYS[algorithm]))
-    token = other_jwt.encode({"alg": algorithm, "kid": "k1"}, CLAIMS, imported, algorithms=[algorithm])
-    assert verifier(jwk).verify(token, NOW_S) == CLAIMS
+    assert not {"d", "p", "q"} & set(jwk)
+    token = sign(CLAIMS, key, kid="k1")
+    options = {"verify_exp": False}
+    assert pyjwt.decode(token, pyjwt.PyJWK(jwk).key, [algorithm], options, audience=CLAIMS["aud"]) == CLAIMS
+    assert pyjwt.get_unverified_header(token) == {"alg": algorithm, "typ": "JWT", "kid": "k1"}
+    assert verifier(jwk).verify(pyjwt.encode(CLAIMS, key, algorithm, {"kid": "k1"}), NOW_S) == CLAIMS
+
+
+def test_a_published_coordinate_keeps_its_leading_zero() -> None:
+    """RFC 7518, 6.2.1.2. The x of this key has 47 bytes."""
+    key = ec.derive_private_key(197, ec.SECP384R1())
+    assert key.public_key().public_numbers().x < 1 << 376
+    assert len(public_jwk(key, kid="")["x"]) == 64
+
+
+def issuer_jwk(key, algorithm: str) -> dict[str, str]:
+    return pyjwt.get_algorithm_by_name(algorithm).to_jwk(key.public_key(), as_dict=True)
+
+
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
+def test_each_algorithm_is_accepted_unless_the_key_names_another(algorithm: str) -> None:
+    curve = {"ES256": ec.SECP256R1(), "ES384": ec.SECP384R1(), "ES512": ec.SECP521R1()}.get(algorithm)
+    key = ec.generate_private_key(curve) if curve else KEYS["RS384"]
+    jwk, token = issuer_jwk(key, algorithm), pyjwt.encode(CLAIMS, key, algorithm)
+    others = [public_jwk(ec.generate_private_key(ec.SECP384R1()), kid="k1"), {"kty": "oct", "k": "AA"}]
+    assert verifier(*others, jwk).verify(token, NOW_S) == CLAIMS
+    with pytest.raises(InvalidTokenError, match="does not match any key"):
+        verifier({**jwk, "alg": "PS256" if algorithm == "RS256" else "RS256"}).verify(token, NOW_S)
+
+
+def test_padding_and_long_headers_of_some_issuers_are_accepted() -> None:
+    key = KEYS["RS384"]
+    modulus = base64.b64encode(key.public_key().public_numbers().n.to_bytes(256, "big")).decode()
+    checker = verifier({**issuer_jwk(key, "RS256"), "n": modulus, "x5c": None})
+    token = pyjwt.encode(CLAIMS, key, "RS256", {"x5c": ["A" * 2000], "nonce": "n"})
+    assert checker.verify(token + "==", NOW_S) == CLAIMS
+
+
+@pytest.mark.filterwarnings("ignore:Key size should be")
+def test_a_key_set_without_a_usable_key_is_rejected() -> None:
+    good = issuer_jwk(KEYS["ES384"], "ES384")
+    unusable = [
+        issuer_jwk(rsa.generate_private_key(65537, 1024), "RS256"),
+        issuer_jwk(ec.generate_private_key(ec.SECP256K1()), "ES256K"),
+        {**good, "use": "enc"}, {**good, "x": good["y"]}, {**good, "x": 5}, {**good, "y": "="},
+        {**good, "kty": "RSA"}, {"kty": "oct", "k": "AA"}, {}, "key",
+    ]  # fmt: skip
+    with pytest.raises(ValueError, match="found no usable key"):
+        verifier(*unusable)
 
 
 def verifier(*jwks: dict[str, str]) -> TokenVerifier:
