@@ -145,10 +145,6 @@ class _SnapshotConnection:
         """Do nothing, because the sending task waits for the connection to close."""
 
 
-Place = MemberAddress
-"""The released name of `MemberAddress`."""
-
-
 class Peers:
     """The connections to all other members.
 

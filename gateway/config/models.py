@@ -30,7 +30,5 @@ __all__ = [
     "ScanSection",
     "ServerLink",
     "TimeZone",
-    "Uplink",
     "UplinkModel",
 ]
-Uplink = UplinkModel  # the name in earlier releases

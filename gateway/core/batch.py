@@ -163,8 +163,3 @@ def columns_of(batch: Batch) -> Sequence[int]:
 def select_last_values(by_row: Mapping[int, Value], rows: Sequence[int]) -> dict[int, Value]:
     """Return `Batch.last_values` for a batch that has only `rows`."""
     return {new: by_row[old] for new, old in enumerate(rows) if old in by_row}
-
-
-Cause = BatchCause  # the name in earlier releases
-Kind = BatchKind  # the name in earlier releases
-Part = ScanPart  # the name in earlier releases

@@ -57,7 +57,3 @@ class QueueLevel(msgspec.Struct, frozen=True, kw_only=True):
     def of(self, *owner: str) -> QueueLevel:
         """Return a copy with the owner's labels prepended."""
         return msgspec.structs.replace(self, labels=(*owner, *self.labels))
-
-
-Bound = QueueLimit  # the name in earlier releases
-Level = QueueLevel  # the name in earlier releases

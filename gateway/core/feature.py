@@ -62,8 +62,7 @@ class Section(msgspec.Struct, frozen=True):
     """
 
     model: str  # a `gateway.config.model.Model`, also for `gateway schema` and for hiding secrets
-    # `(reading: gateway.config.resolve.reading.Reading) -> object` returns what `site.section` finds, or
-    # None.
+    # `(reading: SectionReader) -> object` returns what `site.section` finds, or None.
     read: str = ""
     # If not empty, the section is a list of models that every included file may extend. This describes it.
     list_of: str = ""

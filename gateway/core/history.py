@@ -141,6 +141,3 @@ def consumption_query(meters: Iterable[str], boundaries_ns: Sequence[int]) -> Hi
         meters=names,
         boundaries_ns=tuple(boundaries_ns),
     )
-
-
-Page = HistoryPage  # the name in earlier releases

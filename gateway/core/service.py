@@ -129,4 +129,3 @@ class KeepsBacklog(Protocol):
 
 
 HEALTHY = ServiceHealth()
-Part = MonitoredPart  # the name in earlier releases

@@ -259,8 +259,6 @@ class Snapshot:
                 cause=BatchCause.INTEGRITY,
             )
 
-    told_again = current_batches  # its released name
-
     def _merge(self) -> None:
         parts = self._parts
         if not parts:
@@ -332,6 +330,3 @@ def reading_of(slot: Snapshot | View, column: int) -> LatestReading:
         change=slot.change,
         is_of_span=slot.layout.is_of_spans,
     )
-
-
-Reading = LatestReading  # the name in earlier releases

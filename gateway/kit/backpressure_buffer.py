@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable
 from typing import Final, Generic, TypeVar
 
 from gateway.core.ports import Sink
-from gateway.kit.aliases import MethodAliases
 
 STORAGE_CHECK_NS: Final = 200_000_000  # interval for checking whether storage accepts values again
 
@@ -20,7 +19,7 @@ _log = logging.getLogger("gateway.link")
 T = TypeVar("T")
 
 
-class BackpressureBuffer(MethodAliases, Generic[T]):
+class BackpressureBuffer(Generic[T]):
     """An ordered buffer for one link.
 
     At `deadline_ns` its owner checks whether storage accepts values again.
@@ -90,15 +89,3 @@ class BackpressureBuffer(MethodAliases, Generic[T]):
         if self.is_behind:
             self.is_behind = False
             _log.info("the journal has caught up", extra={"link": self._link})
-
-    # The names in version 0.2.0, which driver plug-ins may call.
-    look_later = schedule_storage_check
-    tell_behind = log_journal_lagging
-    tell_followed = log_journal_caught_up
-
-
-class HeldBack(BackpressureBuffer[T]):
-    """`BackpressureBuffer` with the name and signature of earlier releases."""
-
-    def __init__(self, link: str, sink: Sink, *, most: int) -> None:
-        super().__init__(link, sink, capacity=most)

@@ -122,6 +122,3 @@ class ReportedPoints:
             configured=point.configured,
         )
         return Node(id=f"{key[1]}:{key[0]}", label=point.label, detail=point.detail, candidates=(candidate,))
-
-
-select = select_page  # the name in earlier releases

@@ -19,7 +19,6 @@ from gateway.aio.transport.pump import Traffic
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
-from gateway.kit.aliases import MethodAliases
 
 _log = logging.getLogger("gateway.link")
 
@@ -55,7 +54,7 @@ async def _until_lost(_client: object) -> None:
     await asyncio.get_running_loop().create_future()
 
 
-class ClientConnection(MethodAliases, Generic[ClientT]):
+class ClientConnection(Generic[ClientT]):
     """The reconnecting connection of one link. `link_report` accepts it like an `Endpoint`."""
 
     def __init__(
@@ -195,10 +194,6 @@ class ClientConnection(MethodAliases, Generic[ClientT]):
         # libraries raise anything here; the real cause is already recorded
         except Exception as error:  # noqa: BLE001
             _log.debug("error while closing the connection", extra={"link": self.name, "reason": str(error)})
-
-    # Names in earlier releases
-    hurry = skip_backoff
-    keep = keep_open
 
 
 def _leaves(error: Exception) -> Iterator[Exception]:

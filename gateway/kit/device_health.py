@@ -7,7 +7,6 @@ from typing import Final
 from gateway.config.model import defaults
 from gateway.config.models import Demote
 from gateway.core.driver import DeviceState
-from gateway.kit.aliases import AttributeAlias, MethodAliases
 
 UNRESPONSIVE_SHARE: Final = 30  # unresponsive devices together use at most 1/30 of a shared link's time
 
@@ -29,7 +28,7 @@ class SharedLinkState:
         self.has_responded = False  # whether any device on the link has ever responded
 
 
-class DeviceHealth(MethodAliases):
+class DeviceHealth:
     """The health of one device.
 
     The driver records responses and failures, and checks it before each request.
@@ -138,13 +137,3 @@ class DeviceHealth(MethodAliases):
         if took_ns is not None:
             wait_ns = min(wait_ns, max(UNREACHABLE_RETRY_NS, shares * took_ns))
         self.retry_at_ns = now_ns + wait_ns
-
-    # Names in earlier releases
-    is_left_alone = is_backing_off
-    answered = record_response
-    failed = record_failure
-    asked_again_ns = AttributeAlias[int]("retry_at_ns")
-    is_there = AttributeAlias[bool]("is_responding")
-    has_answered = AttributeAlias[bool]("has_responded")
-    doubt = AttributeAlias[str]("warning")
-    failures_in_row = AttributeAlias[int]("consecutive_failures")

@@ -17,7 +17,6 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.values.limit import Limit, apply_limit
-from gateway.kit.aliases import MethodAliases
 from gateway.kit.watches import Watches
 
 T = TypeVar("T")
@@ -26,7 +25,7 @@ COMM_LOST: Final[Quality] = q.BAD | q.COMM_LOST
 _RESPONSES: Final = (BatchCause.INTERROGATION, BatchCause.INTEGRITY)  # they report what the device has stored
 
 
-class EventBatcher(MethodAliases):
+class EventBatcher:
     """Builds event batches for one layout.
 
     Call `begin` for each cause, `add` the values, then call `batches`.
@@ -287,9 +286,6 @@ class EventBatcher(MethodAliases):
                 self._values[row], self._quality[row] = apply_limit(
                     self._values[row], self._quality[row], limit
                 )
-
-    # Names in earlier releases
-    is_news = has_changed
 
 
 def each(number: int | Sequence[int], count: int) -> Sequence[int]:

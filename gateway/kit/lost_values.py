@@ -7,7 +7,6 @@ from typing import Final, Protocol
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
-from gateway.kit.aliases import MethodAliases
 
 STORAGE_CHECK_NS: Final = 200_000_000  # interval for checking whether storage accepts values again
 
@@ -20,7 +19,7 @@ class Losable(Protocol):
         ...
 
 
-class LostValues(MethodAliases):
+class LostValues:
     """Reports the lost devices of one link, once per loss. Its owner calls `on_deadline` at `deadline_ns`."""
 
     def __init__(self, sink: Sink, clock: Clock) -> None:
@@ -58,6 +57,3 @@ class LostValues(MethodAliases):
             self._reported.add(device)
             self._sink.put(device.lost(received_ns=self._clock.wall_ns(), monotonic_ns=now_ns))
         return bool(overdue)
-
-    # Names in earlier releases
-    heard = cancel_loss

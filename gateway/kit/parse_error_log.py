@@ -8,7 +8,6 @@ from types import MappingProxyType
 from typing import Final
 
 from gateway.core.clock import Clock
-from gateway.kit.aliases import MethodAliases
 
 LINES_MAX: Final = 10  # log lines per `SPAN_NS`
 SPAN_NS: Final = 600_000_000_000
@@ -16,7 +15,7 @@ OCTETS_MAX: Final = 256  # octets dumped per log line
 KINDS_MAX: Final = 256  # distinct error kinds remembered for logging only once
 
 
-class ParseErrorLog(MethodAliases):
+class ParseErrorLog:
     """Counts and logs the unparsable frames of one link or device."""
 
     def __init__(self, log: logging.Logger, *, clock: Clock, **facts: str) -> None:
@@ -65,9 +64,3 @@ class ParseErrorLog(MethodAliases):
             fields["next"] = "further errors are only counted for a few minutes"
         consequence = "its contents are lost" if is_lost else "the rest of it is used"
         self._log.error(f"cannot parse frame: {consequence}", extra=fields)
-
-    # Names in earlier releases
-    tell = record
-
-
-NotUnderstood = ParseErrorLog  # the name in earlier releases

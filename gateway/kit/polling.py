@@ -21,7 +21,6 @@ from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.core.values.limit import Limit
-from gateway.kit.aliases import MethodAliases
 from gateway.kit.connection import raise_if_cancelled
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.line_queue import URGENCY, Urgency
@@ -32,7 +31,7 @@ from gateway.kit.responses import PolledLayout, Responses
 from gateway.kit.writes.read_back import ReadBack
 from gateway.pipeline.flow.scans.schedule import ScanSchedule, on_grid
 
-__all__ = ["CONTINUOUS_NS", "NO_COUNTS", "OnReading", "Polling", "Reading", "ScanRequests", "Take"]
+__all__ = ["CONTINUOUS_NS", "NO_COUNTS", "OnReading", "Polling", "Reading", "ScanRequests"]
 
 CONTINUOUS_NS: Final = 1_000_000_000  # delay between scans if no period is configured
 NO_COUNTS: Final = WireCounts()
@@ -46,7 +45,7 @@ class _ByRequest(msgspec.Struct, frozen=True):
     scan: ScanRequests
 
 
-class Polling(MethodAliases):
+class Polling:
     """Polls the devices of one link.
 
     `run` does the polling; `devices` and the counters feed the link report.
@@ -408,9 +407,3 @@ class Polling(MethodAliases):
             self._publish(read)  # earlier responses must not follow the loss
         polled.is_lost = True
         self.lose(polled)
-
-    # Names in earlier releases
-    heard = cancel_loss
-
-
-Take = OnReading  # the name in earlier releases

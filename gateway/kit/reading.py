@@ -124,6 +124,3 @@ def _spread(items: _T | tuple[_T, ...], count: int) -> tuple[_T, ...]:
 
 def _stale(quality: Quality) -> Quality:
     return quality if q.is_bad(quality) else q.worst(quality, q.UNCERTAIN | q.STALE)
-
-
-Take = OnReading  # the name in earlier releases

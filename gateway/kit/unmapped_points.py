@@ -6,7 +6,6 @@ import logging
 from collections.abc import Iterable
 from typing import Final
 
-from gateway.kit.aliases import MethodAliases
 from gateway.kit.ranges import format_ranges
 
 NAMED_MAX: Final = 100_000  # addresses logged per device
@@ -15,7 +14,7 @@ GATHER_NS: Final = 5_000_000_000  # how long addresses are collected for one log
 _log = logging.getLogger("gateway.link")
 
 
-class UnmappedPoints(MethodAliases):
+class UnmappedPoints:
     """The unmapped points of one device."""
 
     def __init__(self, device: str) -> None:
@@ -51,7 +50,3 @@ class UnmappedPoints(MethodAliases):
         for kind, addresses in self._new.items():
             self._logged.setdefault(kind, set()).update(addresses)
         self._new = {}
-
-    # The names in version 0.2.0, which driver plug-ins may call.
-    note = record
-    tell = log_new

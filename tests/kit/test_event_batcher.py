@@ -68,13 +68,13 @@ def test_every_cyclic_change_is_passed_on_with_its_deadband() -> None:
     high = Limit(0, 10, OUT_OF_RANGE_QUALITIES["uncertain"], OUT_OF_RANGE_QUALITIES["uncertain"])
     batcher = EventBatcher(LAYOUT, deadbands=(0.0, 0.5, 0.0), limits={2: high})
     start_batch(batcher, BatchCause.CYCLIC)
-    assert batcher.is_news(1, 1.0, q.GOOD)
+    assert batcher.has_changed(1, 1.0, q.GOOD)
     add(batcher, [0, 1, 2], [1.0, 1.0, 99.0])
-    assert [batcher.is_news(column, 1.0, q.GOOD) for column in (0, 1)] == [False, False]
-    assert batcher.is_news(0, 1.1, q.GOOD)
-    assert batcher.is_news(1, 1.5, q.GOOD)
-    assert batcher.is_news(1, 1.0, q.UNCERTAIN)
-    assert not batcher.is_news(2, 99.0, q.GOOD), "it is still out of range"
+    assert [batcher.has_changed(column, 1.0, q.GOOD) for column in (0, 1)] == [False, False]
+    assert batcher.has_changed(0, 1.1, q.GOOD)
+    assert batcher.has_changed(1, 1.5, q.GOOD)
+    assert batcher.has_changed(1, 1.0, q.UNCERTAIN)
+    assert not batcher.has_changed(2, 99.0, q.GOOD), "it is still out of range"
     (batch,) = done(batcher)
     assert batch.quality == (q.GOOD, q.GOOD, q.UNCERTAIN | q.OUT_OF_RANGE)
     assert batch.deadbands == {1: 0.5}
@@ -99,7 +99,7 @@ def test_lost_device_keeps_only_its_lasting_values() -> None:
     assert notified == [(1.0, q.GOOD), (None, LOST)]
     batcher.watches.unwatch(0, on_value)
     assert not batcher.is_known(0)
-    assert batcher.is_news(0, 1.0, q.GOOD)
+    assert batcher.has_changed(0, 1.0, q.GOOD)
 
 
 def test_history_values_neither_notify_watches_nor_become_the_last_value() -> None:
@@ -112,7 +112,7 @@ def test_history_values_neither_notify_watches_nor_become_the_last_value() -> No
     add(batcher, [0], [5])
     assert [batch.values for batch in done(batcher)] == [(1,), (5,)]
     assert notified == [1]
-    assert batcher.is_news(0, 5, 0)
+    assert batcher.has_changed(0, 5, 0)
 
 
 def test_an_older_event_does_not_become_the_reference_for_changes() -> None:
@@ -125,8 +125,8 @@ def test_an_older_event_does_not_become_the_reference_for_changes() -> None:
 
     take(BatchCause.INTERROGATION, 10.0)
     take(BatchCause.EVENT, 20.0, now_ns // 2)
-    assert batcher.is_news(0, 20.0, q.GOOD)
+    assert batcher.has_changed(0, 20.0, q.GOOD)
     take(BatchCause.CYCLIC, 20.3)
-    assert not batcher.is_news(0, 20.3, q.GOOD)
+    assert not batcher.has_changed(0, 20.3, q.GOOD)
     take(BatchCause.EVENT, 30.0, now_ns)
-    assert not batcher.is_news(0, 30.0, q.GOOD)
+    assert not batcher.has_changed(0, 30.0, q.GOOD)

@@ -309,7 +309,7 @@ def test_link_stops_even_if_the_library_swallows_the_cancellation(is_there: bool
         yield
 
     async def main() -> None:
-        task = asyncio.create_task(ClientConnection("line", "plant", careless, clock=LoopClock()).keep())
+        task = asyncio.create_task(ClientConnection("line", "plant", careless, clock=LoopClock()).keep_open())
         await asyncio.sleep(1)
         task.cancel()
         await asyncio.wait([task], timeout=60)

@@ -48,7 +48,7 @@ import asyncio, sys
 from gateway.api.topics import UplinkTopics, to_service
 from gateway.core.health.components import Component, ComponentKind
 from gateway.core.errors import InvariantError
-from gateway.core.health.metrics import Family, Sample
+from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.service import Service, ServiceHealth
 from gateway.pipeline.flow.service import FlowService
 
@@ -61,7 +61,7 @@ async def await_cancelled(*_):
     await task
 
 def gauge(name, value):
-    return [Family(name=name, help="The count", kind="gauge", samples=(Sample(value),))]
+    return [MetricFamily(name=name, help="The count", kind="gauge", samples=(MetricSample(value),))]
 
 class Counter(%s):
     async def start(self, section): self.count = section.start

@@ -492,6 +492,3 @@ def unknown_template(name: object, templates: Iterable[str], maps: Maps) -> tupl
         f"no template or map {format_value(name)}",
         f"{listed} (`gateway maps` lists them){hint or maps.suggest(name)}",
     )
-
-
-Reading = TagReadings  # the name in earlier releases

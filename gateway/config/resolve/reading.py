@@ -107,6 +107,3 @@ class SectionReader:
         """Reserve a topic as `Topics.reserve` does, and mark its uplink as used."""
         self.result.uplinks.add(uplink)
         return self.host.topics.reserve(uplink, text, node, purpose=purpose, owner=owner)
-
-
-Reading = SectionReader  # the name in earlier releases

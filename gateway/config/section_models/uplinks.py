@@ -151,6 +151,3 @@ class UplinkModel(Model):
     def rule_problems(self, rule: Publish) -> Iterable[Problem]:  # noqa: ARG002 - used by subclasses
         """Return this uplink's problems with a valid `publish` rule, with paths relative to the rule."""
         return ()
-
-
-Uplink = UplinkModel  # the name in earlier releases

@@ -254,13 +254,6 @@ class DocumentSource(Protocol):
         """The reason why no documents can arrive, without patient data; empty if the source works."""
         ...
 
-    if not TYPE_CHECKING:  # subclasses inherit it, but other sources need not have it
-
-        @property
-        def trouble(self) -> str:
-            """The earlier name of `last_error`."""
-            return self.last_error
-
     async def run(self, intake: DocumentIntake) -> None:
         """Run until cancelled. An exception is logged and restarts only this source."""
         ...
@@ -268,11 +261,6 @@ class DocumentSource(Protocol):
     def close(self) -> None:
         """Release resources. Called when the source will not run again."""
         ...
-
-
-def source_error(source: DocumentSource) -> str:
-    """Return the source's `last_error`, which plug-ins for earlier releases call `trouble`."""
-    return source.trouble if hasattr(source, "trouble") else source.last_error
 
 
 @runtime_checkable

@@ -34,7 +34,3 @@ def check_family(family: MetricFamily) -> None:
         raise TypeError(f"{family.name}: the help text and label values must be strings")
     if not all(isinstance(sample.value, int | float) for sample in family.samples):
         raise TypeError(f"{family.name}: sample values must be numbers")
-
-
-Family = MetricFamily  # the name in earlier releases
-Sample = MetricSample  # the name in earlier releases

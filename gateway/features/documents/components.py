@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Protocol, runtime_checkable
 
 from gateway.core.clock import NS_PER_S
-from gateway.core.contracts.document_transport import DocumentSource, PortStatus, source_error
+from gateway.core.contracts.document_transport import DocumentSource, PortStatus
 from gateway.core.health.components import (
     Component,
     ComponentKind,
@@ -60,7 +60,7 @@ def source_components(
     name: str, transport: DocumentSource, *, handled: int, task: str
 ) -> Iterator[Component]:
     """Yield a source and its parts. `handled` counts the documents that it has accepted or rejected."""
-    error = source_error(transport)
+    error = transport.last_error
     starting = transport.starting_reason if isinstance(transport, ConnectingSource) else ""
     state = ComponentState.STARTING if starting else ComponentState.OK
     listener: object = getattr(transport, "listener", transport)

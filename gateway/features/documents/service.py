@@ -18,7 +18,6 @@ from gateway.core.contracts.document_transport import (
     DocumentDestination,
     DocumentIntake,
     ParsingDestination,
-    source_error,
 )
 from gateway.core.documents.document import DocumentKind, IndexedKind
 from gateway.core.driver import KeepsFiles
@@ -422,7 +421,7 @@ class Documents(Service[DocumentsSpec]):
                     type=source.spec.model.type,
                     accepted_total=source.accepted,
                     refused_total=source.refused,
-                    trouble=source_error(source.transport),
+                    trouble=source.transport.last_error,
                     warning=self._translations.warning(name),
                     counters=_counters(source.transport),
                 )

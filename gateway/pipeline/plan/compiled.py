@@ -502,6 +502,3 @@ def note_layouts(site: Site, previous: Iterable[Layout]) -> Iterator[Layout]:
             yield layout
     for point in dict.fromkeys(rule.point for rule in site.events):
         yield before.get((point,)) or Layout(device=point.device, scan="", points=[point])
-
-
-Compiled = CompiledSite  # the name in earlier releases

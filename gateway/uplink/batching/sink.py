@@ -178,7 +178,3 @@ class Sink(ABC, Generic[T]):
     def transferred_bytes(self) -> tuple[int, int] | None:
         """Return the bytes sent and received over all connections, or None to count the rows' sizes."""
         return None
-
-
-BatchRefusedError = BatchRejectedError  # the name in earlier releases
-Refusal = RowRejection  # the name in earlier releases

@@ -82,12 +82,13 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.incoming import contexts
-from gateway.cluster.peers import Place
+from gateway.cluster.peers import MemberAddress
 from gateway.core.errors import GatewayError
 
 async def main(cluster, host, port, ca, cert, key):
     tls, _ = contexts(TlsFiles(ca=ca, cert=cert, key_file=key))
-    async with ClusterClient(cluster, {1: Place(host, int(port))}, clock=SystemClock(), tls=tls) as client:
+    members = {1: MemberAddress(host, int(port))}
+    async with ClusterClient(cluster, members, clock=SystemClock(), tls=tls) as client:
         while True:  # on a busy machine a second may be over before the key is there
             with suppress(GatewayError):
                 async with client.lease(ttl_s=1) as lease:

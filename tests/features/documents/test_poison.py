@@ -146,8 +146,7 @@ def test_component_state_of_a_destination(
     assert (component.id, component.state, component.pending) == ("destination/lab", state, pending)
 
 
-@pytest.mark.parametrize("attribute", ["last_error", "trouble"], ids=["current name", "released name"])
-def test_component_state_of_a_source(attribute: str) -> None:
-    (source,) = source_components("his", SimpleNamespace(**{attribute: "no folder"}), handled=0, task="t")
+def test_component_state_of_a_source() -> None:
+    (source,) = source_components("his", SimpleNamespace(last_error="no folder"), handled=0, task="t")
     assert (source.id, source.state, source.tasks) == ("source/his", ComponentState.DOWN, ("t",))
     assert source.message == "no documents are arriving from his: no folder"

@@ -638,6 +638,3 @@ class Outbox:
             self._wake()
 
         self._background.submit(lambda: reader.read(READ_BYTES_MAX), done=done, failed=failed)
-
-
-Entry = DeliveryEntry  # the name in earlier releases

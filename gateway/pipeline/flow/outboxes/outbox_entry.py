@@ -80,8 +80,5 @@ class DeliveryEntry(msgspec.Struct, eq=False):
             self.drop_reason = reason
 
     def acknowledge(self) -> None:
-        """Call `delivered`. This name remains for installed uplinks of contract 1."""
+        """Call `delivered`. The manual of 0.6.0 shows this name, so installed uplinks use it."""
         self.delivered()
-
-
-Entry = DeliveryEntry  # the name in earlier releases

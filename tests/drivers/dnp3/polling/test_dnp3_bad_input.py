@@ -168,7 +168,7 @@ def test_trailing_octet_in_every_response_is_tolerated(
         assert (await rig.command("lamp", True)).outcome is Outcome.SENT
         assert rig.station.session.enabled == {1, 2, 3}
         await asyncio.sleep(100)
-        assert rig.driver.devices["rtu"].is_there
+        assert rig.driver.devices["rtu"].is_responding
         assert rig.shown.points["rtu/voltage"] == (0.0, "good")
 
     with caplog.at_level(logging.ERROR):

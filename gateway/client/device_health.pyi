@@ -1,1 +1,0 @@
-from gateway.kit.device_health import *  # noqa: F403 - a released import path

@@ -1,1 +1,0 @@
-from gateway.kit.layouts import *  # noqa: F403 - a released import path

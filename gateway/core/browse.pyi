@@ -1,1 +1,0 @@
-from gateway.core.contracts.browse import *  # noqa: F403 - a released import path
