@@ -2,5 +2,3 @@
 
 Start with `kinds`, the list of shipped drivers, then any driver's plugin.py.
 """
-
-import gateway  # noqa: F401 - it resolves the import paths of earlier releases

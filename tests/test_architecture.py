@@ -160,7 +160,6 @@ def test_pure_packages_load_no_impure_modules() -> None:
     assert sorted(loaded) == sorted(names)
     # The public kit loads only the names that are used, and their modules are checked like any other.
     pure = {
-        "gateway.moved_modules",
         "gateway.kit.driver",
         "gateway.kit.lazy_exports",
         *map(module_name, pure_files()),
@@ -240,8 +239,7 @@ def test_gateway_package_does_not_name_driver_protocols() -> None:
     names = [re.sub(r"(?<=[a-z])(?=\d)", r"[\\W_]{0,2}", kind) for kind in kinds]  # iec104, IEC 104, iec_104
     names[kinds.index("s7")] = r"(?<![a-z])s7(?!04)"  # neither a serial port's CS7 nor ruff's rule S704
     pattern = re.compile("|".join([*names, *OTHER_SPELLINGS.values()]), re.IGNORECASE)
-    files = [path for path in python_files("gateway") if path.name != "moved_modules.py"]
-    assert lines_with(pattern, files) == []
+    assert lines_with(pattern, python_files("gateway")) == []
 
 
 COMPILE_SITE_SCRIPT = """

@@ -113,7 +113,7 @@ def test_drivers_do_not_import_each_other(graph: grimp.ImportGraph) -> None:
 
 def test_no_string_hides_the_import_of_a_feature(graph: grimp.ImportGraph) -> None:
     """`import_module("…")` and `python -m …` are invisible to the graph."""
-    lists = {ROOT / "gateway/moved_modules.py", ROOT / "gateway/shipped_features.py"}
+    lists = {ROOT / "gateway/shipped_features.py"}
     quoted = re.compile(r"""["'](gateway\.(?:features|cluster|fleet)\.[\w.]+)""")
     violations = []
     for path in {*ROOT.glob("gateway/**/*.py"), *ROOT.glob("drivers/**/*.py")} - lists:

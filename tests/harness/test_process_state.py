@@ -10,7 +10,7 @@ pytestmark = pytest.mark.slow
 
 MODULE = """
 import gc, logging, os, sys
-from gateway.aio.logs import set_up_logs
+from gateway.aio.host.logs import set_up_logs
 
 seen = []
 

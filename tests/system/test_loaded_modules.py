@@ -25,7 +25,6 @@ OPTIONAL_PARTS = (
     "drivers.modbus.wire.line",
     "gateway.config.draft",
     "gateway.core.documents.document",
-    "gateway.moved_modules",
     "gateway.pipeline.flow.times.timeline",
     "gateway.pipeline.bridges.target_writer",
     "gateway.pipeline.flow.calculated.virtual",

@@ -10,7 +10,7 @@ from gateway.aio.host.heap import YOUNG_MAX
 
 SCRIPT = """
 import gc, json, weakref
-from gateway.aio.heap import LongLived
+from gateway.aio.host.heap import LongLived
 settle = LongLived().freeze
 
 class Node:
