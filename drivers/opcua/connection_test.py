@@ -14,7 +14,7 @@ from gateway.core.errors import LinkError
 from gateway.core.formatting import format_count
 
 if TYPE_CHECKING:  # they import asyncua
-    from drivers.opcua.client.session import ServerSession
+    from drivers.opcua.client.connection.session import ServerSession
 
 TAGS_MAX: Final = 10  # read for each device
 _LOGIN_ERRORS: Final = ("BadUserAccessDenied", "BadIdentityToken")
@@ -22,9 +22,9 @@ _DISTRUST_ERRORS: Final = ("BadSecurityChecksFailed", "BadCertificate")
 
 
 async def _test_client(test: ConnectionTest) -> None:
-    from drivers.opcua.client.connecting import open_session
-    from drivers.opcua.client.left_session import LeftSession
-    from drivers.opcua.client.trust import ServerTrust
+    from drivers.opcua.client.connection.connecting import open_session
+    from drivers.opcua.client.connection.left_session import LeftSession
+    from drivers.opcua.client.connection.trust import ServerTrust
     from drivers.opcua.security.certificates import FOLDER
 
     link: OpcUaLink = test.model
@@ -52,8 +52,8 @@ async def _test_client(test: ConnectionTest) -> None:
 
 
 async def _read_tags(test: ConnectionTest, session: ServerSession, device: DeviceSpec) -> None:
-    from drivers.opcua.client.node_source import UnknownNodeError
-    from drivers.opcua.client.nodes import NodeFinder
+    from drivers.opcua.client.addressing.node_source import UnknownNodeError
+    from drivers.opcua.client.addressing.nodes import NodeFinder
     from drivers.opcua.wire.status_codes import name_of
 
     assert isinstance(device.model, OpcUaDevice)

@@ -24,7 +24,7 @@ security:
   Eclipse Milo and open62541 clients, with each policy: {status: done, proof: [tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
   token renewal, overlapping tokens, sequence number wrap-around, chunk and message limits: {status: done, proof: [tests/drivers/opcua/security/test_opcua_channel.py]}
   certificate checks for validity period, usage, URI, chain and revocation: {status: done, proof: [tests/drivers/opcua/security/test_opcua_certificates.py, tests/drivers/opcua/security/test_opcua_sessions.py]}
-  an alarm 90 days before the gateway's certificate expires: {status: done, how: "the alarm clears when the certificate is replaced", proof: [tests/drivers/opcua/client/test_opcua_certificate_alarm.py, tests/system/protocols/test_opcua_server.py]}
+  an alarm 90 days before the gateway's certificate expires: {status: done, how: "the alarm clears when the certificate is replaced", proof: [tests/drivers/opcua/client/connection/test_opcua_certificate_alarm.py, tests/system/protocols/test_opcua_server.py]}
   users with passwords or certificates; anonymous users are rejected: {status: done, proof: [tests/drivers/opcua/security/test_opcua_sessions.py, tests/api/users/test_users.py]}
   wrong passwords delay only the affected user: {status: done, proof: [tests/drivers/opcua/security/test_opcua_failed_logins.py]}
   sessions that outlive their connection, and session limits: {status: done, proof: [tests/drivers/opcua/security/test_opcua_sessions.py]}
@@ -55,7 +55,7 @@ attribute services:
   Read of every attribute, with index ranges and the requested timestamps: {status: done, proof: *read}
   MaxAge after a write: {status: done, proof: [tests/drivers/opcua/server/test_opcua_read_after_write.py]}
   data types in the console's address table: {status: todo, kind: not-planned, why: "the table has the NodeId, unit and access; clients read the type from the server"}
-  closing open connections when trust is withdrawn: {status: done, proof: [tests/drivers/opcua/security/test_opcua_withdrawn_trust.py, tests/drivers/opcua/client/test_opcua_client_trust.py]}
+  closing open connections when trust is withdrawn: {status: done, proof: [tests/drivers/opcua/security/test_opcua_withdrawn_trust.py, tests/drivers/opcua/client/connection/test_opcua_client_trust.py]}
   variables that are only commands: {status: todo, kind: not-planned, why: "`command_only` is rejected; a declared method writes a tag without exposing it"}
   MaxAge of other reads: {status: exempt, why: "the last value is returned with its timestamp; most clients always send 0, and would otherwise dictate the polling rate of the devices"}
   conversion between quality and status codes in both directions: {status: done, proof: [tests/drivers/opcua/test_opcua_quality.py]}
@@ -143,8 +143,8 @@ client:
   a read-back after any Good status: {status: done, proof: *downloads}
   a read between two samples does not freeze a tag: {status: done, how: "also against node-opcua, which samples", proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py, tests/drivers/opcua/client/test_opcua_client_outages.py]}
   signed and encrypted sessions, paths, writes: {status: done, how: "built on asyncua, which is imported only if a link reads from a server", proof: [tests/drivers/opcua/client/test_opcua_client.py, tests/drivers/opcua/client/test_opcua_client_library.py]}
-  server pinning, password reloading, token renewal: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_security.py]}
-  a notification that is older than a read never becomes current: {status: done, how: "also without source timestamps, or with a clock that stands still or steps back", proof: [tests/drivers/opcua/client/test_opcua_client_read_order.py]}
+  server pinning, password reloading, token renewal: {status: done, proof: [tests/drivers/opcua/client/connection/test_opcua_client_security.py]}
+  a notification that is older than a read never becomes current: {status: done, how: "also without source timestamps, or with a clock that stands still or steps back", proof: [tests/drivers/opcua/client/receiving/test_opcua_client_read_order.py]}
   a pulse is told from the sample of an earlier read without timestamps:
     status: exempt
     risk: lost
@@ -154,30 +154,30 @@ client:
   a read after each write, and GoodClamped: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py]}
   quality, types, operation limits, writes in the node's data type with read-back: {status: done, how: "against node-opcua's server", proof: &outages [tests/drivers/opcua/client/test_opcua_client_outages.py]}
   broken and unresponsive connections; the gap is filled from the server's history without duplicates: {status: done, proof: *outages}
-  history that is written late, coarse timestamps, clocks that are days off or were adjusted, queue overflows: {status: done, how: "each value arrives exactly once, tested with random disconnections; also after a start from a real journal", proof: [tests/drivers/opcua/client/test_opcua_client_gaps.py, tests/drivers/opcua/client/backfill/test_opcua_client_start.py]}
-  backfill of a long outage resumes if the gateway stops while reading it alongside live values: {status: done, how: "each value arrives exactly once, even if the gateway is killed at any moment or several outages are nested", proof: [tests/drivers/opcua/client/test_opcua_client_kills.py, tests/system/protocols/test_opcua_client.py]}
+  history that is written late, coarse timestamps, clocks that are days off or were adjusted, queue overflows: {status: done, how: "each value arrives exactly once, tested with random disconnections; also after a start from a real journal", proof: [tests/drivers/opcua/client/backfill/test_opcua_client_gaps.py, tests/drivers/opcua/client/backfill/test_opcua_client_start.py]}
+  backfill of a long outage resumes if the gateway stops while reading it alongside live values: {status: done, how: "each value arrives exactly once, even if the gateway is killed at any moment or several outages are nested", proof: [tests/drivers/opcua/client/backfill/test_opcua_client_kills.py, tests/system/protocols/test_opcua_client.py]}
   servers that lose subscriptions, create nodes late, limit items or request size, or send malformed responses: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_servers.py]}
   nodes that appear late or return, limits on Publish requests, revised queues and intervals in the status: {status: done, proof: &recovery [tests/drivers/opcua/client/test_opcua_client_recovery.py]}
-  subscriptions that continue after an outage: {status: done, how: "uses the same session or TransferSubscriptions, with Republish", proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py, tests/drivers/opcua/client/test_opcua_client_trust.py]}
+  subscriptions that continue after an outage: {status: done, how: "uses the same session or TransferSubscriptions, with Republish", proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py, tests/drivers/opcua/client/connection/test_opcua_client_trust.py]}
   writes and calls with an ambiguous status have the result unknown: {status: done, proof: *recovery}
   notifications whose extension object has the length -1: {status: done, how: "tested with constructed messages, not with a real panel", proof: *recovery}
   structure values whose extension object has the length -1: {status: todo, kind: defect, why: "if such a value is inside a Variant, the message cannot be decoded and the link reconnects"}
   ending the session when the folder `trusted` is emptied: {status: todo, kind: defect, why: "an empty folder means trust on first use, so the same server would be accepted again; replace its certificate there, or disable the link"}
-  standby servers tested in advance, a warning before a server's certificate expires: {status: done, proof: &trust [tests/drivers/opcua/client/test_opcua_client_trust.py]}
+  standby servers tested in advance, a warning before a server's certificate expires: {status: done, proof: &trust [tests/drivers/opcua/client/connection/test_opcua_client_trust.py]}
   Basic256 and Basic128Rsa15, only if configured explicitly: {status: done, how: "against asyncua's server", proof: *trust}
   values of a degraded server are not good:
     status: exempt
     risk: wrong
     when: "If a server reports `Test`, `CommunicationFault` or a low `ServiceLevel`, the link warns, but its values keep the status that the server gives them. A suspended server is noticed after up to 10 s."
     remedy: "Give the link the address of a standby server too, so that it changes to the better one."
-  ServerState and ServiceLevel: {status: done, proof: [tests/drivers/opcua/client/test_opcua_server_condition.py]}
+  ServerState and ServiceLevel: {status: done, proof: [tests/drivers/opcua/client/connection/test_opcua_server_condition.py]}
   on-demand read of all tags of a device: {status: done, proof: [tests/console/operating/test_reading_now.py]}
   values from before the gateway started: {status: done, how: "read starting from the last value in the journal; the test kills the gateway three times", proof: [tests/system/protocols/test_opcua_client.py]}
   values from history are marked in payloads: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_outages.py, tests/uplink/mqtt/test_past_values.py]}
   serving arrays, UInt64 and DateTime: {status: done, how: "against asyncua's client; the tests of several dimensions use no client", proof: [tests/conversions/test_every_type.py, tests/conversions/test_native_encoding.py]}
-  reading and writing arrays and structures, including server-defined types: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_structures.py, tests/drivers/opcua/test_opcua_custom_types.py]}
+  reading and writing arrays and structures, including server-defined types: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/datatypes/test_opcua_client_structures.py, tests/drivers/opcua/test_opcua_custom_types.py]}
   method calls; events, including alarms that are already active, and events missed in an outage from the server's history: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_methods.py]}
-  CPU time per received value: {status: done, how: "at most half of what asyncua's own handler needs", proof: [tests/drivers/opcua/client/test_opcua_client_cost.py]}
+  CPU time per received value: {status: done, how: "at most half of what asyncua's own handler needs", proof: [tests/drivers/opcua/client/receiving/test_opcua_client_cost.py]}
   types that servers before version 1.04 describe in a dictionary: {status: done, how: "against Eclipse Milo and asyncua", proof: [tests/drivers/opcua/test_opcua_type_lookup.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
   bit fields, fixed lengths and opaque types in a type dictionary: {status: todo, kind: not-planned, why: "tags of these types have bad quality, with the reason"}
   matrices and extreme values, read and written back: {status: done, proof: [tests/drivers/opcua/client/datatypes/test_opcua_client_values.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}

@@ -202,7 +202,7 @@ def test_each_check_covers_a_share_of_the_paths_and_one_moved_path_moves_all(pla
         await asyncio.sleep(5)
         assert [site.at_broker(tag) for tag in ("speed", "heat")] == [(True, 10), (True, 20)]
 
-    monkeypatch.setattr("drivers.opcua.client.path_watch.PATHS_PER_CHECK", 1)
+    monkeypatch.setattr("drivers.opcua.client.finding.path_watch.PATHS_PER_CHECK", 1)
     play({"speed": SPEED, "heat": {"at": "/Press/Heat"}}, scenario)
 
 
@@ -293,12 +293,12 @@ def test_the_limits_and_inhibits_of_a_member_apply_whatever_its_node_id(play, mo
     play(tags, scenario)
 
 
-@reaches("drivers.opcua.client.found_members.NODES_MAX")
+@reaches("drivers.opcua.client.writes.found_members.NODES_MAX")
 def test_the_search_for_members_ends_in_an_endless_structure(play, monkeypatch, caplog):
     async def scenario(_server, site):
         assert await site.command("heat", 3) == (Outcome.SENT, "")
 
-    monkeypatch.setattr("drivers.opcua.client.found_members.NODES_MAX", 10)
+    monkeypatch.setattr("drivers.opcua.client.writes.found_members.NODES_MAX", 10)
     monkeypatch.setattr(Controller, "children", lambda _, node: {"next": NodeId(1, node.identifier + 100)})
     tags = {
         "zones": {"at": "nsu=urn:device;i=0", "type": "structure", "write": {}},

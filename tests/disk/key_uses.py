@@ -12,7 +12,7 @@ from securesystemslib.signer import CryptoSigner
 from tuf.api.metadata import Metadata, Root
 
 from drivers.dicom.child.anonymising.pseudonyms import Pseudonyms
-from drivers.opcua.client.trust import ServerTrust
+from drivers.opcua.client.connection.trust import ServerTrust
 from drivers.opcua.security.certificates import CertificateFolder, _new_identity
 from gateway.aio.clock import SystemClock
 from gateway.api import certificates

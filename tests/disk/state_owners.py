@@ -176,7 +176,7 @@ OWNERS = (
         named="{path.parent}",
     ),
     Owner(
-        "drivers/opcua/client/trust.py",
+        "drivers/opcua/client/connection/trust.py",
         "opcua/link/trusted/server.der",
         key_uses.pinned_server,
         raises=True,

@@ -9,7 +9,7 @@ import pytest
 from drivers.dnp3.keys import KeyFileError, write_keys
 from drivers.dnp3.wire.update_keys import Credential
 from drivers.opcua.client.backfill.unread_file import SavedTag, Unread, UnreadFile
-from drivers.opcua.client.trust import pin_certificate
+from drivers.opcua.client.connection.trust import pin_certificate
 from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.wire.chunks import ChannelError
 from gateway.aio.clock import SystemClock

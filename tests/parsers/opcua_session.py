@@ -12,8 +12,8 @@ from typing import Any
 from asyncua import ua
 
 from drivers.opcua import structures
+from drivers.opcua.client.connection.session import decode_response
 from drivers.opcua.client.datatypes.values import to_tag_value
-from drivers.opcua.client.session import decode_response
 from drivers.opcua.describe import describe_message
 from drivers.opcua.wire.binary import CODEC_ERRORS, read_data_value, write_data_value
 from drivers.opcua.wire.values import BuiltInType, DataValue, ExtensionObject, NodeId, Variant

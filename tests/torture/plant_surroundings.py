@@ -38,9 +38,9 @@ HOUSEKEEPING: Final = frozenset({
     "drivers.dnp3.serving.server._check_clock",
     "drivers.hl7.receiver._watch",
     "drivers.mqtt.driver._mark_stale_tags",
-    "drivers.opcua.client.monitoring._poll",
-    "drivers.opcua.client.monitoring._retry_missing",
-    "drivers.opcua.client.monitoring.wait_for_storage",
+    "drivers.opcua.client.receiving.monitoring._poll",
+    "drivers.opcua.client.receiving.monitoring._retry_missing",
+    "drivers.opcua.client.receiving.monitoring.wait_for_storage",
     "drivers.opcua.client.backfill.unread_history.run",
     "gateway.kit.polled_controller.wait_for_keep_alive",
     "gateway.features.documents.delivery.router.run",
@@ -233,7 +233,9 @@ def stand_ins(disk: SmallDisk, clock: Clock) -> Iterator[None]:
             patch("drivers.can.driver.open_bus", functools.partial(_open_bus, clock)),
             patch("asyncio.sleep", _sleep_longer),
             *(patch(name, round(HOUSEKEEPING_S * 1e9)) for name in HOUSEKEEPING_TIMERS),
-            patch("drivers.opcua.client.session.SESSION_TIMEOUT_MS", 240_000),  # shorter than a scan
+            patch(
+                "drivers.opcua.client.connection.session.SESSION_TIMEOUT_MS", 240_000
+            ),  # shorter than a scan
             *(patch.object(owner, name, _in_real_time(getattr(owner, name))) for owner, name in real),
         ):
             stack.enter_context(change)

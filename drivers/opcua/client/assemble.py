@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from drivers.opcua.client.addressing.followed_outputs import method_output, variable_output
 from drivers.opcua.client.finding.contradictions import contradiction_warnings, contradictions
 from drivers.opcua.client.finding.numeric_nodes import numeric_node_warning
 from drivers.opcua.client.findings import Findings
-from drivers.opcua.client.followed_outputs import method_output, variable_output
 from drivers.opcua.client.link import OpcUaDevice, OpcUaLink, OpcUaTag
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.alarms import link_source

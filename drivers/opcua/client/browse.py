@@ -14,8 +14,20 @@ from typing import Any, Final, NamedTuple
 
 from asyncua import ua
 
-from drivers.opcua.client.address import NodeAddress, parse_address
-from drivers.opcua.client.connecting import open_session
+from drivers.opcua.client.addressing.address import NodeAddress, parse_address
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.nodes import NodeFinder
+from drivers.opcua.client.addressing.variables import (
+    NODES_MAX,
+    PROPERTY_TYPE,
+    TAG_PROPERTIES,
+    Variable,
+    children,
+)
+from drivers.opcua.client.connection.connecting import open_session
+from drivers.opcua.client.connection.left_session import LeftSession
+from drivers.opcua.client.connection.session import ServerSession, describe_error
+from drivers.opcua.client.connection.trust import ServerTrust
 from drivers.opcua.client.datatypes.type_finder import BROWSE_NAME, TypeFinder
 from drivers.opcua.client.datatypes.values import node_text, to_tag_value
 from drivers.opcua.client.driver import OpcUaClient
@@ -29,13 +41,7 @@ from drivers.opcua.client.finding.variable_keys import (
     with_abstract_types,
     with_descriptions,
 )
-from drivers.opcua.client.left_session import LeftSession
 from drivers.opcua.client.link import OpcUaDevice, OpcUaLink, OpcUaTag
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import NodeFinder
-from drivers.opcua.client.session import ServerSession, describe_error
-from drivers.opcua.client.trust import ServerTrust
-from drivers.opcua.client.variables import NODES_MAX, PROPERTY_TYPE, TAG_PROPERTIES, Variable, children
 from drivers.opcua.security.certificates import FOLDER
 from drivers.opcua.wire.standard_ids import HIERARCHICAL, OBJECTS
 from drivers.opcua.wire.status_codes import name_of

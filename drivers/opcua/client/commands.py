@@ -7,16 +7,16 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from drivers.opcua.client.calling import MethodCaller
-from drivers.opcua.client.intake import Intake
+from drivers.opcua.client.addressing.nodes import Route
+from drivers.opcua.client.connection.session import SESSION_ERRORS, describe_error
+from drivers.opcua.client.finding.path_watch import PathWatch
 from drivers.opcua.client.items import Item
-from drivers.opcua.client.nodes import Route
-from drivers.opcua.client.outcomes import NOT_CONFIRMED, RejectedError, UnconfirmedError, failure_of
-from drivers.opcua.client.path_watch import PathWatch
-from drivers.opcua.client.pulsing import NodePulses
-from drivers.opcua.client.requested_reads import RequestedReads
-from drivers.opcua.client.session import SESSION_ERRORS, describe_error
-from drivers.opcua.client.writing import Writer
+from drivers.opcua.client.receiving.intake import Intake
+from drivers.opcua.client.receiving.requested_reads import RequestedReads
+from drivers.opcua.client.writes.calling import MethodCaller
+from drivers.opcua.client.writes.outcomes import NOT_CONFIRMED, RejectedError, UnconfirmedError, failure_of
+from drivers.opcua.client.writes.pulsing import NodePulses
+from drivers.opcua.client.writes.writing import Writer
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from drivers.opcua.wire.values import BuiltInType
 from gateway.core.clock import Clock

@@ -14,27 +14,27 @@ import msgspec
 
 from drivers.opcua.client.backfill.gap import GapReader
 from drivers.opcua.client.backfill.unread_history import COMMIT_TIMEOUT_S, UnreadHistory
-from drivers.opcua.client.calling import MethodCaller
 from drivers.opcua.client.commands import CommandSession, NodeCommands
-from drivers.opcua.client.connecting import connect_timeout_s, open_session, try_address
+from drivers.opcua.client.connection.connecting import connect_timeout_s, open_session, try_address
+from drivers.opcua.client.connection.left_session import LeftSession
+from drivers.opcua.client.connection.server_condition import ServerCondition
+from drivers.opcua.client.connection.server_expiry import ServerExpiry
+from drivers.opcua.client.connection.session import CONNECTION_ERRORS, ServerSession, describe_error
+from drivers.opcua.client.connection.standby import StandbyCheck
+from drivers.opcua.client.connection.trust import ServerTrust
 from drivers.opcua.client.datatypes.type_finder import TypeFinder
 from drivers.opcua.client.finding.tag_finder import TagFinder
 from drivers.opcua.client.findings import Findings
-from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Device, Item
-from drivers.opcua.client.left_session import LeftSession
 from drivers.opcua.client.link import OpcUaLink
-from drivers.opcua.client.lost_sources import LostSources
-from drivers.opcua.client.monitored_items import MonitoredItems
-from drivers.opcua.client.monitoring import Monitoring
-from drivers.opcua.client.pulsing import NodePulses
-from drivers.opcua.client.revisions import Revisions
-from drivers.opcua.client.server_condition import ServerCondition
-from drivers.opcua.client.server_expiry import ServerExpiry
-from drivers.opcua.client.session import CONNECTION_ERRORS, ServerSession, describe_error
-from drivers.opcua.client.standby import StandbyCheck
-from drivers.opcua.client.trust import ServerTrust
-from drivers.opcua.client.writing import Writer
+from drivers.opcua.client.receiving.intake import Intake
+from drivers.opcua.client.receiving.lost_sources import LostSources
+from drivers.opcua.client.receiving.monitored_items import MonitoredItems
+from drivers.opcua.client.receiving.monitoring import Monitoring
+from drivers.opcua.client.receiving.revisions import Revisions
+from drivers.opcua.client.writes.calling import MethodCaller
+from drivers.opcua.client.writes.pulsing import NodePulses
+from drivers.opcua.client.writes.writing import Writer
 from drivers.opcua.describe import describe_message
 from drivers.opcua.security.certificate_alarm import CHECK_INTERVAL_NS, CertificateAlarm
 from drivers.opcua.security.certificates import FOLDER

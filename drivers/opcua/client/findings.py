@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from drivers.opcua.client.addressing.followed_outputs import FollowedOutputs
 from drivers.opcua.client.datatypes.custom_types import StructureType
-from drivers.opcua.client.followed_outputs import FollowedOutputs
-from drivers.opcua.client.found_members import FoundMembers
+from drivers.opcua.client.writes.found_members import FoundMembers
 from drivers.opcua.wire.values import NodeId
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
-from drivers.opcua.client.address import Location, NodeAddress
+from drivers.opcua.client.addressing.address import Location, NodeAddress
+from drivers.opcua.client.addressing.nodes import Route
 from drivers.opcua.client.datatypes.custom_types import StructureField
 from drivers.opcua.client.datatypes.values import TagValue, Types, event_value, to_tag_value
-from drivers.opcua.client.nodes import Route
 from drivers.opcua.client.span import Mark, Span, mark_at, mark_of, values_after
 from drivers.opcua.client.tag_keys import EventField, MethodArguments
 from drivers.opcua.wire.status_codes import CODE_MASK, StatusCode

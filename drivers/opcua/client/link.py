@@ -10,9 +10,9 @@ import msgspec
 from msgspec import UnsetType
 from pydantic import Field, PlainValidator, WithJsonSchema
 
-from drivers.opcua.client.address import AddressField, PathField, has_wildcard
-from drivers.opcua.client.members import is_member, member_outputs, member_value
-from drivers.opcua.client.path_glob import PathGlob
+from drivers.opcua.client.addressing.address import AddressField, PathField, has_wildcard
+from drivers.opcua.client.addressing.members import is_member, member_outputs, member_value
+from drivers.opcua.client.addressing.path_glob import PathGlob
 from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, MethodArguments
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
 from gateway.config.form_hints import SECURITY, FormHints

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, NamedTuple
 
 from pydantic import PlainValidator, WithJsonSchema
 
-from drivers.opcua.client.address import parse_names, split_namespace
+from drivers.opcua.client.addressing.address import parse_names, split_namespace
 from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault
 from gateway.core.point import Value

@@ -13,7 +13,11 @@ from typing import Any, Final
 
 import click
 
-from drivers.opcua.client.address import parse_address
+from drivers.opcua.client.addressing.address import parse_address
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.nodes import NodeFinder
+from drivers.opcua.client.addressing.path_glob import PathGlob
+from drivers.opcua.client.addressing.variables import Browsed, Variable, browse_all
 from drivers.opcua.client.datatypes.type_finder import BROWSE_NAME
 from drivers.opcua.client.finding.variable_keys import (
     VariableDetails,
@@ -26,10 +30,6 @@ from drivers.opcua.client.finding.variable_keys import (
     with_abstract_types,
     with_descriptions,
 )
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import NodeFinder
-from drivers.opcua.client.path_glob import PathGlob
-from drivers.opcua.client.variables import Browsed, Variable, browse_all
 from drivers.opcua.one_shot_client import Login, OneShotClient, choose_security, endpoints
 from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.tools.machines import Machine, find_machines

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final, NamedTuple, TypeAlias
 
-from drivers.opcua.client.variables import Browsed, Variable
+from drivers.opcua.client.addressing.variables import Browsed, Variable
 from drivers.opcua.wire.values import NodeId
 
 Path: TypeAlias = tuple[str, ...]

@@ -11,10 +11,10 @@ from typing import Any, Final, NamedTuple
 import click
 
 from drivers.opcua import structures
-from drivers.opcua.client.address import parse_address
+from drivers.opcua.client.addressing.address import parse_address
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.nodes import NodeFinder
 from drivers.opcua.client.datatypes.values import node_text
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import NodeFinder
 from drivers.opcua.describe import format_value
 from drivers.opcua.one_shot_client import Login, OneShotClient, choose_security, endpoints
 from drivers.opcua.security.certificates import CertificateFolder

@@ -8,9 +8,9 @@ from itertools import chain, repeat
 from typing import Any, Final
 
 from drivers.opcua import structures
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
 from drivers.opcua.client.datatypes.type_finder import TypeFinder
 from drivers.opcua.client.datatypes.values import NO_TYPES, Types, time_text, value_or_error
-from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.describe import ATTRIBUTES
 from drivers.opcua.describe import format_value as words
 from drivers.opcua.one_shot_client import OneShotClient, ServerStatusError

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.opcua.client.address import NodeAddress
+from drivers.opcua.client.addressing.address import NodeAddress
 from drivers.opcua.nodes.node import Node, NodeClass, Reference
 from drivers.opcua.nodes.point_nodes import BASE_DATA_VARIABLE, FOLDER_TYPE
 from drivers.opcua.nodes.served_points import ServedPoints

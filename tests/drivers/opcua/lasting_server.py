@@ -12,7 +12,7 @@ from typing import Any
 from asyncua import ua
 
 from drivers.opcua import structures
-from drivers.opcua.client.session import ServerSession
+from drivers.opcua.client.connection.session import ServerSession
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from tests.aio.memory import LoopClock

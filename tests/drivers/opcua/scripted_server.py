@@ -28,7 +28,7 @@ pytest.importorskip("asyncua", reason="the client runs on it")
 from asyncua import ua
 
 from drivers.opcua.client import driver as driver_module
-from drivers.opcua.client.session import ServerSession, decode_response
+from drivers.opcua.client.connection.session import ServerSession, decode_response
 
 NAMES = ["http://opcfoundation.org/UA/", "urn:acme"]
 Script = Callable[[ReadingClient, "Server"], Awaitable[None]]

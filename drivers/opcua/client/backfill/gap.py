@@ -12,11 +12,11 @@ from typing import Any, Final
 from asyncua import ua
 
 from drivers.opcua import structures
-from drivers.opcua.client.event_items import convert_events
-from drivers.opcua.client.intake import TIME_MAX_NS, Intake
+from drivers.opcua.client.connection.session import ServerSession, library_id
 from drivers.opcua.client.items import Item, tag_list
-from drivers.opcua.client.monitoring import Monitoring
-from drivers.opcua.client.session import ServerSession, library_id
+from drivers.opcua.client.receiving.event_items import convert_events
+from drivers.opcua.client.receiving.intake import TIME_MAX_NS, Intake
+from drivers.opcua.client.receiving.monitoring import Monitoring
 from drivers.opcua.client.span import Mark, Span, mark_of, values_after, values_before
 from drivers.opcua.wire.status_codes import BAD, StatusCode
 from drivers.opcua.wire.values import DataValue, NodeId

@@ -22,8 +22,8 @@ from drivers.opcua.client.backfill.last_values import (
     restore_last_values,
 )
 from drivers.opcua.client.backfill.unread_file import SavedMark, SavedSpan, SavedTag, Unread, UnreadFile
-from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Item
+from drivers.opcua.client.receiving.intake import Intake
 from drivers.opcua.client.span import Mark, Span, mark_of, values_after
 from drivers.opcua.wire.values import DataValue
 from gateway.core.clock import Clock

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from drivers.opcua.client.addressing.node_source import NodeSource, targets
 from drivers.opcua.client.datatypes.custom_types import StructureType
 from drivers.opcua.client.datatypes.type_dictionary import (
     Dictionary,
@@ -13,7 +14,6 @@ from drivers.opcua.client.datatypes.type_dictionary import (
     build_structure,
     parse_dictionary,
 )
-from drivers.opcua.client.node_source import NodeSource, targets
 from drivers.opcua.wire.standard_ids import HAS_COMPONENT, HIERARCHICAL
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import NodeId

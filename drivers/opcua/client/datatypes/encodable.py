@@ -12,7 +12,7 @@ import sys
 import uuid
 from typing import Any, Final
 
-from drivers.opcua.client.address import parse_address
+from drivers.opcua.client.addressing.address import parse_address
 from drivers.opcua.client.datatypes.custom_types import StructureType, write_structure
 from drivers.opcua.client.datatypes.values import INTEGER_RANGES, NEVER_NS, REPLACEMENT
 from drivers.opcua.matrices import flatten, index_text, rank_of

@@ -10,6 +10,8 @@ from collections.abc import Iterable, MutableMapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from drivers.opcua import structures
+from drivers.opcua.client.addressing.node_source import targets
+from drivers.opcua.client.addressing.variables import Source, children
 from drivers.opcua.client.datatypes.custom_types import Shape, StructureField, StructureType, standard_type
 from drivers.opcua.client.datatypes.dictionary_finder import DictionaryFinder
 from drivers.opcua.client.datatypes.values import (
@@ -19,8 +21,6 @@ from drivers.opcua.client.datatypes.values import (
     node_text,
     to_python_value,
 )
-from drivers.opcua.client.node_source import targets
-from drivers.opcua.client.variables import Source, children
 from drivers.opcua.wire.standard_ids import HAS_ENCODING, HAS_SUBTYPE
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from drivers.opcua.wire.structure_source import names_by_encoding

@@ -6,8 +6,8 @@ import asyncio
 from typing import Any, Final, NamedTuple
 
 from drivers.opcua import structures
-from drivers.opcua.client.session import PAGES_MAX, ServerSession
-from drivers.opcua.client.variables import NODES_MAX
+from drivers.opcua.client.addressing.variables import NODES_MAX
+from drivers.opcua.client.connection.session import PAGES_MAX, ServerSession
 from drivers.opcua.wire.status_codes import BAD, name_of
 from drivers.opcua.wire.values import NodeId
 

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import Any
 
-from drivers.opcua.client.address import Location
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import NodeFinder, Route
-from drivers.opcua.client.variables import ManyNodes, children
+from drivers.opcua.client.addressing.address import Location
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.nodes import NodeFinder, Route
+from drivers.opcua.client.addressing.variables import ManyNodes, children
 from drivers.opcua.wire.standard_ids import OBJECTS
 from drivers.opcua.wire.values import NodeId
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from drivers.opcua.client.address import NodeAddress
+from drivers.opcua.client.addressing.address import NodeAddress
 from drivers.opcua.client.link import OpcUaDevice, OpcUaTag
 from drivers.opcua.nodes.server_object import STANDARD_URI
 from gateway.config.site import DeviceSpec

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 from asyncua import ua
 
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.nodes import NodeFinder
+from drivers.opcua.client.addressing.path_glob import PathGlob
+from drivers.opcua.client.addressing.variables import browse_all
+from drivers.opcua.client.connection.session import ServerSession, describe_error
 from drivers.opcua.client.finding.variable_keys import name_of_path, read_details, tag_keys
 from drivers.opcua.client.link import OpcUaDevice
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import NodeFinder
-from drivers.opcua.client.path_glob import PathGlob
-from drivers.opcua.client.session import ServerSession, describe_error
-from drivers.opcua.client.variables import browse_all
 from drivers.opcua.wire.standard_ids import OBJECTS
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.driver import DiscoveredTagsCallback

@@ -10,11 +10,11 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from drivers.opcua import structures
-from drivers.opcua.client.address import path_text
+from drivers.opcua.client.addressing.address import path_text
+from drivers.opcua.client.addressing.nodes import NAMESPACES
+from drivers.opcua.client.addressing.variables import Source, Variable
 from drivers.opcua.client.datatypes.type_finder import DATA_TYPE, VALUE_RANK, TypeFinder
 from drivers.opcua.client.datatypes.values import REPLACEMENT, node_text, tag_type, uri_text
-from drivers.opcua.client.nodes import NAMESPACES
-from drivers.opcua.client.variables import Source, Variable
 from drivers.opcua.native_types import native_name
 from drivers.opcua.wire.values import (
     BuiltInType,

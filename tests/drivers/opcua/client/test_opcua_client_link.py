@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from drivers.opcua.client.address import NodeAddress, parse_address
+from drivers.opcua.client.addressing.address import NodeAddress, parse_address
+from drivers.opcua.client.connection.trust import ServerTrust
 from drivers.opcua.client.explain import read_steps, write_steps
-from drivers.opcua.client.trust import ServerTrust
 from drivers.opcua.wire.binary import write_data_value
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.aio.clock import SystemClock

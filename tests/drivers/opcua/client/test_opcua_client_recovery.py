@@ -13,9 +13,9 @@ pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua import structures
 from drivers.opcua.client import items
-from drivers.opcua.client.calling import MethodCaller
 from drivers.opcua.client.finding import tag_finder
-from drivers.opcua.client.subscriptions import Subscription
+from drivers.opcua.client.receiving.subscriptions import Subscription
+from drivers.opcua.client.writes.calling import MethodCaller
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.core.batch import ONLY_CHANGES, BatchCause

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from drivers.opcua import browsing
-from drivers.opcua.client.path_glob import PathGlob
-from drivers.opcua.client.variables import Branch, Browsed, Variable
+from drivers.opcua.client.addressing.path_glob import PathGlob
+from drivers.opcua.client.addressing.variables import Branch, Browsed, Variable
 from drivers.opcua.one_shot_client import Login
 from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.tools.import_nodes import build_draft, read_server

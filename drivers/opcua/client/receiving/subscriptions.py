@@ -9,8 +9,8 @@ from typing import Any, Final, NamedTuple
 
 from asyncua import ua
 
+from drivers.opcua.client.connection.session import ServerSession
 from drivers.opcua.client.items import Item
-from drivers.opcua.client.session import ServerSession
 from drivers.opcua.wire.status_codes import BAD
 from drivers.opcua.wire.values import DataValue
 from gateway.core.errors import LinkError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from drivers.opcua.client.session import ServerSession
+from drivers.opcua.client.connection.session import ServerSession
 from drivers.opcua.wire.status_codes import BAD
 from drivers.opcua.wire.values import DataValue, NodeId
 

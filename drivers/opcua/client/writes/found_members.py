@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import UnsetType
 
-from drivers.opcua.client.address import NodeAddress
-from drivers.opcua.client.members import SCALAR, member_outputs, member_value
-from drivers.opcua.client.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.address import NodeAddress
+from drivers.opcua.client.addressing.members import SCALAR, member_outputs, member_value
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
 from drivers.opcua.wire.standard_ids import HAS_PROPERTY, HIERARCHICAL
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
@@ -19,8 +19,8 @@ from gateway.core.outputs import OutputIndex, part_of
 from gateway.core.point import Value, ValueType
 
 if TYPE_CHECKING:
+    from drivers.opcua.client.connection.session import ServerSession
     from drivers.opcua.client.items import Item
-    from drivers.opcua.client.session import ServerSession
 
 # Limit (OPC UA): Nodes below the writable structures and arrays of a link that are searched for other tags.
 # Beyond: A warning is logged. Deeper members share limits and inhibits only if their addresses show it.

@@ -15,11 +15,11 @@ from asyncua import Client, ua
 from asyncua.crypto import security_policies
 from cryptography import x509
 
-from drivers.opcua.client.left_session import LeftSession
+from drivers.opcua.client.connection.left_session import LeftSession
+from drivers.opcua.client.connection.server_condition import ServerCondition, read_condition
+from drivers.opcua.client.connection.session import ServerSession, describe_error, new_client
+from drivers.opcua.client.connection.trust import ServerTrust, load_user_certificate
 from drivers.opcua.client.link import DEPRECATED_POLICIES, OpcUaLink
-from drivers.opcua.client.server_condition import ServerCondition, read_condition
-from drivers.opcua.client.session import ServerSession, describe_error, new_client
-from drivers.opcua.client.trust import ServerTrust, load_user_certificate
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.errors import LinkError
 

@@ -12,20 +12,20 @@ from typing import Any, Final, TypeAlias
 from asyncua import ua
 
 from drivers.opcua import structures
-from drivers.opcua.client.calling import MethodCaller
+from drivers.opcua.client.addressing.followed_outputs import FollowedOutputs
+from drivers.opcua.client.connection.session import ServerSession
 from drivers.opcua.client.datatypes.type_finder import TypeFinder
 from drivers.opcua.client.datatypes.values import OVERFLOW_BITS
-from drivers.opcua.client.event_items import convert_events, request_condition_refresh
-from drivers.opcua.client.followed_outputs import FollowedOutputs
-from drivers.opcua.client.found_members import FoundMembers
-from drivers.opcua.client.intake import Intake
+from drivers.opcua.client.finding.path_watch import PathWatch
 from drivers.opcua.client.items import Item
-from drivers.opcua.client.monitored_items import MonitoredItems
-from drivers.opcua.client.path_watch import PathWatch
-from drivers.opcua.client.publishing import Publisher, SilentSubscriptionError
-from drivers.opcua.client.requested_reads import RequestedReads
-from drivers.opcua.client.session import ServerSession
-from drivers.opcua.client.subscriptions import Subscription
+from drivers.opcua.client.receiving.event_items import convert_events, request_condition_refresh
+from drivers.opcua.client.receiving.intake import Intake
+from drivers.opcua.client.receiving.monitored_items import MonitoredItems
+from drivers.opcua.client.receiving.publishing import Publisher, SilentSubscriptionError
+from drivers.opcua.client.receiving.requested_reads import RequestedReads
+from drivers.opcua.client.receiving.subscriptions import Subscription
+from drivers.opcua.client.writes.calling import MethodCaller
+from drivers.opcua.client.writes.found_members import FoundMembers
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import DataValue, NodeId
 from gateway.core.batch import BatchCause

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 from drivers.opcua import structures
-from drivers.opcua.client.node_source import NodeSource
-from drivers.opcua.client.path_glob import PathGlob
+from drivers.opcua.client.addressing.node_source import NodeSource
+from drivers.opcua.client.addressing.path_glob import PathGlob
 from drivers.opcua.nodes.standard import StandardNodes
 from drivers.opcua.wire.standard_ids import OBJECTS, SERVER
 from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of

@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from asyncua import ua
 
+from drivers.opcua.client.connection.session import ServerSession, library_id
 from drivers.opcua.client.datatypes.encodable import to_variant
 from drivers.opcua.client.datatypes.library_values import library_variant
 from drivers.opcua.client.datatypes.type_finder import NodeType, TypeFinder
-from drivers.opcua.client.outcomes import check_status, send
-from drivers.opcua.client.session import ServerSession, library_id
+from drivers.opcua.client.writes.outcomes import check_status, send
 from drivers.opcua.wire.status_codes import BAD, CODE_MASK, SEVERITY_MASK
 from drivers.opcua.wire.values import DataValue, NodeId
 from gateway.core.point import Value

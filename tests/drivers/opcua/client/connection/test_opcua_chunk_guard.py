@@ -10,8 +10,8 @@ from collections.abc import Iterable
 
 import pytest
 
-from drivers.opcua.client import chunk_guard
-from drivers.opcua.client.session import new_client
+from drivers.opcua.client.connection import chunk_guard
+from drivers.opcua.client.connection.session import new_client
 from tests.support.declared_limits import reaches
 from tests.support.misbehaving_server import serving
 from tests.support.timeouts import scaled_timeout
@@ -49,7 +49,7 @@ def test_a_chunk_of_a_wrong_size_ends_the_connection_at_its_header(size: int) ->
     assert f"a chunk of {size:,} bytes" in open_channel([b"OPN", b"F" + struct.pack("<I", size)])
 
 
-@reaches("drivers.opcua.client.chunk_guard.RESPONSE_BYTES_MAX")
+@reaches("drivers.opcua.client.connection.chunk_guard.RESPONSE_BYTES_MAX")
 def test_the_server_cannot_negotiate_the_limit_away() -> None:
     header = b"OPNF" + struct.pack("<I", 2_000_000_000)
     assert "above the limit of 67,108,864 bytes" in open_channel([header], negotiated=2**31 - 1)

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from drivers.opcua.client.address import Location, NodeAddress, parse_address
-from drivers.opcua.client.nodes import Route
+from drivers.opcua.client.addressing.address import Location, NodeAddress, parse_address
+from drivers.opcua.client.addressing.nodes import Route
 from drivers.opcua.wire.values import NodeId
 from gateway.core.outputs import ANY, part_of
 

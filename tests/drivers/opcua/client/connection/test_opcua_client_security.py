@@ -84,7 +84,7 @@ def test_the_password_is_read_again_for_each_connection(tmp_path):
 def test_channel_renews_tokens_without_losing_values(tmp_path, monkeypatch, token_s, lasts_s):
     """Without renewal, the server closes the channel soon after the token expires."""
     require("asyncua")
-    from drivers.opcua.client import session
+    from drivers.opcua.client.connection import session
 
     slower = min(slowness(), 3)  # a busy machine gets more time for each renewal
     monkeypatch.setattr(session, "TOKEN_LIFETIME_MS", round(1000 * token_s * slower))

@@ -10,16 +10,15 @@ from typing import Any, Final, NamedTuple
 from asyncua import ua
 
 from drivers.opcua import structures
-from drivers.opcua.client.calling import MethodCaller
-from drivers.opcua.client.event_items import event_filter, request_condition_refresh
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.nodes import NodeFinder
+from drivers.opcua.client.connection.session import BATCH, ServerSession, library_id
 from drivers.opcua.client.finding.locating import locate
 from drivers.opcua.client.items import Item, is_unreadable
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import NodeFinder
-from drivers.opcua.client.read_lead import ReadLead
-from drivers.opcua.client.revisions import Revisions
-from drivers.opcua.client.session import BATCH, ServerSession, library_id
-from drivers.opcua.client.subscriptions import (
+from drivers.opcua.client.receiving.event_items import event_filter, request_condition_refresh
+from drivers.opcua.client.receiving.read_lead import ReadLead
+from drivers.opcua.client.receiving.revisions import Revisions
+from drivers.opcua.client.receiving.subscriptions import (
     Monitored,
     Subscription,
     create_subscription,
@@ -27,6 +26,7 @@ from drivers.opcua.client.subscriptions import (
     delete_subscriptions,
     reattach,
 )
+from drivers.opcua.client.writes.calling import MethodCaller
 from drivers.opcua.quality import status_to_quality
 from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of
 from drivers.opcua.wire.values import NodeId

@@ -12,7 +12,7 @@ import msgspec
 
 from drivers.opcua.client.datatypes.values import OVERFLOW_BITS, Types
 from drivers.opcua.client.items import Device, Item, is_unreadable
-from drivers.opcua.client.overtaken import OvertakenNotifications
+from drivers.opcua.client.receiving.overtaken import OvertakenNotifications
 from drivers.opcua.client.span import Mark, mark_of, values_after
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant

@@ -7,8 +7,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from drivers.opcua.client.address import NodeAddress
-from drivers.opcua.client.node_source import NodeSource, UnknownNodeError
+from drivers.opcua.client.addressing.address import NodeAddress
+from drivers.opcua.client.addressing.node_source import NodeSource, UnknownNodeError
 from drivers.opcua.wire.standard_ids import HIERARCHICAL, OBJECTS
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import NodeId, QualifiedName

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from asyncua import ua
 
+from drivers.opcua.client.addressing.nodes import NodeFinder
+from drivers.opcua.client.connection.session import ServerSession
 from drivers.opcua.client.items import Item
-from drivers.opcua.client.nodes import NodeFinder
-from drivers.opcua.client.session import ServerSession
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from gateway.core.errors import LinkError
 

@@ -8,8 +8,8 @@ from typing import Any, Final, Protocol
 
 from asyncua import ua
 
-from drivers.opcua.client.session import ServerSession
-from drivers.opcua.client.subscriptions import (
+from drivers.opcua.client.connection.session import ServerSession
+from drivers.opcua.client.receiving.subscriptions import (
     DRAIN_INTERVAL_MS,
     Subscription,
     publish_sooner,

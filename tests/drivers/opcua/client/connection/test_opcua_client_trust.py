@@ -35,7 +35,7 @@ async def trust_rejected(client: ReadingClient, folder) -> None:
 
 def test_standby_unavailable_for_failover_is_reported_in_advance(tmp_path, monkeypatch, caplog):
     require("asyncua")
-    monkeypatch.setattr("drivers.opcua.client.standby.FIRST_RETRY_S", 0.05)
+    monkeypatch.setattr("drivers.opcua.client.connection.standby.FIRST_RETRY_S", 0.05)
 
     async def scenario() -> None:
         async with AsyncExitStack() as stack, live_plant(tmp_path / "second") as second:
@@ -92,8 +92,8 @@ class ShiftedClock(SystemClock):
 
 def test_an_expiring_server_certificate_is_announced_and_can_be_accepted(tmp_path, caplog):
     require("asyncua")
-    from drivers.opcua.client.server_expiry import ServerExpiry
-    from drivers.opcua.client.trust import ServerTrust
+    from drivers.opcua.client.connection.server_expiry import ServerExpiry
+    from drivers.opcua.client.connection.trust import ServerTrust
     from gateway.core.errors import LinkError
 
     def link(keys: str):

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
-from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Item
-from drivers.opcua.client.monitored_items import INTERVAL_MIN_NS, MonitoredItems
-from drivers.opcua.client.read_lead import ReadLead, is_within
+from drivers.opcua.client.receiving.intake import Intake
+from drivers.opcua.client.receiving.monitored_items import INTERVAL_MIN_NS, MonitoredItems
+from drivers.opcua.client.receiving.read_lead import ReadLead, is_within
 from drivers.opcua.wire.values import DataValue
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.batch import BatchCause

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import UNSET, UnsetType
 
-from drivers.opcua.client.address import NodeAddress
+from drivers.opcua.client.addressing.address import NodeAddress
 from gateway.core.outputs import ANY, overlap, part_of, split_output
 from gateway.core.point import Value
 

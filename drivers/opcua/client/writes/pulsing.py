@@ -9,13 +9,13 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from drivers.opcua.client.address import Location, NodeAddress, parse_address
+from drivers.opcua.client.addressing.address import Location, NodeAddress, parse_address
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.connection.session import SESSION_ERRORS, ServerSession
+from drivers.opcua.client.finding.path_watch import PathWatch
 from drivers.opcua.client.items import Item
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.outcomes import NOT_CONFIRMED, RejectedError, UnconfirmedError, failure_of
-from drivers.opcua.client.path_watch import PathWatch
-from drivers.opcua.client.session import SESSION_ERRORS, ServerSession
-from drivers.opcua.client.writing import Writer
+from drivers.opcua.client.writes.outcomes import NOT_CONFIRMED, RejectedError, UnconfirmedError, failure_of
+from drivers.opcua.client.writes.writing import Writer
 from drivers.opcua.wire.status_codes import SEVERITY_MASK, name_of
 from drivers.opcua.wire.values import NodeId
 from gateway.core.clock import Clock

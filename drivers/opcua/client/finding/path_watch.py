@@ -10,13 +10,13 @@ from typing import Final
 
 from asyncua import ua
 
-from drivers.opcua.client.address import Location
+from drivers.opcua.client.addressing.address import Location
+from drivers.opcua.client.addressing.followed_outputs import FollowedOutputs
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.nodes import NodeFinder, Route
+from drivers.opcua.client.connection.session import ServerSession
 from drivers.opcua.client.finding.locating import locate
-from drivers.opcua.client.followed_outputs import FollowedOutputs
 from drivers.opcua.client.items import Item
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import NodeFinder, Route
-from drivers.opcua.client.session import ServerSession
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
 from gateway.aio.tasks.waiting import wait_at_most

@@ -8,16 +8,16 @@ from typing import Any, Final
 from asyncua import ua
 
 from drivers.opcua import structures
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.nodes import Route
+from drivers.opcua.client.connection.session import ServerSession, library_id
 from drivers.opcua.client.datatypes.custom_types import StructureField
 from drivers.opcua.client.datatypes.encodable import to_variant
 from drivers.opcua.client.datatypes.library_values import library_variant
 from drivers.opcua.client.datatypes.type_finder import TypeFinder
 from drivers.opcua.client.datatypes.values import value_or_error
 from drivers.opcua.client.items import Item, Method
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import Route
-from drivers.opcua.client.outcomes import check_status, send
-from drivers.opcua.client.session import ServerSession, library_id
+from drivers.opcua.client.writes.outcomes import check_status, send
 from drivers.opcua.wire.standard_ids import HAS_COMPONENT, HAS_PROPERTY
 from drivers.opcua.wire.status_codes import BAD, name_of
 from drivers.opcua.wire.values import DataValue, ExtensionObject, NodeId

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from drivers.opcua.client.address import split_path
+from drivers.opcua.client.addressing.address import split_path
 
 ANY_DEPTH: Final = "**"
 

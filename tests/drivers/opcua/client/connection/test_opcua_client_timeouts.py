@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from asyncua import ua
 
-from drivers.opcua.client.outcomes import failure_of
-from drivers.opcua.client.session import ServerSession, describe_error, new_client
+from drivers.opcua.client.connection.session import ServerSession, describe_error, new_client
+from drivers.opcua.client.writes.outcomes import failure_of
 from gateway.core.command import Command
 from tests.support.virtual_time import run
 

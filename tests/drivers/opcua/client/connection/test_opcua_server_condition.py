@@ -44,7 +44,7 @@ def test_a_degraded_server_without_a_standby_is_used_and_reported(tmp_path, monk
 
 @pytest.mark.interop
 def test_the_client_changes_to_the_better_server(tmp_path, monkeypatch):
-    monkeypatch.setattr("drivers.opcua.client.standby.CONDITION_INTERVAL_S", 0.05)
+    monkeypatch.setattr("drivers.opcua.client.connection.standby.CONDITION_INTERVAL_S", 0.05)
 
     async def report(peer, node, number):
         kind = ua.VariantType.Byte if node == LEVEL else ua.VariantType.Int32

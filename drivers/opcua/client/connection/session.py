@@ -13,8 +13,8 @@ from asyncua.client import ua_client
 from asyncua.ua.ua_binary import struct_to_binary
 
 from drivers.opcua import structures
-from drivers.opcua.client.chunk_guard import guard_chunks
-from drivers.opcua.client.node_source import UnknownNodeError
+from drivers.opcua.client.addressing.node_source import UnknownNodeError
+from drivers.opcua.client.connection.chunk_guard import guard_chunks
 from drivers.opcua.quality import status_to_quality
 from drivers.opcua.wire.binary import CODEC_ERRORS
 from drivers.opcua.wire.standard_ids import HIERARCHICAL

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import pairwise
 from typing import Final
 
-from drivers.opcua.client.server_condition import ServerCondition, read_condition
-from drivers.opcua.client.session import ServerSession
+from drivers.opcua.client.connection.server_condition import ServerCondition, read_condition
+from drivers.opcua.client.connection.session import ServerSession
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.errors import LinkError
 from gateway.core.timing.backoff import BasicBackoff

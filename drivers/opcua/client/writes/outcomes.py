@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from asyncua import ua
 
-from drivers.opcua.client.session import ServerSession, describe_error
+from drivers.opcua.client.connection.session import ServerSession, describe_error
 from drivers.opcua.wire.status_codes import CODE_MASK, SEVERITY_MASK, StatusCode, name_of
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 

@@ -1,0 +1,4 @@
+"""Writes values, sends pulses and calls methods.
+
+Start with `writing`.
+"""
