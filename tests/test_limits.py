@@ -167,7 +167,6 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     ),
     "gateway.features.demo.cluster._Demo._events": "a ring buffer of the demo's most recent events",
     "gateway.features.demo.cluster._Demo._write_counts": "a ring buffer of the demo's recent write counts",
-    "gateway.features.demo.mqtt_client.MqttClient._messages": "used only by the demo",
     "firmware_bridge.wire.session.SmpSession._lines": "the lines of one message",
     "firmware_bridge.wire.session.SmpSession._queue": "one request for each scan in progress",
     "drivers.modbus.tools.board.Board.latest": "a ring buffer of the simulator's most recent output",

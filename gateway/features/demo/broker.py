@@ -18,7 +18,7 @@ from typing import Final
 from gateway.aio.host.children import python_command
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
 from gateway.features.demo.child import START_TIMEOUT_S, Child, ChildFailedError
-from gateway.features.demo.mqtt_client import Level, MqttClient
+from gateway.features.demo.mqtt_client import MqttClient
 
 _POLL_S: Final = 0.02
 _SYSTEM_DIRS: Final = ("/usr/sbin", "/usr/local/sbin", "/usr/local/bin")  # not on every user's PATH
@@ -56,7 +56,7 @@ class Broker:
         deadline = time.monotonic() + START_TIMEOUT_S
         while True:
             self.child.require_running()
-            client = MqttClient(host="127.0.0.1", port=self.port, client_id="ready", level=Level.V5)
+            client = MqttClient(host="127.0.0.1", port=self.port, client_id="ready")
             try:
                 client.connect(timeout_s=1.0)
                 return

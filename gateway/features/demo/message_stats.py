@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.features.demo.mqtt_client import Message
+from gateway.kit.mqtt.wire.events import Message
 
 ROOT: Final = "plant/"  # prefix of every topic, before the site name
 IDENTITIES_MAX: Final = 100_000  # message identities kept to detect duplicates; about an hour of the demo
@@ -82,7 +82,7 @@ class MessageStats:
 
     def record(self, message: Message) -> str | None:
         """Count a message. Return `device/tag` if it carries a live value of that tag, otherwise None."""
-        if message.retained or not message.topic.startswith(self.prefix):
+        if message.retain or not message.topic.startswith(self.prefix):
             return None
         parts = message.topic.removeprefix(self.prefix).split("/")
         if len(parts) > 2 or parts[-1] == "":

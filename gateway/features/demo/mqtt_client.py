@@ -1,273 +1,143 @@
-"""A small blocking MQTT client with which the demo observes the broker.
-
-It deliberately shares no code with the gateway's uplink, so that the messages are decoded independently. It
-supports only MQTT 3.1.1 (level 4) and 5.0 (level 5), with QoS 0 and 1.
-"""
+"""A blocking socket around the kit's MQTT session, with which the demo observes the broker."""
 
 from __future__ import annotations
 
-import enum
 import select
 import socket
 import time
-from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
 
-import msgspec
+from gateway.core.errors import LinkError
+from gateway.kit.mqtt.wire import events, properties
+from gateway.kit.mqtt.wire.packets import Subscription
+from gateway.kit.mqtt.wire.reasons import FAILURE, describe
+from gateway.kit.mqtt.wire.session import ClientSession, State
+from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.mqtt.wire.terms import PACKET_ID_MAX, Version
 
-from gateway.core.errors import LinkError, LocalProtocolError, RemoteProtocolError
-
-PACKET_BYTES_MAX = 1 << 20  # a demo payload is a few kilobytes, so a larger packet is not from the demo
-KEEP_ALIVE_S = 30
-_CONNACK, _PUBLISH, _PUBACK, _SUBACK, _PINGRESP, _DISCONNECT = 2, 3, 4, 9, 13, 14
-
-
-class Level(enum.IntEnum):
-    """Protocol level in CONNECT (MQTT 3.1.1 §3.1.2.2, MQTT 5.0 §3.1.2.2)."""
-
-    V311 = 4
-    V5 = 5
-
-
-class Message(msgspec.Struct, frozen=True):
-    """A received PUBLISH packet."""
-
-    topic: str
-    payload: bytes
-    qos: int
-    retained: bool
-    duplicate: bool
+KEEP_ALIVE_S: Final = 30
 
 
 class MqttClient:
-    """A connection to a broker at `host:port`, opened by `connect`.
+    """One connection to a broker at `host:port`, opened by `connect`.
 
-    Methods raise `LinkError` if the connection is lost or times out, and `RemoteProtocolError` if the broker
-    sends an invalid or unexpected packet.
+    Methods raise `LinkError` if the connection is lost, times out or a request is rejected, and
+    `RemoteProtocolError` if the broker sends an invalid packet.
     """
 
-    def __init__(self, *, host: str, port: int, client_id: str, level: Level = Level.V5) -> None:
-        self._url = f"mqtt://{host}:{port}"
-        self._address = (host, port)
-        self._client_id = client_id
-        self._level = level
+    def __init__(self, *, host: str, port: int, client_id: str, version: Version = Version.V5) -> None:
+        self._url: Final = f"mqtt://{host}:{port}"
+        self._address: Final = (host, port)
+        self._session: Final = ClientSession(
+            Settings(
+                client_id=client_id,
+                version=version,
+                clean_start=True,
+                keep_alive_s=KEEP_ALIVE_S,
+                receive_maximum=PACKET_ID_MAX,  # a broker drops what it cannot queue
+                topic_alias_maximum=0,
+            )
+        )
         self._socket: socket.socket | None = None
-        self._buffer = bytearray()
-        self._packet_id = 0
-        self._acknowledged: set[int] = set()
-        self._messages: deque[Message] = deque()
-        self._last_sent_ns = 0
+        self._messages: list[events.Message] = []
 
     def connect(self, *, timeout_s: float = 2.0) -> None:
-        """Open the connection and wait for CONNACK with reason 0 (MQTT 5.0 §3.2)."""
-        try:
+        """Open the connection and wait until the broker accepts it."""
+        with self._as_link_error():
             self._socket = socket.create_connection(self._address, timeout=timeout_s)
-        except OSError as error:
-            raise LinkError(f"{self._url}: {error.strerror or error}") from error
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        body = _text("MQTT") + bytes((self._level, 0x02)) + KEEP_ALIVE_S.to_bytes(2, "big")
-        body += self._properties() + _text(self._client_id)
-        self._send(0x10, body)
-        kind, _, response = self._wait(_CONNACK, timeout_s=timeout_s)
-        if kind != _CONNACK or len(response) < 2:
-            raise RemoteProtocolError(f"{self._url}: expected CONNACK, found packet type {kind}")
-        if response[1] != 0:
-            raise LinkError(f"{self._url}: the broker rejected the connection, reason 0x{response[1]:02x}")
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._session.connect(time.monotonic_ns())
+        self._session.pause_timeouts()  # the caller reads only now and then, and sets its own timeouts
+        self._wait_for(events.Connected, "CONNECT", timeout_s)
 
     def subscribe(self, topic_filter: str, *, timeout_s: float = 2.0) -> None:
         """Subscribe at QoS 1 and wait for SUBACK."""
-        body = self._next_packet_id() + self._properties() + _text(topic_filter) + b"\x01"
-        self._send(0x82, body)
-        _, _, response = self._wait(_SUBACK, timeout_s=timeout_s)
-        if not response or response[-1] > 2:
-            raise LinkError(f"{self._url}: subscription to {topic_filter} rejected, SUBACK {response.hex()}")
+        self._session.subscribe([Subscription(filter=topic_filter, qos=1)], time.monotonic_ns())
+        self._wait_for(events.Subscribed, f"the subscription to {topic_filter}", timeout_s)
 
     def publish(
         self, topic: str, payload: bytes, *, expiry_s: int | None = None, timeout_s: float = 2.0
     ) -> None:
-        """Publish once at QoS 1, not retained, and wait for PUBACK.
+        """Publish once at QoS 1, not retained, and wait for PUBACK. `expiry_s` needs MQTT 5."""
+        expiry = properties.Properties(message_expiry_interval=expiry_s)
+        encoded = properties.encode(expiry, properties.Carrier.PUBLISH)
+        if not self._session.publish(
+            topic.encode(), payload, qos=1, retain=False, token=topic, properties=encoded
+        ):
+            raise LinkError(f"{self._url}: not ready to publish to {topic}")
+        self._wait_for(events.Acknowledged, f"the message to {topic}", timeout_s)
 
-        `expiry_s` is the message expiry interval (MQTT 5.0 §3.3.2.3.3), which only level 5 can carry.
-        """
-        properties = self._properties()
-        if expiry_s is not None:
-            if self._level is not Level.V5:
-                raise LocalProtocolError("a message expiry needs MQTT 5")
-            properties = b"\x05\x02" + expiry_s.to_bytes(4, "big")
-        packet_id = self._next_packet_id()
-        self._send(0x32, _text(topic) + packet_id + properties + payload)
-        pending_id = int.from_bytes(packet_id, "big")
-        deadline = time.monotonic() + timeout_s
-        while pending_id not in self._acknowledged:
-            if time.monotonic() >= deadline:
-                raise LinkError(f"{self._url}: no PUBACK for {topic} within {timeout_s:g} s")
-            self._pump(max(0.0, deadline - time.monotonic()))
-        self._acknowledged.discard(pending_id)
-
-    def messages(self, *, wait_s: float) -> list[Message]:
-        """Return the received messages, waiting at most `wait_s` for the first.
-
-        QoS 1 messages are acknowledged.
-        """
-        self._keep_alive()
+    def messages(self, *, wait_s: float) -> list[events.Message]:
+        """Return the received messages, waiting at most `wait_s` for the first. They are acknowledged."""
         if not self._messages:
-            self._pump(wait_s)
-        received = list(self._messages)
-        self._messages.clear()
+            self._exchange(wait_s)
+        received, self._messages = self._messages, []
         return received
 
     def close(self) -> None:
         """Send DISCONNECT and close the connection. Never raises."""
         if self._socket is None:
             return
-        try:
-            self._socket.sendall(b"\xe0\x00")
-        except OSError:
-            pass  # the socket is closed anyway
+        if self._session.state is State.CONNECTED:
+            self._session.disconnect()
+            with suppress(LinkError):  # the socket is closed anyway
+                self._flush(self._socket)
         self._socket.close()
         self._socket = None
 
-    def _properties(self) -> bytes:
-        return b"\x00" if self._level is Level.V5 else b""
-
-    def _next_packet_id(self) -> bytes:
-        self._packet_id = self._packet_id % 0xFFFF + 1
-        return self._packet_id.to_bytes(2, "big")
-
-    def _send(self, first_byte: int, body: bytes) -> None:
-        if self._socket is None:
-            raise LinkError(f"{self._url}: not connected")
-        try:
-            self._socket.sendall(bytes((first_byte,)) + _variable_length(len(body)) + body)
-        except OSError as error:
-            raise LinkError(f"{self._url}: {error.strerror or error}") from error
-        self._last_sent_ns = time.monotonic_ns()
-
-    def _keep_alive(self) -> None:
-        if time.monotonic_ns() - self._last_sent_ns > KEEP_ALIVE_S * 500_000_000:
-            self._send(0xC0, b"")
-
-    def _wait(self, packet_type: int, *, timeout_s: float) -> tuple[int, int, bytes]:
-        """Wait for a packet of type `packet_type` and return it.
-
-        PUBLISH packets that arrive first are queued. An unexpected packet is returned as it is.
-        """
+    def _wait_for(self, response: type[events.Event], request: str, timeout_s: float) -> None:
         deadline = time.monotonic() + timeout_s
-        while True:
-            packet = self._next_packet()
-            if packet is None:
-                left_s = deadline - time.monotonic()
-                if left_s <= 0:
-                    raise LinkError(f"{self._url}: no response within {timeout_s:g} s")
-                self._read(left_s)
-            elif packet[0] == packet_type or not self._handle(*packet):
-                return packet
+        while (left_s := deadline - time.monotonic()) > 0:
+            if any(isinstance(event, response) for event in self._exchange(left_s)):
+                return
+        raise LinkError(f"{self._url}: no response to {request} within {timeout_s:g} s")
 
-    def _pump(self, wait_s: float) -> None:
-        self._read(wait_s)
-        while (packet := self._next_packet()) is not None:
-            self._handle(*packet)
-
-    def _read(self, wait_s: float) -> None:
+    def _exchange(self, wait_s: float) -> list[events.Event]:
+        """Send what is queued, read once, and return the events."""
         if self._socket is None:
             raise LinkError(f"{self._url}: not connected")
-        if not select.select([self._socket], [], [], wait_s)[0]:
-            return
+        session = self._session
+        received = session.on_deadline(time.monotonic_ns()) if session.state is State.CONNECTED else []
+        self._flush(self._socket)
+        with self._as_link_error():
+            if not received and select.select([self._socket], [], [], wait_s)[0]:
+                if not (data := self._socket.recv(65536)):
+                    raise LinkError(f"{self._url}: the broker closed the connection")
+                received = session.receive(data, time.monotonic_ns())
+        for event in received:
+            if isinstance(event, events.Message):
+                self._messages.append(event)
+                session.acknowledge(event)
+            elif failure := _failure(event):
+                raise LinkError(f"{self._url}: {failure}")
+        self._flush(self._socket)
+        return received
+
+    def _flush(self, connection: socket.socket) -> None:
+        with self._as_link_error():
+            for data in self._session.to_send(time.monotonic_ns()):
+                connection.sendall(data)
+
+    @contextmanager
+    def _as_link_error(self) -> Iterator[None]:
         try:
-            data = self._socket.recv(65536)
+            yield
         except OSError as error:
             raise LinkError(f"{self._url}: {error.strerror or error}") from error
-        if not data:
-            raise LinkError(f"{self._url}: the broker closed the connection")
-        self._buffer += data
-
-    def _next_packet(self) -> tuple[int, int, bytes] | None:
-        """Remove the first complete packet from the buffer and return (type, flags, body), or None."""
-        buffer = self._buffer
-        length, shift, at = 0, 0, 1
-        while True:
-            if at >= len(buffer):
-                return None
-            length |= (buffer[at] & 0x7F) << shift
-            at += 1
-            if not buffer[at - 1] & 0x80:
-                break
-            shift += 7
-            if at > 4:
-                raise RemoteProtocolError(f"{self._url}: remaining length longer than 4 bytes")
-        if length > PACKET_BYTES_MAX:
-            raise RemoteProtocolError(
-                f"{self._url}: packet of {length} bytes, expected at most {PACKET_BYTES_MAX}"
-            )
-        if len(buffer) < at + length:
-            return None
-        packet = (buffer[0] >> 4, buffer[0] & 0x0F, bytes(buffer[at : at + length]))
-        del buffer[: at + length]
-        return packet
-
-    def _handle(self, kind: int, flags: int, body: bytes) -> bool:
-        """Handle a packet that may arrive at any time.
-
-        Return False for a response that a caller must be waiting for.
-        """
-        if kind == _PUBLISH:
-            self._messages.append(self._message(flags, body))
-        elif kind == _PUBACK and len(body) >= 2:
-            if len(body) > 2 and body[2] >= 0x80:
-                raise LinkError(f"{self._url}: publish rejected, reason 0x{body[2]:02x}")
-            self._acknowledged.add(int.from_bytes(body[:2], "big"))
-        elif kind == _DISCONNECT:
-            reason = body[0] if body else 0
-            raise LinkError(f"{self._url}: disconnected by the broker, reason 0x{reason:02x}")
-        elif kind != _PINGRESP:
-            return False
-        return True
-
-    def _message(self, flags: int, body: bytes) -> Message:
-        try:
-            end = 2 + int.from_bytes(body[:2], "big")
-            topic = body[2:end].decode()
-            _require(len(body) >= end)
-            qos = flags >> 1 & 3
-            if qos:
-                packet_id = body[end : end + 2]
-                end += 2
-                _require(len(body) >= end)
-                self._send(0x40, packet_id)
-            if self._level is Level.V5:
-                length, at = _read_length(body, end)
-                end = at + length
-                _require(len(body) >= end)
-        except (IndexError, UnicodeDecodeError) as error:
-            raise RemoteProtocolError(f"{self._url}: malformed PUBLISH {body[:64].hex()}") from error
-        return Message(topic, body[end:], qos, bool(flags & 1), bool(flags & 8))
 
 
-def _require(condition: bool) -> None:  # noqa: FBT001 - reads like an assertion
-    if not condition:
-        raise IndexError
-
-
-def _text(text: str) -> bytes:
-    encoded = text.encode()
-    return len(encoded).to_bytes(2, "big") + encoded
-
-
-def _variable_length(value: int) -> bytes:
-    """Encode a variable byte integer (MQTT 5.0 §1.5.5)."""
-    out = bytearray()
-    while True:
-        value, byte = value >> 7, value & 0x7F
-        out.append(byte | 0x80 if value else byte)
-        if not value:
-            return bytes(out)
-
-
-def _read_length(body: bytes, at: int) -> tuple[int, int]:
-    value = shift = 0
-    while True:
-        byte = body[at]
-        value |= (byte & 0x7F) << shift
-        at, shift = at + 1, shift + 7
-        if not byte & 0x80:
-            return value, at
-        _require(shift <= 21)
+def _failure(event: events.Event) -> str | None:
+    match event:
+        case events.ConnectRejected(reason=reason):
+            return f"the broker rejected the connection: {describe(reason)}"
+        case events.Subscribed(results=[reason]) if reason >= FAILURE:
+            return f"the broker rejected a subscription: {describe(reason)}"
+        case events.Rejected(token=topic, reason=reason):
+            return f"the broker rejected the message to {topic}: {describe(reason)}"
+        case events.TooLarge(token=topic, limit_bytes=limit_bytes):
+            return f"the message to {topic} exceeds the broker's limit of {limit_bytes} bytes"
+        case events.Disconnected(reason=reason):
+            return f"disconnected by the broker: {describe(reason)}"
+    return None

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.features.demo.message_stats import MessageStats
-from gateway.features.demo.mqtt_client import Message
+from gateway.kit.mqtt.wire.events import Message
 
 TARGET: Final = "boiler/setpoint"
 FOLLOWER: Final = "boiler/water_temp"
@@ -85,7 +85,7 @@ class WriteBack:
         """
         stats = self._stats
         elapsed_ms = (now_ns - self._started_ns) / 1e6
-        if message.topic == f"{self._target}/ack" and not message.retained:
+        if message.topic == f"{self._target}/ack" and not message.retain:
             self._on_response(message.payload, elapsed_ms)
         elif tag == TARGET and self.return_ms is None and self._equals(stats.tags[tag].value):
             self.return_ms = elapsed_ms

@@ -11,9 +11,9 @@ import pytest
 from gateway.core.errors import GatewayError
 from gateway.features.demo import ports
 from gateway.features.demo.message_stats import MessageStats
-from gateway.features.demo.mqtt_client import Message
 from gateway.features.demo.ports import DemoPorts, demo_config, prepare_config
 from gateway.features.demo.write_back import MOVE_TIMEOUT_NS, RESPONSE_TIMEOUT_NS, Step, WriteBack, next_value
+from gateway.kit.mqtt.wire.events import Message
 
 MS_NS = 1_000_000
 

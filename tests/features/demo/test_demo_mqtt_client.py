@@ -1,44 +1,33 @@
-"""Tests of the demo's MQTT client, against Mosquitto and against malformed input."""
+"""Tests of the demo's MQTT client, against Mosquitto and against a broker that fails."""
 
 from __future__ import annotations
 
 import contextlib
 import socket
 import threading
-import time
 from pathlib import Path
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.features.demo import broker as brokers
-from gateway.features.demo.mqtt_client import Level, Message, MqttClient, _variable_length
+from gateway.features.demo.mqtt_client import MqttClient
 from gateway.features.demo.ports import free_port
+from gateway.kit.mqtt.wire.events import Message
+from gateway.kit.mqtt.wire.terms import Version
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
 
-def client_with(data: bytes) -> tuple[MqttClient, socket.socket]:
-    """Return a client whose socket has already received `data`, and the peer socket."""
-    client_socket, peer = socket.socketpair()
-    peer.sendall(data)
-    client = MqttClient(host="127.0.0.1", port=1, client_id="x", level=Level.V5)
-    client._socket = client_socket
-    client._last_sent_ns = time.monotonic_ns()
-    return client, peer
-
-
 @pytest.mark.interop
-@pytest.mark.parametrize("level", list(Level))
-def test_messages_round_trip_through_mosquitto(level: Level, tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", list(Version))
+def test_messages_round_trip_through_mosquitto(version: Version, tmp_path: Path) -> None:
     require("mosquitto")
     broker = brokers.start(brokers.BrokerKind.MOSQUITTO, directory=tmp_path, port=free_port())
     try:
         broker.wait_ready()
-        reader = MqttClient(host="127.0.0.1", port=broker.port, client_id="reader", level=level)
-        writer = MqttClient(host="127.0.0.1", port=broker.port, client_id="writer", level=level)
+        reader = MqttClient(host="127.0.0.1", port=broker.port, client_id="reader", version=version)
+        writer = MqttClient(host="127.0.0.1", port=broker.port, client_id="writer", version=version)
         for client in (reader, writer):
             client.connect()
         reader.subscribe("a/#")
@@ -51,7 +40,7 @@ def test_messages_round_trip_through_mosquitto(level: Level, tmp_path: Path) -> 
             assert more, "nothing came within 5 s"
             received += more
         assert [message.payload for message in received] == payloads
-        assert {(message.topic, message.qos, message.retained) for message in received} == {("a/b", 1, False)}
+        assert {(message.topic, message.qos, message.retain) for message in received} == {("a/b", 1, False)}
         reader.close()
         writer.close()
     finally:
@@ -64,78 +53,67 @@ def test_refused_connection_is_a_link_error() -> None:
         client.connect()
 
 
-@pytest.mark.parametrize(
-    ("answer", "error", "words"),
-    [
-        (bytes.fromhex("2003008700"), LinkError, "rejected the connection, reason 0x87"),  # not authorized
-        (bytes.fromhex("d000"), LinkError, "no response"),  # a PINGRESP is not a CONNACK
-        (bytes.fromhex("90030001 00".replace(" ", "")), RemoteProtocolError, "expected CONNACK"),
-        (b"\x20\xff\xff\xff\xff\x7f", RemoteProtocolError, "remaining length"),
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", LinkError, "no response|closed"),
-        (b"", LinkError, "closed the connection"),
-    ],
-)
-def test_connect_fails_without_a_successful_connack(
-    answer: bytes, error: type[Exception], words: str
-) -> None:
+@contextlib.contextmanager
+def client_of_broker(*responses: str):
+    """Yield a client and the packets that it sends. The broker sends one response, in hex, for each."""
+    packets = []
+
+    def serve() -> None:
+        connection, _ = server.accept()
+        with connection, contextlib.suppress(ConnectionResetError):
+            for response in responses:
+                packets.append(connection.recv(1024))
+                connection.sendall(bytes.fromhex(response))
+            packets.append(connection.recv(1024))
+
     with socket.create_server(("127.0.0.1", 0)) as server:
-
-        def welcome() -> None:
-            connection, _ = server.accept()
-            with connection:
-                connection.recv(1024)
-                connection.sendall(answer)
-                if answer:
-                    connection.recv(1024)  # wait until the client closes the connection
-
-        thread = threading.Thread(target=welcome)
+        thread = threading.Thread(target=serve)
         thread.start()
         client = MqttClient(host="127.0.0.1", port=server.getsockname()[1], client_id="x")
-        with pytest.raises(error, match=words):
-            client.connect(timeout_s=0.3 if "no response" in words else scaled_timeout(5))
-        client.close()
-        thread.join(scaled_timeout(5))
+        try:
+            yield client, packets
+        finally:
+            client.close()
+            thread.join(scaled_timeout(5))
 
 
-@given(st.binary(max_size=200))
-def test_arbitrary_bytes_yield_messages_or_a_gateway_error(data: bytes) -> None:
-    client, peer = client_with(data)
-    with contextlib.suppress(LinkError, RemoteProtocolError):
-        for message in client.messages(wait_s=0):
-            assert isinstance(message.topic, str)
-    client.close()
-    peer.close()
+CONNACK, SUBACK = "2003000000", "900400010001"
 
 
-@given(
-    st.text(max_size=20).filter(lambda text: "\x00" not in text), st.binary(max_size=300), st.integers(1, 7)
+@pytest.mark.parametrize(
+    ("responses", "error", "words"),
+    [
+        ([], LinkError, "closed the connection"),
+        ([""], LinkError, "no response to CONNECT"),
+        (["2003008700"], LinkError, r"rejected the connection: not authorized \(0x87\)"),
+        ([SUBACK], RemoteProtocolError, "CONNACK"),
+        ([CONNACK, "900400010087"], LinkError, "rejected a subscription: not authorized"),
+        ([CONNACK, "e0018b"], LinkError, "disconnected by the broker: server shutting down"),
+        (["20080000052700000040", SUBACK], LinkError, "a/b exceeds the broker's limit of 64 bytes"),
+    ],
 )
-def test_publish_is_parsed_however_it_is_fragmented(topic: str, payload: bytes, piece: int) -> None:
-    name = topic.encode()
-    body = len(name).to_bytes(2, "big") + name + b"\x00\x05" + b"\x00" + payload  # packet id 5, no properties
-    packet = b"\x32" + _variable_length(len(body)) + body
-    client, peer = client_with(b"")
-    received: list[Message] = []
-    for start in range(0, len(packet), piece * 50):
-        peer.sendall(packet[start : start + piece * 50])
-        received += client.messages(wait_s=0)
-    assert received == [Message(topic, payload, 1, False, False)]
-    assert peer.recv(10) == bytes.fromhex("40020005"), "MQTT 5.0 §3.4: PUBACK with its packet identifier"
-    client.close()
-    peer.close()
+def test_failures_are_explained(responses: list[str], error: type[Exception], words: str) -> None:
+    timeout_s = 0.1 if "no response" in words else scaled_timeout(5)
+
+    def work() -> None:
+        client.connect(timeout_s=timeout_s)
+        client.subscribe("a/#", timeout_s=timeout_s)
+        client.publish("a/b", bytes(100), timeout_s=timeout_s)
+
+    with client_of_broker(*responses) as (client, _), pytest.raises(error, match=words):
+        work()
 
 
-def test_truncated_publish_is_rejected() -> None:
-    client, peer = client_with(bytes.fromhex("3204 0008 6162".replace(" ", "")))
-    with pytest.raises(RemoteProtocolError, match="malformed PUBLISH"):
-        client.messages(wait_s=0)
-    client.close()
-    peer.close()
+def test_a_command_carries_its_expiry_and_a_rejection_is_an_error() -> None:
+    with client_of_broker(CONNACK, "4003000187") as (client, packets):
+        client.connect(timeout_s=scaled_timeout(5))
+        with pytest.raises(LinkError, match="rejected the message to a: not authorized"):
+            client.publish("a", b"1", expiry_s=10, timeout_s=scaled_timeout(5))
+    assert packets[1:] == [bytes.fromhex("320c 000161 0001 05020000000a 31"), bytes.fromhex("e000")]
 
 
-def test_oversized_packet_is_rejected_before_it_is_buffered() -> None:
-    client, peer = client_with(b"\x30\xff\xff\xff\x7f" + b"x" * 100)
-    with pytest.raises(RemoteProtocolError, match="expected at most 1048576"):
-        client.messages(wait_s=0)
-    client.close()
-    peer.close()
+def test_a_message_is_acknowledged() -> None:
+    with client_of_broker(CONNACK + "3207 000161 0005 00 31") as (client, packets):
+        client.connect(timeout_s=scaled_timeout(5))
+        assert client.messages(wait_s=scaled_timeout(5)) == [Message("a", b"1", 1, False, False, 5)]
+    assert packets[1].startswith(bytes.fromhex("40020005"))
