@@ -1,6 +1,7 @@
 """The OPC UA structures and enumerations under their standard names, as in `structures.ReadRequest(…)`.
 
-Each class is created on first access. `structures.pyi` declares them for mypy.
+Each class is created on first access. `structures.pyi` declares for mypy those that the driver names: after
+using another one, run `script/generate`.
 """
 
 from __future__ import annotations

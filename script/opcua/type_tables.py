@@ -1,4 +1,4 @@
-"""Generate `wire/structure_table.py` and `structures.pyi` from the OPC Foundation's schema.
+"""Generate `wire/structure_table.py` from the OPC Foundation's schema.
 
 git clone https://github.com/OPCFoundation/UA-Nodeset
 python -m script.opcua.type_tables UA-Nodeset/Schema
@@ -20,33 +20,8 @@ OPC: Final = "{http://opcfoundation.org/BinarySchema/}"
 HERE: Final = Path(__file__).parents[2] / "drivers" / "opcua"
 BUILT_IN: Final = {"CharArray": "String"}
 
-NUMBERS: Final = ("SByte", "Byte", "Int16", "UInt16", "Int32", "UInt32", "Int64", "UInt64", "StatusCode")
-
-# The type annotation for a field of each built-in type.
-ANNOTATIONS: Final = {
-    "Boolean": "bool",
-    "Float": "float",
-    "Double": "float",
-    "String": "str | None",
-    "DateTime": "int | None",
-    "Guid": "Guid",
-    "ByteString": "bytes | None",
-    "NodeId": "NodeId",
-    "ExpandedNodeId": "ExpandedNodeId",
-    "QualifiedName": "QualifiedName",
-    "LocalizedText": "LocalizedText",
-    "ExtensionObject": "Structure | ExtensionObject | None",
-    "DataValue": "DataValue",
-    "Variant": "Variant",
-    "DiagnosticInfo": "DiagnosticInfo | None",
-} | dict.fromkeys(NUMBERS, "int")
-
-IMPORTED: Final = (
-    "DataValue DiagnosticInfo ExpandedNodeId ExtensionObject Guid LocalizedText NodeId QualifiedName Variant"
-)
-
 CREDIT: Final = """\
-Made of the OPC Foundation's {file}: do not edit.
+Made of the OPC Foundation's Opc.Ua.Types.bsd and NodeIds.csv: do not edit.
 `python -m script.opcua.type_tables` makes it again.
 
 Copyright (c) 2005-2024 The OPC Foundation, Inc., MIT licence: OPC-FOUNDATION-LICENSE.txt.
@@ -119,7 +94,7 @@ def structure_table(schema: Schema) -> str:
     )
     return f'''"""The structures and enumerations of OPC UA. `structure_source` reads them.
 
-{CREDIT.format(file="Opc.Ua.Types.bsd and NodeIds.csv")}"""
+{CREDIT}"""
 
 from typing import Final
 
@@ -129,40 +104,9 @@ TABLE: Final = """
 '''
 
 
-def stub(schema: Schema) -> str:
-    """Return the source of the type stub `structures.pyi`."""
-    out = [
-        textwrap.indent(CREDIT.format(file="Opc.Ua.Types.bsd"), "# ", lambda _line: True),
-        "from collections.abc import Sequence",
-        "from enum import IntEnum, IntFlag\n",
-        "from drivers.opcua.structure_types import Structure as Structure",
-        "from drivers.opcua.structure_types import decode as decode",
-        "from drivers.opcua.structure_types import decode_extension as decode_extension",
-        "from drivers.opcua.structure_types import decode_start as decode_start",
-        "from drivers.opcua.structure_types import encode as encode",
-        "from drivers.opcua.wire.values import (",
-        *(f"    {name}," for name in IMPORTED.split()),
-        ")\n",
-    ]
-    for name, enumeration in schema.enumerations.items():
-        out.append(f"class {name}({'IntFlag' if enumeration.get('IsOptionSet') else 'IntEnum'}):")
-        out += [f"    {value} = {number}" for value, number in schema.values(name)]
-        out.append("")
-    for name in schema.structures:
-        fields = list(schema.fields(name))
-        out.append(f"class {name}(Structure):{'' if fields else ' ...'}")
-        for field, kind, is_array in fields:
-            annotation = "int" if kind in schema.enumerations else ANNOTATIONS.get(kind, kind)
-            annotation = f"Sequence[{annotation}]" if is_array else annotation
-            out.append(f"    {field}: {annotation} = ...")
-        out.append("")
-    return "\n".join(out)
-
-
 def main() -> None:
     schema = Schema(Path(sys.argv[1]))
     (HERE / "wire" / "structure_table.py").write_text(structure_table(schema))
-    (HERE / "structures.pyi").write_text(stub(schema))
 
 
 if __name__ == "__main__":
