@@ -23,8 +23,7 @@ FOLDER_CYCLES = {
     "drivers.can": "bus canopen j1939 signals",
     "drivers.dicom": "worklist",
     "drivers.fhir": "definitions fhirpath packages rest results server updates validation xml",
-    RECURSIVE: "questionnaires",
-    "drivers.opcua": "events history methods nodes subscriptions",
+    "drivers.opcua": "events history nodes subscriptions",
     "gateway": "cluster features",  # single features are in order: see the layers
     "gateway.cluster": "storage",
     "gateway.cluster.storage": "objects sites",
@@ -36,6 +35,14 @@ FOLDER_CYCLES = {
 def graph() -> grimp.ImportGraph:
     """The graph of all imports, including those inside functions and under TYPE_CHECKING."""
     return grimp.build_graph("gateway", "drivers", "firmware_bridge", cache_dir=None)
+
+
+@pytest.fixture(scope="module")
+def run_time_graph() -> grimp.ImportGraph:
+    """The graph without imports under TYPE_CHECKING. The layers keep their cycles within one package."""
+    return grimp.build_graph(
+        "gateway", "drivers", "firmware_bridge", cache_dir=None, exclude_type_checking_imports=True
+    )
 
 
 def is_in(module: str, package: str) -> bool:
@@ -64,14 +71,14 @@ def test_import_linter_contracts_hold() -> None:
     assert re.search(r"Contracts: [1-9]\d* kept, 0 broken", done.stdout), done.stdout
 
 
-def test_no_import_cycles(graph: grimp.ImportGraph) -> None:
+def test_no_import_cycles(run_time_graph: grimp.ImportGraph) -> None:
     imports = {
         module: {
             imported
-            for imported in graph.find_modules_directly_imported_by(module)
+            for imported in run_time_graph.find_modules_directly_imported_by(module)
             if not (is_in(module, RECURSIVE) and is_in(imported, RECURSIVE))
         }
-        for module in graph.modules
+        for module in run_time_graph.modules
     }
     try:
         TopologicalSorter(imports).prepare()
@@ -144,13 +151,10 @@ def folders_in_cycles(graph: grimp.ImportGraph) -> set[str]:
     siblings = defaultdict(set)
     for importer in graph.modules:
         for imported in graph.find_modules_directly_imported_by(importer):
-            if not (is_in(importer, "gateway.core") and is_in(imported, "gateway.config")):
-                ends = [*importer.split("."), "__init__"], [*imported.split("."), "__init__"]
-                if depth := next(
-                    (n for n, pair in enumerate(zip(*ends, strict=False)) if pair[0] != pair[1]), 0
-                ):
-                    source, target = (".".join(end[: depth + 1]) for end in ends)
-                    siblings[source].add(target)
+            ends = [*importer.split("."), "__init__"], [*imported.split("."), "__init__"]
+            if depth := next((n for n, pair in enumerate(zip(*ends, strict=False)) if pair[0] != pair[1]), 0):
+                source, target = (".".join(end[: depth + 1]) for end in ends)
+                siblings[source].add(target)
 
     def reaches_itself(package: str) -> bool:
         reached, latest = set(), {package}
@@ -161,9 +165,9 @@ def folders_in_cycles(graph: grimp.ImportGraph) -> set[str]:
     return set(filter(reaches_itself, {module.rpartition(".")[0] for module in graph.modules}))
 
 
-def test_no_new_cycles_between_folders(graph: grimp.ImportGraph) -> None:
+def test_no_new_cycles_between_folders(run_time_graph: grimp.ImportGraph) -> None:
     known = {f"{parent}.{name}" for parent, names in FOLDER_CYCLES.items() for name in names.split()}
-    assert folders_in_cycles(graph) == known
+    assert folders_in_cycles(run_time_graph) == known
 
 
 def test_git_ignores_no_module(graph: grimp.ImportGraph) -> None:

@@ -7,11 +7,11 @@ import logging
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from drivers.hl7.acceptance import MessageRejectedError, accepted_header
 from drivers.hl7.frames import INLINE_BYTES_MAX, PendingAcks, with_default_character_set
-from drivers.hl7.storing import FrameStore, Receiver, label_of
+from drivers.hl7.storing import FrameStore, label_of
 from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.mllp import LARGE_BYTES, MllpSession
 from gateway.aio.server.listener import Connection
@@ -19,6 +19,9 @@ from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
 from gateway.core.health.admission import Phase
 from gateway.core.poison import isolated
+
+if TYPE_CHECKING:
+    from drivers.hl7.receiver import Hl7Receiver
 
 _log = logging.getLogger("gateway.documents")
 
@@ -41,7 +44,7 @@ class InboundConnection:
 
     def __init__(
         self,
-        receiver: Receiver,
+        receiver: Hl7Receiver,
         connection: Connection,
         intake: DocumentIntake,
         tasks: asyncio.TaskGroup,

@@ -7,19 +7,19 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import islice
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final
 
-from drivers.hl7.config import Hl7Source
 from drivers.hl7.frames import INLINE_BYTES_MAX, Inspected, PendingAcks, inspect
 from drivers.hl7.late_acks import is_power_of_ten, rejection_reason_of
 from drivers.hl7.wire.acks import Ack, ErrorDetail
 from drivers.hl7.wire.header import MessageHeader
-from gateway.aio.server.read_ahead import ReadAheadBudget
-from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tasks.pacing import Pacer
 from gateway.aio.tasks.waiting import set_result_unless_done
 from gateway.core.contracts.document_transport import AcknowledgementIntake, DocumentIntake, ReportingIntake
 from gateway.core.errors import StorageError
+
+if TYPE_CHECKING:
+    from drivers.hl7.receiver import Hl7Receiver
 
 _log = logging.getLogger("gateway.documents")
 
@@ -27,38 +27,16 @@ INSPECTED_AT_ONCE: Final = 200  # messages of a batch per inspection step
 POLL_INTERVAL_S: Final = 1.0
 
 
-class Receiver(Protocol):
-    """The part of `Hl7Receiver` that its connections share."""
-
-    storage_error: str
-    refused: int
-    unmatched_refusals: int
-
-    @property
-    def model(self) -> Hl7Source: ...
-
-    @property
-    def read_ahead(self) -> ReadAheadBudget: ...
-
-    @property
-    def thread(self) -> DetachedWorker: ...
-
-    def build_acks(
-        self, header: MessageHeader, outcome: str, fault: ErrorDetail | None = None
-    ) -> list[bytes]: ...
-
-    def build_accept_acks(self, header: MessageHeader, message: bytes) -> list[bytes]: ...
-
-    def log_rejection(self, host: str, fault: ErrorDetail) -> None: ...
-
-    def is_log_due(self, host: str, reason: str) -> bool: ...
-
-
 class FrameStore:
     """Stores what one connection receives."""
 
     def __init__(
-        self, receiver: Receiver, intake: DocumentIntake, host: str, *, may_retry: Callable[[], bool] | None
+        self,
+        receiver: Hl7Receiver,
+        intake: DocumentIntake,
+        host: str,
+        *,
+        may_retry: Callable[[], bool] | None,
     ) -> None:
         """While storage is full, a message is retried as long as `may_retry` returns True."""
         self._receiver: Final = receiver

@@ -4,27 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from drivers.opcua import structures
 from drivers.opcua.channel import Closed, Event, Failed, Request, ServerChannel
-from drivers.opcua.diagnostics import Diagnostics
-from drivers.opcua.security.endpoints import Endpoints
 from drivers.opcua.security.logins import Login, Password
-from drivers.opcua.services import Service, ServiceError
-from drivers.opcua.sessions import PENDING_REQUESTS_MAX, Call, ServerSession, Sessions
+from drivers.opcua.services import ServiceError
+from drivers.opcua.sessions import PENDING_REQUESTS_MAX, Call, ServerSession
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.aio.server.listener import Connection, Listener
+from gateway.aio.server.listener import Connection
 from gateway.aio.tasks.ordered_parsing import INLINE_BYTES_MAX
-from gateway.core.clock import Clock
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from gateway.core.frames import FrameDirection, FrameLog
+from gateway.core.frames import FrameDirection
 from gateway.core.health.admission import Phase
-from gateway.core.ordered_set import OrderedSet
-from gateway.core.tasks import Launch
+
+if TYPE_CHECKING:
+    from drivers.opcua.server import OpcUaServer
 
 _log = logging.getLogger("gateway.opcua")
 
@@ -36,48 +33,10 @@ def _try_decode(body: bytes) -> Structure | RemoteProtocolError:
         return error
 
 
-class Server(Protocol):
-    """The part of `OpcUaServer` that its connections share."""
-
-    requests: int
-    endpoints: Endpoints
-    sessions: Sessions
-
-    @property
-    def name(self) -> str: ...
-
-    @property
-    def launch(self) -> Launch: ...
-
-    @property
-    def clock(self) -> Clock: ...
-
-    @property
-    def frames(self) -> FrameLog: ...
-
-    @property
-    def listener(self) -> Listener: ...
-
-    @property
-    def diagnostics(self) -> Diagnostics: ...
-
-    @property
-    def services(self) -> Mapping[type[Structure], Service]: ...
-
-    @property
-    def clients(self) -> OrderedSet[ClientConnection]: ...
-
-    def record_rejection(self, host: str, status: int, reason: str) -> None: ...
-
-    def check_timers(self) -> None: ...
-
-    async def authenticate(self, credentials: Password, host: str) -> Login: ...
-
-
 class ClientConnection:
     """One client connection. Implements `Owner` for the pump and `Link` for OPC UA sessions."""
 
-    def __init__(self, server: Server, connection: Connection, channel: ServerChannel) -> None:
+    def __init__(self, server: OpcUaServer, connection: Connection, channel: ServerChannel) -> None:
         # named as `Owner` requires: the sans-I/O protocol session, not an OPC UA session
         self.session: Final = channel
         self.name: Final = str(connection.peer)

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import logging
-from collections import Counter
-from collections.abc import Iterable, Mapping
-from typing import Final, Protocol
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final, Protocol
 
 from drivers.dnp3.serving.peer import Master
-from drivers.dnp3.wire.channel import Channel, ChannelSettings, StationEvent
+from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import Unreachable
 from drivers.dnp3.wire.outstation import OutstationSession
-from gateway.core.clock import Clock
-from gateway.core.frames import FrameLog
 from gateway.core.health.admission import Phase
+
+if TYPE_CHECKING:
+    from drivers.dnp3.serving.server import Dnp3Server
 
 _log = logging.getLogger("gateway.dnp3")
 
@@ -35,28 +35,6 @@ class Wire(Protocol):
         ...
 
 
-class Outstation(Protocol):
-    """The part of `Dnp3Server` that its connections share."""
-
-    @property
-    def channel(self) -> ChannelSettings: ...
-
-    @property
-    def clock(self) -> Clock: ...
-
-    @property
-    def frames(self) -> FrameLog: ...
-
-    @property
-    def is_stream(self) -> bool: ...
-
-    @property
-    def exceptions(self) -> Counter[str]: ...
-
-    @property
-    def masters(self) -> Mapping[tuple[int, int], Master]: ...
-
-
 class Line:
     """One connection, as an `Owner` for the pump.
 
@@ -65,7 +43,7 @@ class Line:
 
     def __init__(
         self,
-        server: Outstation,
+        server: Dnp3Server,
         wire: Wire,
         *,
         name: str,

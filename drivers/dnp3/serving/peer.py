@@ -7,7 +7,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -45,6 +45,9 @@ from gateway.core.tasks import Launch
 from gateway.kit.centre_time import CentreTime
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 
+if TYPE_CHECKING:
+    from drivers.dnp3.serving.line import Line
+
 _log = logging.getLogger("gateway.dnp3")
 _NO_INDICATIONS: Final = Indications(0)
 _LOG_INTERVAL_NS: Final = 60_000_000_000
@@ -72,14 +75,6 @@ class OutstationState(msgspec.Struct, frozen=True, kw_only=True):
     keys: Path | None = None  # the update key file, if an authority may change keys
 
 
-class MasterLine(Protocol):
-    """The part of `Line` that a master uses."""
-
-    def wake(self) -> None: ...
-
-    def release_master(self, master: Master, successor: str) -> None: ...
-
-
 class Master:
     """One master of the outstation, implementing `request_handler.Host`.
 
@@ -102,7 +97,7 @@ class Master:
         self.local: Final = station.local
         self.freezer: Final = station.freezer
         self.remote: Final = remote
-        self.line: MasterLine | None = None  # its current connection
+        self.line: Line | None = None  # its current connection
         self.quiet_ns = 0  # reconnects are not logged until this monotonic time
         self._networks: Final = tuple(networks)
         self._station: Final = station
@@ -176,7 +171,7 @@ class Master:
         for reporter in self._reporters.values():
             reporter.feed.online()
 
-    def online(self, line: MasterLine) -> None:
+    def online(self, line: Line) -> None:
         """Attach the master to a connection."""
         self.line = line
         self.check_clock()

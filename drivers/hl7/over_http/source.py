@@ -8,14 +8,14 @@ import logging
 import re
 from email.utils import formatdate
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from drivers.hl7.frames import INLINE_BYTES_MAX, PendingAcks, with_default_character_set
 from drivers.hl7.over_http.credentials import Login
 from drivers.hl7.over_http.payload import ContentType, body_as_utf8, from_utf8, to_utf8
 from drivers.hl7.over_http.request_body import RequestBody
-from drivers.hl7.storing import FrameStore, Receiver
+from drivers.hl7.storing import FrameStore
 from drivers.hl7.wire.acks import ErrorDetail
 from drivers.hl7.wire.batches import each_message
 from drivers.hl7.wire.header import HEADER_BYTES_MAX, read_header
@@ -26,6 +26,9 @@ from gateway.aio.server.listener import Connection
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.contracts.document_transport import DocumentIntake
 from gateway.core.poison import isolated
+
+if TYPE_CHECKING:
+    from drivers.hl7.receiver import Hl7Receiver
 
 _log = logging.getLogger("gateway.documents")
 
@@ -70,7 +73,12 @@ class InboundRequests:
     """Serves the requests of one connection, one at a time."""
 
     def __init__(
-        self, receiver: Receiver, connection: Connection, intake: DocumentIntake, login: Login, clock: Clock
+        self,
+        receiver: Hl7Receiver,
+        connection: Connection,
+        intake: DocumentIntake,
+        login: Login,
+        clock: Clock,
     ) -> None:
         self.stream: Final = ServerStream(connection, timeout_s=STALL_NS / NS_PER_S, may_stay_idle=True)
         self._receiver: Final = receiver

@@ -9,18 +9,17 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 from drivers.iec104.serving.event_encoder import EventAsdu, EventEncoder
-from drivers.iec104.serving.file_server import FileServer, Listing, Span
+from drivers.iec104.serving.file_server import FileServer
 from drivers.iec104.serving.inbox import Inbox
 from drivers.iec104.serving.mirrors import Mirrors
 from drivers.iec104.serving.operating import CommandHandler
-from drivers.iec104.serving.requests import Requests, ServerState, end_of_initialisation
+from drivers.iec104.serving.requests import Requests, end_of_initialisation
 from drivers.iec104.serving.responses import PendingResponse
 from drivers.iec104.serving.served import ServedObject
-from drivers.iec104.wire.asdu import Asdu, Codec
+from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.events import (
     Confirmed,
     Event,
@@ -33,20 +32,16 @@ from drivers.iec104.wire.events import (
 )
 from drivers.iec104.wire.files import FILE_SIZE_MAX
 from drivers.iec104.wire.session import Role, Session, State
-from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import TypeId
 from gateway.aio.server.listener import Connection, Network, is_in_networks
 from gateway.core.bounded import QueueLimit
-from gateway.core.clock import Clock
-from gateway.core.frames import FrameLog
 from gateway.core.health.admission import Phase
-from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Value
-from gateway.core.ports import CommandService
 from gateway.core.quality import Quality
-from gateway.core.tasks import Launch
-from gateway.kit.parse_error_log import ParseErrorLog
 from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
+
+if TYPE_CHECKING:
+    from drivers.iec104.serving.server import Iec104Server
 
 _log = logging.getLogger("gateway.iec104")
 
@@ -122,55 +117,10 @@ class Group:
             self.started.wake()
 
 
-class Server(Protocol):
-    """The part of `Iec104Server` that its connections share."""
-
-    requests: int
-
-    @property
-    def name(self) -> str: ...
-
-    @property
-    def state(self) -> ServerState: ...
-
-    @property
-    def settings(self) -> Settings: ...
-
-    @property
-    def codec(self) -> Codec: ...
-
-    @property
-    def command_service(self) -> CommandService: ...
-
-    @property
-    def launch(self) -> Launch: ...
-
-    @property
-    def clock(self) -> Clock: ...
-
-    @property
-    def frames(self) -> FrameLog: ...
-
-    @property
-    def not_understood(self) -> ParseErrorLog: ...
-
-    @property
-    def select_ns(self) -> int: ...
-
-    @property
-    def clients(self) -> OrderedSet[Client]: ...
-
-    async def read(self, path: Path, span: Span | None = None) -> bytes | None: ...
-
-    async def list_files(self, common_address: int) -> Listing: ...
-
-    async def store_file(self, name: str, data: bytes) -> bool: ...
-
-
 class Client:
     """One client connection. It implements `Owner` for the pump and `Host` for its requests."""
 
-    def __init__(self, server: Server, group: Group, connection: Connection) -> None:
+    def __init__(self, server: Iec104Server, group: Group, connection: Connection) -> None:
         self._server: Final = server
         self._group: Final = group
         self._connection: Final = connection

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final, Literal, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias
 
 import msgspec
 
@@ -12,6 +12,9 @@ from gateway.core.errors import GatewayError
 from gateway.disk.record import Position
 from gateway.features.documents.storage.decisions import NO_OVERRIDES, Decision, Overrides
 from gateway.features.documents.storage.search import DocumentQuery, State
+
+if TYPE_CHECKING:
+    from gateway.features.documents.requests import DocumentRequests
 
 PATH: Final = "/v1/documents"
 LIST: Final = f"{PATH}/list"
@@ -215,57 +218,6 @@ class DocumentPreview(msgspec.Struct, frozen=True, kw_only=True):
     destinations: tuple[EditPreview, ...]
 
 
-class DocumentsSource(Protocol):
-    """Access to documents for the API. Methods reject a request by raising `GatewayError`.
-
-    For a logged-in user, the caller passes the permission to read content as `may_look`.
-    """
-
-    def view(self) -> DocumentsView:
-        """Return the current status of the sources and queues."""
-        ...
-
-    async def list(self, query: DocumentQuery, limit: int, *, by: str) -> DocumentList:
-        """List the matching documents without their content. A text search is audited first."""
-        ...
-
-    async def content(self, request: ContentRequest) -> bytes:
-        """Return a document's content, after auditing the access. Raises `ContentForbiddenError`."""
-        ...
-
-    async def preview_for_reader(self, request: ContentRequest) -> DocumentPreview:
-        """Return the fields that edits change in a document. Permission and audit are as for `content`."""
-        ...
-
-    async def page(
-        self, query: DocumentQuery, limit: int, *, by: str, peer: str, may_look: bool
-    ) -> DocumentPage:
-        """Return a page of documents without their content.
-
-        A text search reads content, so it is audited first.
-        """
-        ...
-
-    async def readable(self, request: ContentRequest, *, may_look: bool) -> DocumentContent:
-        """Return a document in readable form. The access is audited first, even if it is denied."""
-        ...
-
-    async def original(self, request: ContentRequest, *, may_look: bool, begin: int = 0) -> tuple[bytes, int]:
-        """Return a chunk of a document's raw bytes from offset `begin`, and its total size.
-
-        Audited like `readable`.
-        """
-        ...
-
-    async def preview(self, request: ContentRequest, *, may_look: bool) -> DocumentPreview:
-        """Return the fields that edits change in a document. Audited like `readable`."""
-        ...
-
-    async def execute(self, request: DocumentRequest) -> DocumentsDone:
-        """Audit a queue action, execute it, then audit its outcome."""
-        ...
-
-
 class ContentForbiddenError(GatewayError):
     """The user is not allowed to read the content of documents."""
 
@@ -277,6 +229,6 @@ class DocumentsProvider(Protocol):
         """Return the current status of the sources and queues."""
         ...
 
-    def documents_source(self) -> DocumentsSource | None:
+    def documents_source(self) -> DocumentRequests | None:
         """Return the access to documents, or None while the service is not running."""
         ...

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Annotated, Final, Literal, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final, Literal, TypeAlias, TypeVar
 
 import msgspec
 
@@ -29,7 +29,6 @@ from gateway.features.documents.api import (
     DocumentRequest,
     DocumentsDone,
     DocumentsProvider,
-    DocumentsSource,
     DocumentsView,
     DocumentView,
 )
@@ -38,6 +37,9 @@ from gateway.features.documents.operations import DocumentNotFoundError
 from gateway.features.documents.records import id_text, parse_id
 from gateway.features.documents.storage.decisions import NO_OVERRIDES, Overrides
 from gateway.features.documents.storage.search import DocumentQuery
+
+if TYPE_CHECKING:
+    from gateway.features.documents.requests import DocumentRequests
 
 T = TypeVar("T")
 
@@ -333,7 +335,7 @@ class DocumentResource:
             headers.append((NEXT_CHUNK_HEADER, str(offset + len(data))))
         return Response(200, data, "application/octet-stream", tuple(headers))
 
-    def _source(self) -> DocumentsSource:
+    def _source(self) -> DocumentRequests:
         source = self._service().documents_source()
         if source is None:
             raise ApiError(503, "the documents service is not available", headers=(("Retry-After", "10"),))

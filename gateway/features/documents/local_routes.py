@@ -14,6 +14,7 @@ import contextlib
 from collections.abc import Iterator
 from functools import partial
 from typing import (
+    TYPE_CHECKING,
     Final,
     get_args,
 )
@@ -47,12 +48,14 @@ from gateway.features.documents.api import (
     DocumentRequest,
     DocumentsDone,
     DocumentsProvider,
-    DocumentsSource,
     DocumentsView,
 )
 from gateway.features.documents.records import parse_id
 from gateway.features.documents.storage.decisions import Overrides
 from gateway.features.documents.storage.search import DocumentQuery, State
+
+if TYPE_CHECKING:
+    from gateway.features.documents.requests import DocumentRequests
 
 _RESEND_FLAGS: Final = ("preview", "ignore_routes", "allow_outdated", "with_later_versions")
 _SINGLE_VALUED: Final = frozenset(
@@ -73,7 +76,7 @@ _ALLOWED: Final = {
 def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     """Return the routes of `/v1`. Those of `/api/v1` are in `console_routes`."""
 
-    def source(request: Request) -> DocumentsSource:
+    def source(request: Request) -> DocumentRequests:
         service = configured_service(ports, "documents", DocumentsProvider)
         if service is None:
             raise not_served(request)

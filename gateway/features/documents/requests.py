@@ -54,7 +54,10 @@ NO_PERMISSION: Final = (
 
 
 class DocumentRequests:
-    """Implements `DocumentsSource`."""
+    """Access to documents for the API. Methods reject a request by raising `GatewayError`.
+
+    For a logged-in user, the caller passes the permission to read content as `may_look`.
+    """
 
     def __init__(
         self,
@@ -95,7 +98,7 @@ class DocumentRequests:
         self._reader_of: Final = functools.lru_cache(READERS_MAX)(self._make_reader)
 
     async def list(self, query: DocumentQuery, limit: int, *, by: str) -> DocumentList:
-        """List the matching documents. See `DocumentsSource.list`."""
+        """List the matching documents without their content. A text search is audited first."""
         self.check_field_paths(query)
         if query.where:
             await self._audit.write_search(query, by=by)
@@ -104,7 +107,7 @@ class DocumentRequests:
     async def page(
         self, query: DocumentQuery, limit: int, *, by: str, peer: str, may_look: bool
     ) -> DocumentPage:
-        """Return a page of matching documents. See `DocumentsSource.page`."""
+        """Return a page of matching documents without their content. A text search is audited first."""
         self.check_field_paths(query)
         if query.where:
             await self._audit.write_search(query, by=by, peer=peer, outcome="asked" if may_look else "failed")
@@ -116,7 +119,7 @@ class DocumentRequests:
         )
 
     async def readable(self, request: ContentRequest, *, may_look: bool) -> DocumentContent:
-        """Return a document in readable form. See `DocumentsSource.readable`."""
+        """Return a document in readable form. The access is audited first, even if it is denied."""
         await self._authorise(request, may_look=may_look)
         entry = await self.operations.get(request.id)
 
@@ -137,7 +140,7 @@ class DocumentRequests:
         )
 
     async def original(self, request: ContentRequest, *, may_look: bool, begin: int = 0) -> tuple[bytes, int]:
-        """Return a chunk of a document; see `DocumentsSource.original`.
+        """Return a chunk of a document's raw bytes from offset `begin`, and its total size.
 
         Consecutive chunks are audited as one access.
         """
@@ -165,17 +168,17 @@ class DocumentRequests:
         return content
 
     async def content(self, request: ContentRequest) -> bytes:
-        """Return a document's content; see `DocumentsSource.content`. A denied request is audited too."""
+        """Return a document's content, after auditing the request. Raises `ContentForbiddenError`."""
         await self._authorise_reader(request)
         return await self._audited_content(request)
 
     async def preview_for_reader(self, request: ContentRequest) -> DocumentPreview:
-        """Return the fields that edits change in a document. See `DocumentsSource.preview_for_reader`."""
+        """Return the fields that edits change in a document. Permission and audit are as for `content`."""
         await self._authorise_reader(request)
         return await self.preview(request, may_look=True)
 
     async def preview(self, request: ContentRequest, *, may_look: bool) -> DocumentPreview:
-        """Return the fields that edits change in a document. See `DocumentsSource.preview`."""
+        """Return the fields that edits change in a document. Audited like `readable`."""
         await self._authorise(request, may_look=may_look)
         section = self._section()
         if section is None:
@@ -209,7 +212,7 @@ class DocumentRequests:
             raise ContentForbiddenError(reason)
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
-        """Audit and execute a queue action. See `DocumentsSource.execute`."""
+        """Audit a queue action, execute it, then audit its outcome."""
         self.check_field_paths(request.query)
         if request.is_preview:
             if request.query.where:

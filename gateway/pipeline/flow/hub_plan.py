@@ -11,12 +11,12 @@ from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.resettable_counters import ResettableCounters
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.hub_view import Windows
 from gateway.pipeline.flow.streams.last_values import LastValuePlan
 from gateway.pipeline.flow.streams.stream import Stream, Subscriber
 from gateway.pipeline.flow.times.source_times import TimePolicy
 from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.flow.values.overrides import OverrideValue
+from gateway.pipeline.flow.windows import Windows
 
 if TYPE_CHECKING:  # a site without expressions does not load them
     from gateway.pipeline.flow.conversion.expressions import BlockExpressions

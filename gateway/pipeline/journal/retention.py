@@ -10,19 +10,18 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
 from gateway.core.clock import NS_PER_S
-from gateway.disk.log import Log
-from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State, Writer
 from gateway.pipeline.journal.history import is_trimmed
-from gateway.pipeline.journal.lanes.lane_trimming import LaneTrimming
 from gateway.pipeline.journal.losses import LossCause
-from gateway.pipeline.journal.segment_totals import DeliveredSegments
+
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.lanes.lane import Lane
 
 _log = logging.getLogger("gateway.history")
 
@@ -32,42 +31,6 @@ RESERVE_SEGMENTS: Final = 2  # history is deleted to keep disk space free for th
 
 LASTING_NS: Final = 60 * NS_PER_S  # after this long, the whole reserve is restored
 CHECKS_AHEAD: Final = 2  # until then, space is freed for the writes of this many checks
-
-
-class RetainedLane(Protocol):
-    """The part of a lane that retention uses."""
-
-    keeps_history: bool
-    log: Log
-    trimming: LaneTrimming
-
-    def report_loss(self, cursor: str | None, cause: LossCause, records: int, upto: Position) -> None:
-        """Report lost records; `cursor` is None for the history."""
-        ...
-
-    def elapsed_ns(self) -> int:
-        """Return the journal's running time."""
-        ...
-
-    def delivered(self) -> DeliveredSegments:
-        """Return the segments that no cursor needs, oldest first, excluding the active segment."""
-        ...
-
-    def delete_delivered(self, count: int) -> None:
-        """Delete the oldest `count` segments that no cursor needs."""
-        ...
-
-    def age_ns(self, segment: Segment) -> int | None:
-        """Return the running time since a segment was sealed, or None if unknown."""
-        ...
-
-    def size_bytes(self) -> int:
-        """Return the total size of the lane's segments."""
-        ...
-
-    def writer_state(self) -> State:
-        """Return the writer's state, which shows whether the disk accepts writes."""
-        ...
 
 
 class ReferencedFiles(Protocol):
@@ -127,17 +90,17 @@ class Retention:
         self._reserve_bytes = RESERVE_SEGMENTS * segment_bytes
         self._free_bytes = free_bytes
         self._referenced_files = referenced_files
-        self._lanes: Sequence[RetainedLane] = ()
+        self._lanes: Sequence[Lane] = ()
         self._deleted = self._deleted_bytes = 0
         self._deleted_early = self._deleted_early_bytes = 0
         self._is_low_on_space = False
         self._shortage = DiskShortage()
-        self._released: Counter[RetainedLane] = Counter()  # segments to trim, during `enforce`
+        self._released: Counter[Lane] = Counter()  # segments to trim, during `enforce`
         self.keeps_aggregates = False  # whether compaction makes space by reducing values to aggregates
         self._tolerated_bytes: int | None = None  # limit of the current excess over `max_bytes`
         self._suspensions = 0
 
-    def attach(self, lanes: Sequence[RetainedLane]) -> None:
+    def attach(self, lanes: Sequence[Lane]) -> None:
         """Start keeping history: these lanes now delete delivered segments only on request."""
         self._lanes = lanes
         for lane in lanes:
@@ -226,7 +189,7 @@ class Retention:
             gave_way_bytes=self._deleted_early_bytes,
         )
 
-    def _expire(self, lane: RetainedLane) -> int:
+    def _expire(self, lane: Lane) -> int:
         """Remove the history that is too old, and return the space that trimming has yet to free."""
         for segment in self._too_old(lane):
             self._remove(lane, segment)
@@ -238,7 +201,7 @@ class Retention:
                 self._released[lane] = number
         return sum(item.gain_bytes for item in held[: self._released[lane]])
 
-    def _too_old(self, lane: RetainedLane) -> list[Segment]:
+    def _too_old(self, lane: Lane) -> list[Segment]:
         """Return the expired segments.
 
         A segment of unknown age (damaged footer) counts as old as the next one.
@@ -305,7 +268,7 @@ class Retention:
             )
         self._is_low_on_space = bool(freed_bytes)
 
-    def _oldest(self) -> tuple[RetainedLane, Segment] | None:
+    def _oldest(self) -> tuple[Lane, Segment] | None:
         """Return the deletable segment that was sealed first, with its lane.
 
         A segment of unknown age was sealed by an older version and counts as the oldest.
@@ -328,7 +291,7 @@ class Retention:
             0 if self._referenced_files is None else self._referenced_files.bytes_freed_with(segment)
         )
 
-    def _remove(self, lane: RetainedLane, segment: Segment, *, is_early: bool = False) -> int:
+    def _remove(self, lane: Lane, segment: Segment, *, is_early: bool = False) -> int:
         """Delete the oldest history of a lane or release it for trimming, and return its size."""
         if not lane.delivered().segments:
             self._released[lane] += 1
@@ -346,9 +309,7 @@ class Retention:
             )
         self._released.clear()
 
-    def _on_trimmed(
-        self, lane: RetainedLane, old: Sequence[Segment], new: Segment, *, is_early: bool
-    ) -> None:
+    def _on_trimmed(self, lane: Lane, old: Sequence[Segment], new: Segment, *, is_early: bool) -> None:
         """Count what the history has lost. It starts after `new`, even where a backlog keeps the records."""
         size = max(0, sum(segment.size for segment in old) - new.size)
         records, segments = 0, lane.log.segments()
@@ -359,7 +320,7 @@ class Retention:
         self._count(lane, old, size, records, is_early=is_early)
 
     def _count(
-        self, lane: RetainedLane, segments: Sequence[Segment], size: int, records: int, *, is_early: bool
+        self, lane: Lane, segments: Sequence[Segment], size: int, records: int, *, is_early: bool
     ) -> None:
         self._deleted += len(segments)
         self._deleted_bytes += size

@@ -15,7 +15,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.snapshot import reading_of
 
 if TYPE_CHECKING:
-    from gateway.pipeline.flow.hub_view import HubView
+    from gateway.pipeline.flow.hub import Hub
 
 PATIENCE_S: Final = 3  # most devices have been read by then, which spares the centre two events
 
@@ -23,7 +23,7 @@ PATIENCE_S: Final = 3  # most devices have been read by then, which spares the c
 class ReplayedStates:
     """Makes a bad event for each point that a backlog has left valid, although it has not been read yet."""
 
-    def __init__(self, hub: HubView, clock: Clock, wake: Callable[[], None]) -> None:
+    def __init__(self, hub: Hub, clock: Clock, wake: Callable[[], None]) -> None:
         self._hub: Final = hub
         self._clock: Final = clock
         self._wake: Final = wake

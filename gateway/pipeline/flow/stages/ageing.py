@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from gateway.core.batch import Batch, BatchKind, ScanPart
 from gateway.core.clock import Clock
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.stages.derived_tags import DerivedTags
 from gateway.pipeline.flow.streams.stream_reports import StreamReports
 from gateway.pipeline.flow.times.source_times import SourceTimes
 from gateway.pipeline.flow.values.frozen_values import FrozenValues, QualityChange
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.hub import Hub
 
 
 class Ageing:
@@ -22,7 +25,7 @@ class Ageing:
 
     def __init__(
         self,
-        hub: HubView,
+        hub: Hub,
         *,
         clock: Clock,
         reports: StreamReports,

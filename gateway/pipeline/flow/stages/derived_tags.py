@@ -21,7 +21,6 @@ from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.resettable_counters import ResettableCounters
 from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.hub_view import HubView, Windows
 from gateway.pipeline.flow.stages.routes import Route, end_of_route
 from gateway.pipeline.flow.streams.last_values import LastValues
 from gateway.pipeline.flow.streams.messages import MessageObservers
@@ -29,11 +28,13 @@ from gateway.pipeline.flow.streams.receipts import joint_receipt
 from gateway.pipeline.flow.times.source_times import SourceTimes
 from gateway.pipeline.flow.values.device_states import with_recurrence_of
 from gateway.pipeline.flow.values.overrides import OverrideValue
+from gateway.pipeline.flow.windows import Windows
 
 if TYPE_CHECKING:
     from gateway.pipeline.flow.calculated.replay.replay import Replay
     from gateway.pipeline.flow.calculated.virtual import VirtualTags
     from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
+    from gateway.pipeline.flow.hub import Hub
 
 _HISTORY: Final = BatchCause.HISTORY  # looking up an enum member is slow in Python 3.11
 _EVENT: Final = BatchCause.EVENT
@@ -44,7 +45,7 @@ class DerivedTags:
 
     def __init__(
         self,
-        hub: HubView,
+        hub: Hub,
         clock: Clock,
         last_values: LastValues,
         times: SourceTimes,

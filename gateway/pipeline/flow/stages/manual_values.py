@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.stages.derived_tags import DerivedTags
 from gateway.pipeline.flow.stages.routes import Route
 from gateway.pipeline.flow.streams.receipts import COMMITTED
 from gateway.pipeline.flow.values.frozen_values import FrozenValues
 from gateway.pipeline.flow.values.overrides import Overrides, OverrideValue
 
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.hub import Hub
+
 
 class ManualValues:
     """The active overrides. A site without any skips this stage."""
 
-    def __init__(self, hub: HubView, clock: Clock, frozen: FrozenValues, derived: DerivedTags) -> None:
+    def __init__(self, hub: Hub, clock: Clock, frozen: FrozenValues, derived: DerivedTags) -> None:
         self._hub: Final = hub
         self._clock: Final = clock
         self._frozen: Final = frozen

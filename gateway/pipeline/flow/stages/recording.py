@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch, BatchCause
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.stages.ageing import Ageing
 from gateway.pipeline.flow.stages.routes import Route, end_of_route
@@ -19,6 +18,9 @@ from gateway.pipeline.flow.times.late_events import notify_watchers
 from gateway.pipeline.flow.values.device_states import record_states
 from gateway.pipeline.flow.values.frozen_values import FrozenValues
 
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.hub import Hub
+
 _HISTORY: Final = BatchCause.HISTORY  # looking up an enum member is slow in Python 3.11
 
 
@@ -27,7 +29,7 @@ class Recording:
 
     def __init__(
         self,
-        hub: HubView,
+        hub: Hub,
         *,
         reports: StreamReports,
         deadbands: EventDeadbands,

@@ -14,7 +14,6 @@ from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.reporting.batch_rows import split_by_read_time
 from gateway.pipeline.flow.reporting.deadbands import deadband_of
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
@@ -36,6 +35,7 @@ from gateway.pipeline.flow.times.unsynchronised import restore_device_marks
 from gateway.pipeline.flow.values.device_states import confirm_states
 
 if TYPE_CHECKING:
+    from gateway.pipeline.flow.hub import Hub
     from gateway.pipeline.flow.reporting.bends import BendReporter
 
 BLOCKED_WAIT_NS: Final = 1_000_000_000  # retry interval for heartbeats while the journal is blocked
@@ -67,7 +67,7 @@ class StreamReports:
 
     def __init__(
         self,
-        hub: HubView,
+        hub: Hub,
         *,
         clock: Clock,
         journal: Journal,

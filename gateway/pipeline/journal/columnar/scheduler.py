@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -16,17 +16,14 @@ from gateway.aio.environment import current_environment
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.point import Priority
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem, RealFileSystem
-from gateway.disk.log import Log
 from gateway.disk.record import Damage
 from gateway.disk.segment import Segment, SegmentRange, file_name
 from gateway.disk.writer import State
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.columnar import policy
 from gateway.pipeline.journal.columnar.policy import Candidate, Choice, HistoryLimits
-from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.jobs import Jobs
-from gateway.pipeline.journal.lanes.lane_trimming import LaneTrimming
 from gateway.pipeline.journal.retention import AGGREGATES_SHARE_MAX, RetentionStats
 from gateway.pipeline.journal.segment_index import Stage
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
@@ -34,6 +31,7 @@ from gateway.pipeline.journal.trimming import claims_of
 
 if TYPE_CHECKING:
     from gateway.pipeline.journal.columnar.compaction import CompactionTask
+    from gateway.pipeline.journal.lanes.lane import Lane
 
 CHECK_NS: Final = 10 * NS_PER_S
 RECHECK_NS: Final = 120 * NS_PER_S  # without a change of the segments, only their age and free space change
@@ -43,29 +41,8 @@ ATTEMPTS_MAX: Final = 3  # then a segment stays as it is until the next start
 _log = logging.getLogger("gateway.history")
 
 
-class CompactedLane(Protocol):
-    """The part of a `Lane` that compaction uses."""
-
-    priority: Priority
-    log: Log
-    pinned: tuple[Segment, ...]
-    cursors: dict[str, Cursor]
-    trimming: LaneTrimming
-
-    @property
-    def busy(self) -> tuple[Segment, ...]: ...
-
-    def delivered(self) -> DeliveredSegments: ...
-
-    def elapsed_ns(self) -> int: ...
-
-    def size_bytes(self) -> int: ...
-
-    def replace_segments(self, old: Sequence[Segment], new: Segment) -> None: ...
-
-
 class _Job:
-    def __init__(self, lane: CompactedLane, sources: tuple[Segment, ...], task: CompactionTask) -> None:
+    def __init__(self, lane: Lane, sources: tuple[Segment, ...], task: CompactionTask) -> None:
         self.lane: Final = lane
         self.sources: Final = sources
         self.task: Final = task
@@ -95,7 +72,7 @@ class Compactor:
 
     def __init__(
         self,
-        lanes: Sequence[CompactedLane],
+        lanes: Sequence[Lane],
         limits: HistoryLimits,
         *,
         filesystem: FileSystem,
@@ -191,7 +168,7 @@ class Compactor:
         if spare_bytes is None or spare_bytes > sum(source.segment.size for source in choice.sources):
             self._start(lane, choice)
 
-    def _candidates(self, lane: CompactedLane) -> list[Candidate]:
+    def _candidates(self, lane: Lane) -> list[Candidate]:
         candidates, now_ns = [], lane.elapsed_ns()
         for segment in lane.trimming.compactable().segments:
             metadata = segment_metadata(segment)
@@ -209,7 +186,7 @@ class Compactor:
         is_full = sum(lane.size_bytes() for lane in self._lanes) > max_bytes * policy.FULL_SHARE
         return is_full and self._sizes[Stage.AGGREGATES] < max_bytes * AGGREGATES_SHARE_MAX
 
-    def _start(self, lane: CompactedLane, choice: Choice) -> None:
+    def _start(self, lane: Lane, choice: Choice) -> None:
         from gateway.pipeline.journal.columnar.compaction import CompactionTask  # most sites start sooner
 
         sources = tuple([candidate.segment for candidate in choice.sources])

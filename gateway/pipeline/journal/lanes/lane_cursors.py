@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from gateway.core.errors import ConfigError
 from gateway.disk.filesystem import FileSystem
@@ -10,32 +10,19 @@ from gateway.disk.record import Position
 from gateway.pipeline.journal.backlog_recovery import BacklogRecovery
 from gateway.pipeline.journal.codec import SavedCursor
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
-from gateway.pipeline.journal.definitions import Definitions
 from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.inventory import CursorBacklog
-from gateway.pipeline.journal.lanes.lane_limits import LaneLimits
-from gateway.pipeline.journal.lanes.lane_thinning import ThinnedLane
 from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.settings import JournalSettings
 
-
-class CursorLane(ThinnedLane, Protocol):
-    """The part of a `Lane` that its cursor table uses."""
-
-    epoch: int
-    definitions: Definitions
-    limits: LaneLimits
-    is_changed: bool
-    is_precise: bool
-    is_save_due: bool
-
-    def delete_unneeded(self) -> None: ...
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.lanes.lane import Lane
 
 
 class CursorTable:
     """Maintains `Lane.cursors`, and an index of them by stream."""
 
-    def __init__(self, lane: CursorLane, settings: JournalSettings, filesystem: FileSystem) -> None:
+    def __init__(self, lane: Lane, settings: JournalSettings, filesystem: FileSystem) -> None:
         self._lane = lane
         self._settings = settings
         self.by_stream: dict[str, list[Cursor]] = {}  # filled on demand

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
@@ -11,29 +11,16 @@ from gateway.pipeline.journal import bounds
 from gateway.pipeline.journal.backlog import compression_ratio
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.history import segment_metadata
-from gateway.pipeline.journal.lanes.lane_thinning import LaneThinning, ThinnedLane
-from gateway.pipeline.journal.lanes.lane_trimming import LaneTrimming
-from gateway.pipeline.journal.segment_totals import SegmentTotals
 from gateway.pipeline.journal.settings import JournalSettings
 
-
-class LimitedLane(ThinnedLane, Protocol):
-    """The part of a `Lane` that its limits use."""
-
-    epoch: int
-    sizes: dict[str, int]
-    totals: SegmentTotals
-    thinning: LaneThinning
-    trimming: LaneTrimming
-
-    @property
-    def offset(self) -> int: ...
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.lanes.lane import Lane
 
 
 class LaneLimits:
     """Divides the backlogs into slices, and thins, drops or blocks when a backlog reaches its limit."""
 
-    def __init__(self, lane: LimitedLane, settings: JournalSettings) -> None:
+    def __init__(self, lane: Lane, settings: JournalSettings) -> None:
         self._lane = lane
         self._settings = settings
         self.ratio = 1.0  # the latest compression ratio, which new slices start with

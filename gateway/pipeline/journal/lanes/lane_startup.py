@@ -3,42 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol
+from typing import TYPE_CHECKING
 
-from gateway.disk.record import Damage, Position, SegmentRecord
+from gateway.disk.record import Damage, SegmentRecord
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.history import RecoveredState, is_columnar, segment_metadata
 from gateway.pipeline.journal.inventory import MissingRange
-from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.lanes.lane_cursors import CursorTable
-from gateway.pipeline.journal.lanes.lane_inventory import LaneInventory
-from gateway.pipeline.journal.lanes.lane_limits import LaneLimits
-from gateway.pipeline.journal.lanes.lane_positions import LanePositions
 from gateway.pipeline.journal.lanes.lane_recovery import LaneRecovery
-from gateway.pipeline.journal.lanes.lane_thinning import ThinnedLane
 from gateway.pipeline.journal.losses import LossCause
-from gateway.pipeline.journal.record_counts import RecordCounts
-from gateway.pipeline.journal.segment_totals import SegmentTotals
 from gateway.pipeline.journal.settings import JournalSettings
 
-
-class OpenedLane(ThinnedLane, Protocol):
-    """The part of a `Lane` that is restored at startup."""
-
-    data_end: Position
-    inventory: LaneInventory
-    limits: LaneLimits
-    positions: LanePositions
-    records: RecordCounts
-    segment_indexes: LaneIndex
-    totals: SegmentTotals
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.lanes.lane import Lane
 
 
 class LaneStartup:
     """Opens a lane, and keeps the state that earlier runs left in it."""
 
-    def __init__(self, lane: OpenedLane, settings: JournalSettings, table: CursorTable, boots: Boots) -> None:
+    def __init__(self, lane: Lane, settings: JournalSettings, table: CursorTable, boots: Boots) -> None:
         self._lane = lane
         self._settings = settings
         self._boots = boots

@@ -5,13 +5,11 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from gateway.core.clock import Clock
-from gateway.core.point import Priority
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
-from gateway.disk.log import Log
-from gateway.disk.record import Damage, Position
+from gateway.disk.record import Damage
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
 from gateway.pipeline.journal import codec, thinning, thinning_choice
@@ -21,29 +19,12 @@ from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.settings import JournalSettings
 
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.lanes.lane import Lane
+
 GAIN_MIN: Final = 0.1  # a segment whose backlog shrinks by less than this fraction is not thinned again
 
 _log = logging.getLogger("gateway.journal")
-
-
-class ThinnedLane(Protocol):
-    """The part of a `Lane` that thinning uses."""
-
-    priority: Priority
-    log: Log
-    cursors: dict[str, Cursor]
-    keeps_history: bool
-
-    @property
-    def busy(self) -> tuple[Segment, ...]: ...
-
-    def report_loss(
-        self, cursor: str | None, cause: LossCause, records: int, upto: Position, values: int = 0
-    ) -> None: ...
-
-    def elapsed_ns(self) -> int: ...
-
-    def replace_segments(self, old: Sequence[Segment], new: Segment) -> None: ...
 
 
 class LaneThinning:
@@ -51,7 +32,7 @@ class LaneThinning:
 
     def __init__(
         self,
-        lane: ThinnedLane,
+        lane: Lane,
         *,
         filesystem: FileSystem,
         settings: JournalSettings,

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import pairwise
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from gateway.aio.environment import current_environment
 from gateway.core.clock import NS_PER_S, Clock
@@ -22,11 +22,13 @@ from gateway.pipeline.journal.held_segments import (
     compactable,
 )
 from gateway.pipeline.journal.jobs import Jobs
-from gateway.pipeline.journal.lanes.lane_thinning import ThinnedLane
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.journal.thinning_choice import SOURCE_SEGMENTS_MAX, SOURCES_MAX, is_fully_committed
 from gateway.pipeline.journal.trimming import TrimmingTask, claims_of, trim
+
+if TYPE_CHECKING:
+    from gateway.pipeline.journal.lanes.lane import Lane
 
 # replaces `GAIN_SHARE_MIN` once the lane is at `URGENT_SHARE` of its limit
 URGENT_GAIN_SHARE_MIN: Final = 0.1
@@ -41,18 +43,12 @@ OnTrimmed = Callable[[Sequence[Segment], Segment], None]
 """Receives the old segments and their replacement."""
 
 
-class TrimmedLane(ThinnedLane, Protocol):
-    """The part of a `Lane` that trimming uses."""
-
-    def delivered(self) -> DeliveredSegments: ...
-
-
 class LaneTrimming:
     """Keeps a backlog from holding the records of other streams on disk. Use it on the owner's thread."""
 
     def __init__(
         self,
-        lane: TrimmedLane,
+        lane: Lane,
         *,
         filesystem: FileSystem,
         settings: JournalSettings,

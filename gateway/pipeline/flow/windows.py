@@ -1,4 +1,4 @@
-"""The interfaces between the hub and its parts."""
+"""What the hub needs of `gateway.pipeline.windows`, which is in a higher layer."""
 
 from __future__ import annotations
 
@@ -7,11 +7,7 @@ from typing import Protocol
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Value
-from gateway.core.ports import Receipt
-from gateway.core.quality import Quality
-from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.values.image import Image
-from gateway.pipeline.flow.values.staleness import Staleness
 
 
 class Windows(Protocol):
@@ -43,37 +39,3 @@ class Windows(Protocol):
     def deadline_ns(self) -> int:
         """Return the time at which `due` must next be called."""
         ...
-
-
-class HubView(Protocol):
-    """The members of `Hub` that its parts use. A reload replaces the attributes, so do not keep them."""
-
-    image: Image
-    staleness: Staleness
-    supplied: Collection[Layout]
-    offline_reason: Callable[[str], str]
-
-    @property
-    def read_in_parts(self) -> set[Layout]: ...
-
-    @property
-    def calculated_plan(self) -> VirtualPlan | None: ...
-
-    @property
-    def unsynchronised_ns(self) -> int: ...
-
-    @property
-    def clock_quality(self) -> Callable[[], Quality]: ...
-
-    @property
-    def mark_time(self) -> Callable[[Batch], None]: ...
-
-    def put(self, batch: Batch) -> Receipt: ...
-
-    def dispatch(self, batch: Batch) -> Receipt: ...
-
-    def is_blocked(self) -> bool: ...
-
-    def reroute(self) -> None: ...
-
-    def arm(self, *, not_before_ns: int = 0) -> None: ...
