@@ -196,7 +196,8 @@ class AgeProof(enum.Enum):
 class Policy(msgspec.Struct, frozen=True, kw_only=True):
     """The age requirements of a `commands:` rule."""
 
-    ttl_ns: int | None = None  # how old a command may be when it is sent; None: any age
+    ttl_ns: int | None = None  # how old a command may be when it is sent; it must prove its age
+    accepts_held: bool = False  # without `ttl_ns`: execute a command however long a connection has held it
     age_proof: AgeProof = AgeProof.ISSUE_TIME
     is_ttl_explicit: bool = True  # False if the limit may be a default, which applies only to the sending
 
@@ -207,6 +208,7 @@ class Arrival(msgspec.Struct, frozen=True, kw_only=True):
     retained: bool = False  # MQTT RETAIN: a copy kept by the broker, of any age
     redelivered: bool = False  # MQTT DUP: it may have been delivered before
     expiry_ns: int | None = None  # remaining message expiry interval, MQTT 5.0 §3.3.2.3.3
+    held_ns: int = 0  # for how long the gateway's own connection may have held the message
     has_own_id: bool = True  # False if the gateway generated the id, so a redelivery cannot be detected
     has_response: bool = True  # False if the sender does not learn the outcome, and so cannot retry
     is_leader_only: bool = False  # its rule has `when: leading`, so other gateways receive it too

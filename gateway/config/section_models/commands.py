@@ -5,24 +5,40 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import Field
+from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.publish import Binary, Patterns
 from gateway.config.model import Model, Name, TopicText, defaults
-from gateway.config.values import Duration, Text
+from gateway.config.parsing.scalars import format_value
+from gateway.config.values import DURATION_SCHEMA, Text, duration_ns, fault
 from gateway.core.errors import Problem
 from gateway.core.matching.command_topics import REQUEST, is_direct_method, is_one_topic, one_topic_problems
+
+
+def _ttl_ns(value: object) -> int:
+    """Return the nanoseconds of `ttl`, or 0 for `never`."""
+    if value == "never":
+        return 0
+    if not duration_ns("100ms") <= (ttl_ns := duration_ns(value)) <= duration_ns("1h"):
+        raise fault(format_value(value), "a duration from 100ms to 1h, or never")
+    return ttl_ns
+
+
+TimeToLive = Annotated[
+    int, PlainValidator(_ttl_ns), WithJsonSchema({"anyOf": [dict(DURATION_SCHEMA), {"enum": ["never"]}]})
+]
 
 
 class CommandPolicy(Model):
     """Policy that determines which commands are rejected."""
 
-    ttl_ns: Annotated[int, Duration("100ms", "1h")] | None = Field(
+    ttl_ns: TimeToLive | None = Field(
         None,
         alias="ttl",
-        description="Maximum age of a command. Commands whose age is unknown are rejected. Default: "
-        "no limit.",
+        description="Maximum age of a command. Commands whose age is unknown are rejected. Default: a "
+        "command expires only if a stalled connection to the broker may have held it for more than 10 s. "
+        "never: it is executed even then.",
     )
     age_proof: Literal["issue_time", "live_delivery"] = Field(
         "issue_time",

@@ -31,6 +31,7 @@ from gateway.pipeline.commands.checks import (
     Writable,
     check_age,
     check_arrival,
+    check_held,
     check_rounding,
     check_target,
     effective_ttl_ns,
@@ -58,8 +59,13 @@ class Admission:
         offline_reason: Callable[[str], str],
         queued_offline_reason: Callable[[str], str],
         inhibition: Callable[[str], str],
+        warn: Callable[[str], None],
     ) -> None:
-        """`offline_reason(device)` and `inhibition(target)` return "" if commands may be sent."""
+        """`offline_reason(device)` and `inhibition(target)` return "" if commands may be sent.
+
+        `warn` is `Failures.warn`.
+        """
+        self._warn: Final = warn
         self._clock: Final = clock
         self.gate: Final = gate
         self._selections: Final = selections
@@ -151,6 +157,7 @@ class Admission:
             or self.check_target_and_value(command, route)
             or check_arrival(arrival)
             or check_age(command, arrival, policy, self._clock)
+            or self._check_held(command, arrival, policy)
             or self.check_point_state(
                 command, queue or self.points[command.target].queue, has_response=arrival.has_response
             )
@@ -159,6 +166,12 @@ class Admission:
             or self.check_online(command)
             or self._check_partner_writes(command)
         )
+
+    def _check_held(self, command: Command, arrival: Arrival, policy: Policy) -> Rejection | None:
+        if (rejected := check_held(command, arrival, policy, self._clock)) is not None:
+            uplink = command.issuer.removeprefix("uplink:")
+            self._warn(f"commands have expired, because the connection of uplink {uplink} stalled")
+        return rejected
 
     def _check_partner_writes(self, command: Command) -> Rejection | None:
         """Just after a takeover, reject a command that cannot wait until the partner's writes expire."""

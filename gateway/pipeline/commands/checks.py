@@ -28,6 +28,10 @@ from gateway.core.ports import RoundingTarget
 from gateway.core.role import Role
 from gateway.core.values.point_kind import STEP_CODES, PointKind, PointTraits
 
+# Limit (Commands): Time for which a stalled connection to the broker may have held a command without a `ttl`.
+# Beyond: The command is `expired`, and health warns.
+HELD_NS_MAX: Final = 10_000_000_000
+_ORDINARY_SILENCE_NS: Final = 5_000_000_000  # an idle connection is silent between its pings
 CLOCK_SKEW_NS_MAX: Final = 2_000_000_000  # how far in the future an issue time may be
 _SINGLE_PRECISION: Final = 2.0**-22  # relative error of a float32 in its shortest decimal form
 _OFFSET_ERROR_MAX: Final = 1e-4  # the same error near 0, after an offset such as 273.15 was subtracted
@@ -177,6 +181,24 @@ def check_age(command: Command, arrival: Arrival, policy: Policy, clock: Clock) 
     )
     reason = f"the maximum age is {seconds(ttl_ns)}, and the command's age cannot be verified: {detail}"
     return rejection(reason, RejectionCause.AGE)
+
+
+def check_held(command: Command, arrival: Arrival, policy: Policy, clock: Clock) -> Rejection | None:
+    """Return a rejection if the gateway's own connection may have held the command beyond its limit.
+
+    The sender's time can prove that a command is fresh. It never rejects one, as that clock may be wrong.
+    """
+    limit_ns = policy.ttl_ns or (math.inf if policy.accepts_held else HELD_NS_MAX)
+    if arrival.held_ns <= max(limit_ns, _ORDINARY_SILENCE_NS):
+        return None
+    issued_ns = command.issued_ns if clock.is_synchronised() else None
+    if issued_ns is not None and -CLOCK_SKEW_NS_MAX <= clock.wall_ns() - issued_ns <= limit_ns:
+        return None
+    reason = (
+        f"the connection to the broker stalled, and may have held the command for "
+        f"{seconds(arrival.held_ns)}; the maximum age is {seconds(int(limit_ns))}"
+    )
+    return Rejection(Outcome.EXPIRED, reason, RejectionCause.AGE)
 
 
 def _check_operation(writable: Writable, command: Command) -> Rejection | None:

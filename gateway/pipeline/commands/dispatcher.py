@@ -25,7 +25,7 @@ from gateway.core.pair.duty import Duty
 from gateway.core.point import Layout, Point, Value
 from gateway.core.ports import CommandTarget, RoundingTarget
 from gateway.core.role import Role
-from gateway.core.service import MonitoredPart
+from gateway.core.service import MonitoredPart, ServiceHealth
 from gateway.core.tasks import Launch
 from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.commands.authority import DRAINING, write_timeouts_ns
@@ -134,6 +134,10 @@ class CommandDispatcher(MonitoredPart):
             last=self._submissions.last,
             failures=self._gatekeeper.failures.recent(),
         )
+
+    def health(self) -> ServiceHealth:
+        """Warn of recent commands that were lost to a stalled connection or to an overload."""
+        return ServiceHealth(warnings=self._gatekeeper.failures.warnings(), names_itself=True)
 
     def components(self) -> Iterable[Component]:
         """Return a component while a command has recently failed after its acceptance."""

@@ -28,6 +28,7 @@ RECENT_MAX: Final = 20
 LOGGED_MAX: Final = 10
 RECENT_NS: Final = 24 * 3600 * NS_PER_S
 REPEAT_NS: Final = 60 * NS_PER_S  # minimum time between log lines with the same tag, issuer and cause
+WARNING_NS: Final = 60 * NS_PER_S  # for how long health warns after the last such failure
 _TEXT_LENGTH: Final = 400
 _UNCONFIRMED: Final = "unconfirmed"
 _OTHER: Final = "other"
@@ -54,6 +55,7 @@ class Failures:
         self._by_cause: Final = Counter[str]()
         self._log_lines: Final = TokenBucket(per_s=LOGGED_MAX / 60, capacity=LOGGED_MAX)
         self._unlogged = 0
+        self._warned_ns: Final[dict[str, int]] = {}  # by text
 
     def record(self, command: Command, result: CommandResult) -> None:
         """Count, list and log a command that was not confirmed."""
@@ -101,6 +103,15 @@ class Failures:
         # A slider supersedes its own values in normal use.
         level = logging.INFO if result.cause is RejectionCause.OVERTAKEN else logging.WARNING
         _log.log(level, "command failed", extra={name: fact for name, fact in facts.items() if fact})
+
+    def warn(self, text: str) -> None:
+        """Show a warning in health for `WARNING_NS`, about failures that are not the sender's fault."""
+        self._warned_ns[text] = self._clock.monotonic_ns()
+
+    def warnings(self) -> tuple[str, ...]:
+        """Return the current warnings."""
+        since_ns = self._clock.monotonic_ns() - WARNING_NS
+        return tuple(text for text, warned_ns in self._warned_ns.items() if warned_ns > since_ns)
 
     def recent(self) -> tuple[FailedCommand, ...]:
         """Return the failures of the last `RECENT_NS`, newest first."""

@@ -115,6 +115,7 @@ class Gatekeeper:
             offline_reason=offline_reason,
             queued_offline_reason=queued_offline_reason or offline_reason,
             inhibition=lambda target: self.inhibition(target),  # noqa: PLW0108  # set later
+            warn=self._ledger.failures.warn,
         )
         self._queues: Final = self._admission.queues
         self.slow: Final = SlowCommands(

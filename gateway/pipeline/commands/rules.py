@@ -208,4 +208,8 @@ def check_commands(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
 def policy_of(rule: CommandRule) -> Policy:
     """Return a rule's policy on the age of commands."""
     settings = rule.model.rule
-    return Policy(ttl_ns=settings.ttl_ns, age_proof=AgeProof(settings.age_proof))
+    return Policy(
+        ttl_ns=settings.ttl_ns or None,
+        accepts_held=settings.ttl_ns == 0,
+        age_proof=AgeProof(settings.age_proof),
+    )

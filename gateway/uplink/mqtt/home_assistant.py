@@ -162,7 +162,7 @@ def _command_topics(site: Site, layouts: IndexedLayouts, uplink: str) -> dict[st
     for rule in site.commands:
         is_plain = rule.model.format in {"json", "raw"} and rule.model.binary is None
         is_plain &= not rule.model.has_one_topic
-        if rule.uplink == uplink and is_plain and rule.model.rule.ttl_ns is None:
+        if rule.uplink == uplink and is_plain and not rule.model.rule.ttl_ns:
             command_map = TranslationMap(
                 gateway=site.public_name, site=site.site, commands=command_spec(rule)
             )

@@ -95,7 +95,7 @@ def unqueued_bools(compiled: CompiledSite) -> Iterator[Problem]:
 def _is_answered(site: Site, rule: CommandRule) -> bool:
     """Return whether senders learn the outcome. Home Assistant does not read a rule's responses."""
     model = rule.model
-    if not model.has_one_topic and model.rule.ttl_ns is None:
+    if not model.has_one_topic and not model.rule.ttl_ns:
         published = (other.model for other in site.publish if other.uplink == rule.uplink)
         if any(other.home_assistant for other in published):
             return False
