@@ -97,7 +97,6 @@ class Network:
         self._transactions: Final = Transactions(first_id=secrets.randbelow(256), counters=self.counters)
         self._futures: Final[dict[Transaction, asyncio.Future[bytes | GatewayError]]] = {}
         self._device_watchers: Final[dict[int | None, list[Callable[[Binding], None]]]] = {}
-        self._router_watchers: Final[dict[int | None, list[Callable[[Address], None]]]] = {}
         self._malformed: Final = ParseErrorLog(log, clock=clock, listen=f"{address[0]}:{address[1]}")
         self._sockets: Sockets | None = None
         self._timer: DeadlineTimer
@@ -235,10 +234,20 @@ class Network:
 
     async def find(self, instance: int, to: Address | None = None) -> Binding:
         """Return the first device that announces this instance. Raises `NoResponse` or `LinkError`."""
+        found: asyncio.Future[Binding] = asyncio.get_running_loop().create_future()
+        with _watching(
+            self._device_watchers,
+            instance,
+            lambda binding: None if found.done() else found.set_result(binding),
+        ):
+            for _ in range(self._retries + 1):
+                self.who_is(instance, instance, to)
+                await asyncio.wait([found], timeout=self._timeout_ns / 1e9)
+                if found.done():
+                    return found.result()
         failure = f"device {instance} does not respond to Who-Is{f' at {to}' if to else ''}"
-        return await self._ask(
-            self._device_watchers, instance, lambda: self.who_is(instance, instance, to), failure
-        )
+        cause = self.registration_problem or (self._sockets and self._sockets.broadcast_problem)
+        raise NoResponse(f"{failure}; {cause}" if cause else failure)
 
     async def claimants(self, instance: int, *, may_be_empty: bool = False) -> dict[Address, IAm]:
         """Like `find`, but wait briefly for duplicates. With `may_be_empty`, send Who-Is only once."""
@@ -255,31 +264,6 @@ class Network:
                 await self.find(instance)
             await asyncio.sleep(DUPLICATE_WAIT_S)
         return found
-
-    async def find_router(self, network: int) -> Address:
-        """Return the route to a network, with an empty MAC address. Raises `NoResponse` or `LinkError`."""
-        function, target = self._broadcast_route()
-        message = NetworkMessage.WHO_IS_ROUTER_TO_NETWORK
-        datagram = encode_frame(network.to_bytes(2), function=function, message_type=message)
-        failure = f"no router announces network {network}"
-        return await self._ask(self._router_watchers, network, lambda: self._send(datagram, target), failure)
-
-    async def _ask(
-        self,
-        watchers: dict[int | None, list[Callable[[T], None]]],
-        key: int,
-        send: Callable[[], None],
-        failure: str,
-    ) -> T:
-        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        with _watching(watchers, key, lambda result: None if future.done() else future.set_result(result)):
-            for _ in range(self._retries + 1):
-                send()
-                await asyncio.wait([future], timeout=self._timeout_ns / 1e9)
-                if future.done():
-                    return future.result()
-        cause = self.registration_problem or (self._sockets and self._sockets.broadcast_problem)
-        raise NoResponse(f"{failure}; {cause}" if cause else failure)
 
     def _open_sockets(self) -> Sockets:
         if self._sockets is None:
@@ -347,12 +331,7 @@ class Network:
 
     def _network_message(self, frame: Npdu, now_ns: int) -> None:
         data, router = frame.data, frame.source
-        if frame.message_type == NetworkMessage.I_AM_ROUTER_TO_NETWORK:
-            for at in range(0, len(data) - 1, 2):
-                network = int.from_bytes(data[at : at + 2])
-                for watcher in self._router_watchers.get(network, ()):
-                    watcher(Address(router.host, router.port, network))
-        elif frame.message_type == NetworkMessage.REJECT_MESSAGE_TO_NETWORK and len(data) >= 3:
+        if frame.message_type == NetworkMessage.REJECT_MESSAGE_TO_NETWORK and len(data) >= 3:
             network = int.from_bytes(data[1:3])
             self._finish(self._transactions.rejected_by_router(router, network, data[0], now_ns))
 

@@ -139,12 +139,6 @@ def span(group: int, start: int, stop: int, variation: int = 0) -> Objects:
     return Objects(group, variation, qualifier, range(start, stop + 1))
 
 
-def at_most(group: int, count: int, variation: int = 0) -> Objects:
-    """Return a header for at most `count` events, oldest first."""
-    qualifier = Qualifier.COUNT_8 if count <= 0xFF else Qualifier.COUNT_16
-    return Objects(group, variation, qualifier, range(count))
-
-
 # --- headers with data --------------------------------------------------------------------------------------
 
 

@@ -29,7 +29,7 @@ def events(*classes: int) -> Request:
 
 
 def read(*objects: Objects) -> Request:
-    """Return a READ of any objects. See `objects.all_points`, `span`, `at_most` and `event_class`."""
+    """Return a READ of any objects. See `objects.all_points`, `span` and `event_class`."""
     return Request(function=Function.READ, objects=objects)
 
 

@@ -66,8 +66,6 @@ class Counters(msgspec.Struct, kw_only=True):
     i_sent: int = 0
     i_received: int = 0
     s_sent: int = 0
-    s_received: int = 0
-    u_sent: int = 0
     u_received: int = 0
     unasked: int = 0  # unsolicited confirmations of U frames
     no_response: int = 0  # t1 timeouts
@@ -378,7 +376,6 @@ class Session:
         expected = _CONFIRMATIONS.get(function)
         if expected is not None:
             self._awaited[expected] = now_ns
-        self.counters.u_sent += 1
         return apci.u_frame(function)
 
     def _overdue(self, now_ns: int) -> NoResponse | None:
@@ -440,7 +437,6 @@ class Session:
         if self.state is not State.STARTED:
             self._check_state(is_data=is_data)
         if not is_data:
-            self.counters.s_received += 1
             self._confirm(frame.receive, events)
             return
         incoming = self._incoming

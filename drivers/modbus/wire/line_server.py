@@ -1,7 +1,7 @@
 """Serial line server behaviour: broadcasts, listen only mode and diagnostic counters.
 
 See MODBUS Application Protocol Specification V1.1b3, clauses 6.8 to 6.10. The session does the framing and
-reports each frame (`answer`, `overheard`) and each error (`damaged`, `overran`).
+reports each frame (`respond`, `overheard`) and each damaged one (`count_bad_frame`).
 """
 
 from __future__ import annotations
@@ -30,7 +30,6 @@ from drivers.modbus.wire.respond import DeferredResponse, Reply, RequestHandler
 BROADCAST: Final = 0  # the broadcast address, Serial Line V1.02 §2.2
 _WORD: Final = 0xFFFF  # counters wrap around to 0 after this
 _COMMUNICATION_ERROR: Final = 1 << 1  # bits of a receive event, clause 6.10
-_CHARACTER_OVERRUN: Final = 1 << 4
 _LISTENING_ONLY: Final = 1 << 5  # used in both receive and send events
 _BROADCAST_RECEIVED: Final = 1 << 6
 # Bits of a send event by exception code.
@@ -43,13 +42,12 @@ class UnitState:
     def __init__(self) -> None:
         self.log = b""  # the newest first, at most EVENTS_MAX
         self.is_listening_only = False
-        self.clear(messages=0, damaged=0, overruns=0)
+        self.clear(messages=0, damaged=0)
 
-    def clear(self, *, messages: int, damaged: int, overruns: int) -> None:
+    def clear(self, *, messages: int, damaged: int) -> None:
         """Reset the counters. The line's current counts become this unit's baseline."""
         self.since_messages = messages
         self.since_damaged = damaged
-        self.since_overruns = overruns
         self.exceptions = 0
         self.processed = 0
         self.unanswered = 0
@@ -73,7 +71,6 @@ class LineServer:
         self.model: Final = responder.model
         self.messages = 0  # frames with a valid checksum, for any unit
         self.damaged_frames = 0
-        self.overruns = 0
         self._responder: Final = responder
         self.set_delimiter = set_delimiter  # assigned later, because the session is created after this object
         self._units: Final[dict[int, UnitState]] = {}
@@ -96,12 +93,6 @@ class LineServer:
         self.damaged_frames += 1
         for state in self._units.values():
             state.log_event(RECEIVED | _COMMUNICATION_ERROR | _listening(state))
-
-    def overran(self) -> None:
-        """Count a character overrun: data arrived faster than it was read."""
-        self.overruns += 1
-        for state in self._units.values():
-            state.log_event(RECEIVED | _CHARACTER_OVERRUN | _listening(state))
 
     def respond(self, unit: int, pdu: bytes) -> Reply | None:
         """Return the response to a frame, or None for another slave's unit, a broadcast
@@ -206,7 +197,7 @@ class LineServer:
         if not _is_data_legal(sub_function, pdu[3], pdu[4]):
             return
         if sub_function == Diagnostic.RESTART_COMMUNICATIONS_OPTION:
-            state.clear(messages=self.messages, damaged=self.damaged_frames, overruns=self.overruns)
+            state.clear(messages=self.messages, damaged=self.damaged_frames)
             state.is_listening_only = False
             if pdu[3] << 8 | pdu[4] == CLEAR_EVENT_LOG:
                 state.log = b""
@@ -217,9 +208,7 @@ class LineServer:
             state.is_listening_only = True
             state.log_event(ENTERED_LISTEN_ONLY)
         elif sub_function == Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER:
-            state.clear(messages=self.messages, damaged=self.damaged_frames, overruns=self.overruns)
-        elif sub_function == Diagnostic.CLEAR_OVERRUN_COUNTER_AND_FLAG:
-            state.since_overruns = self.overruns
+            state.clear(messages=self.messages, damaged=self.damaged_frames)
         elif sub_function == Diagnostic.CHANGE_ASCII_INPUT_DELIMITER and self.set_delimiter is not None:
             self.set_delimiter(pdu[3])
 
@@ -242,7 +231,7 @@ class LineServer:
             case Diagnostic.RETURN_SERVER_BUSY_COUNT:
                 return state.busy
             case Diagnostic.RETURN_BUS_CHARACTER_OVERRUN_COUNT:
-                return self.overruns - state.since_overruns
+                return 0  # the gateway does not read the port's count of overruns
         return None
 
 

@@ -1,4 +1,4 @@
-"""Building and parsing PDUs for file records (functions 20, 21) and FIFO queues (24).
+"""Parsing of PDUs for file records (functions 20, 21) and FIFO queues (24).
 
 MODBUS Application Protocol Specification V1.1b3, clauses 6.14, 6.15 and 6.18.
 """
@@ -6,14 +6,11 @@ MODBUS Application Protocol Specification V1.1b3, clauses 6.14, 6.15 and 6.18.
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from drivers.modbus.wire.pdu import PDU_SIZE_MAX, ExceptionCode, FunctionCode
-from gateway.core.errors import LocalProtocolError, RemoteProtocolError
+from drivers.modbus.wire.pdu import PDU_SIZE_MAX, ExceptionCode
+from gateway.core.errors import RemoteProtocolError
 
-# files are numbered from 1; legacy devices may not support more than 10 (clause 6.14)
-FILE_MAX: Final = 0xFFFF
 RECORD_COUNT: Final = 10_000  # records 0..9999 in each file
 REFERENCE_TYPE: Final = 6
 READ_BYTES_MAX: Final = 0xF5  # byte count of a read request: 35 sub-requests
@@ -38,56 +35,6 @@ class FileRecord(NamedTuple):
     file: int
     record: int
     data: bytes
-
-
-def read_file_record(spans: Sequence[FileSpan]) -> bytes:
-    """Build a request to read 1..35 spans, which must fit in one response: clause 6.14."""
-    for span in spans:
-        _check_file(span.file, span.record, span.registers)
-    response_size = sum(2 + 2 * span.registers for span in spans)
-    size = len(spans) * _SUB_REQUEST.size
-    if not spans or size > READ_BYTES_MAX or response_size > _DATA_SIZE_MAX:
-        raise LocalProtocolError(
-            f"file spans: found {len(spans)} with a response of {response_size} bytes, expected 1..35 with "
-            f"at most {_DATA_SIZE_MAX} bytes: 2 per span and 2 per register"
-        )
-    parts = [_SUB_REQUEST.pack(REFERENCE_TYPE, *span) for span in spans]
-    return bytes((FunctionCode.READ_FILE_RECORD, size)) + b"".join(parts)
-
-
-def write_file_record(records: Sequence[FileRecord]) -> bytes:
-    """Build a request to write records, which must fit in one PDU: clause 6.15."""
-    parts: list[bytes] = []
-    for file, record, data in records:
-        if len(data) % 2:
-            raise LocalProtocolError(
-                f"file {file} record {record}: found {len(data)} bytes, expected an even number"
-            )
-        _check_file(file, record, len(data) // 2)
-        parts += (_SUB_REQUEST.pack(REFERENCE_TYPE, file, record, len(data) // 2), data)
-    body = b"".join(parts)
-    if not body or len(body) > WRITE_BYTES_MAX:
-        raise LocalProtocolError(
-            f"file records: found {len(body)} bytes, expected 9..{WRITE_BYTES_MAX}: 7 per record plus "
-            "its data"
-        )
-    return bytes((FunctionCode.WRITE_FILE_RECORD, len(body))) + body
-
-
-def read_fifo_queue(address: int) -> bytes:
-    """Build a request to read the queue at `address` without clearing it: clause 6.18."""
-    if not 0 <= address <= 0xFFFF:
-        raise LocalProtocolError(f"FIFO pointer address: found {address}, expected 0..65535")
-    return bytes((FunctionCode.READ_FIFO_QUEUE,)) + _WORD.pack(address)
-
-
-def _check_file(file: int, record: int, count: int) -> None:
-    if not 1 <= file <= FILE_MAX:
-        raise LocalProtocolError(f"file: found {file}, expected 1..{FILE_MAX}")
-    if record < 0 or count < 1 or record + count > RECORD_COUNT:
-        raise LocalProtocolError(
-            f"file {file}: found record {record} with {count} registers, expected 1 or more within 0..9999"
-        )
 
 
 # --- responses ---------------------------------------------------------------------------------------------

@@ -9,8 +9,7 @@ import enum
 import struct
 from typing import Final, NamedTuple
 
-from drivers.modbus.wire.pdu import ADDRESS_AND_WORD, PDU_SIZE_MAX, FunctionCode, check_word
-from gateway.core.errors import LocalProtocolError, RemoteProtocolError
+from gateway.core.errors import RemoteProtocolError
 
 EVENTS_MAX: Final = 64  # clause 6.10
 STATUS_BUSY: Final = 0xFFFF  # clause 6.9: a program command is still being processed
@@ -54,38 +53,6 @@ class EventLog(NamedTuple):
     events: int
     messages: int
     log: bytes
-
-
-def read_exception_status() -> bytes:
-    """Build a request for the eight exception status outputs: clause 6.7. The response data is one byte."""
-    return bytes((FunctionCode.READ_EXCEPTION_STATUS,))
-
-
-def return_query_data(data: bytes) -> bytes:
-    """Build a loopback request: clause 6.8.1. `data` must be an even number of bytes, 2..250."""
-    if not 2 <= len(data) <= PDU_SIZE_MAX - 3 or len(data) % 2:
-        raise LocalProtocolError(f"query data: found {len(data)} bytes, expected an even number in 2..250")
-    return bytes((FunctionCode.DIAGNOSTICS, 0, 0)) + data
-
-
-def diagnostic(sub_function: Diagnostic, data: int = 0) -> bytes:
-    """Build a diagnostics request, clause 6.8.1. Sub-functions that return data return one word.
-
-    `data` is `CLEAR_EVENT_LOG` for a restart, the character * 256 for the ASCII delimiter, and otherwise 0.
-    `FORCE_LISTEN_ONLY_MODE`, and a restart that ends that mode, get no response and time out.
-    """
-    check_word("diagnostic data", data)
-    return ADDRESS_AND_WORD.pack(FunctionCode.DIAGNOSTICS, sub_function, data)
-
-
-def get_comm_event_counter() -> bytes:
-    """Build a request for the status and event counter: clause 6.9."""
-    return bytes((FunctionCode.GET_COMM_EVENT_COUNTER,))
-
-
-def get_comm_event_log() -> bytes:
-    """Build a request for the status, counters and event log: clause 6.10."""
-    return bytes((FunctionCode.GET_COMM_EVENT_LOG,))
 
 
 def event_counter(data: bytes) -> EventCounter:

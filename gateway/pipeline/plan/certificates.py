@@ -46,11 +46,6 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
         return self.end - now < WARN_BEFORE
 
 
-def expiring_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
-    """Return the files whose chain expires within `WARN_BEFORE`, earliest first. Reads files."""
-    return [expiry for expiry in expiries(site) if expiry.is_due(now)]
-
-
 def expiries(site: Site) -> list[CertificateExpiry]:
     """Return when the chain in each certificate file expires, earliest first. Reads files."""
     ends = []

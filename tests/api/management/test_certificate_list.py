@@ -13,7 +13,7 @@ from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.wire.chunks import ChannelError
 from gateway.api.management.certificate_list import list_certificates, trust_store
 from gateway.config.load import load
-from gateway.pipeline.plan.certificates import expiring_soon
+from gateway.pipeline.plan.certificates import expiries
 from gateway.pipeline.plan.kinds import kinds
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -79,7 +79,8 @@ def test_all_certificates_of_a_file_are_listed_and_a_chain_expires_with_its_issu
     write(tmp_path / "ca.pem", pem("leaf", "middle", 300) + pem("middle", "root", 5) + pem("old", "old", -1))
     listed = [(item.name, item.validity) for item in list_certificates(site, tmp_path, NOW).certificates]
     assert listed == [("old", "expired"), ("middle", "expiring"), ("leaf", "valid")]
-    [expiry] = expiring_soon(site, NOW)
+    [expiry] = expiries(site)
+    assert expiry.is_due(NOW)
     assert f"an issuer in {tmp_path}/ca.pem expires in 5 days" in expiry.warning(NOW)
 
 

@@ -161,7 +161,6 @@ async def _routed(folder, router):
     with router(), client("10.77.0.1", 47808) as local:  # the broadcast address comes from the interface
         assert (await local.find(200))[0] == behind
         await _limited_broadcast(local)
-        assert await local.find_router(2) == Address("10.77.0.2", 47808, 2)
         await exercise(local, behind, 200)
         wildcard = Reference(ObjectId(ObjectType.DEVICE, INSTANCE_MAX), Property.OBJECT_IDENTIFIER)
         assert await local.read_property(behind, wildcard) == ObjectId(ObjectType.DEVICE, 200)
@@ -182,7 +181,6 @@ async def _routed(folder, router):
                 assert await foreign.read_property(behind, SETPOINT) == 20.0
     summary = dissect(folder, local, foreign)
     for text in (
-        "Who-Is-Router-To-Network",
         "Register-Foreign-Device",
         "who-Is 200 200",
         "Segment-ACK",

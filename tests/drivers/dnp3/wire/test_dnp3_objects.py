@@ -108,7 +108,7 @@ def test_unknown_object_error_includes_the_preceding_objects() -> None:
 
 def test_requests_name_points_without_data() -> None:
     request = [
-        codec.event_class(1), codec.all_points(30), codec.span(1, 3, 300), codec.at_most(2, 5),
+        codec.event_class(1), codec.all_points(30), codec.span(1, 3, 300), Objects(2, 0, 0x07, range(5)),
         Objects(30, 1, 0x17, (4, 9)), Objects(0, 254, 0, range(1)),
     ]  # fmt: skip
     octets = codec.encode(request)

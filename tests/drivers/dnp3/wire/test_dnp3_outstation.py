@@ -175,7 +175,7 @@ def test_events_by_group_variation_and_number() -> None:
         point_event(32, 1, 6, 1, 1e12, 10, "c"), point_event(2, 2, 1, 0x01, 0, 70_001, "d"),
     ]  # fmt: skip
     setup.session.buffer.add(3, events, 0)
-    (response,) = setup.write(requests.read(codec.all_points(2, 3), codec.at_most(32, 1)), 0)
+    (response,) = setup.write(requests.read(codec.all_points(2, 3), Objects(32, 0, 0x07, range(1))), 0)
     assert response.split(" | ") == [
         "RESPONSE 0 CON, CLASS_3_EVENTS: g51v1 common time: 1970-01-01 00:01:10.000 UTC",
         "g2v3 binary input event: 1: on online 0 ms; 1: off online 1 ms",

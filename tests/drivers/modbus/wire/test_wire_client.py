@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from drivers.modbus.wire import mbap, pdu, pdu_line
+from drivers.modbus.wire import mbap, pdu
 from drivers.modbus.wire.client import (
     QUARANTINE_MAX,
     ClientSession,
@@ -24,6 +24,7 @@ from drivers.modbus.wire.pdu import Table
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import FRAMES_MAX, FRAMES_PER_READ_MAX, WATCH_MAX_NS, FrameLog
 from gateway.core.session import Session
+from tests.drivers.modbus.wire import request_builders
 from tests.support.declared_limits import reaches
 
 # modbus-part1.pcap of ITI/ICS-Security-Tools (Creative Commons Attribution 4.0): frame numbers, TCP payloads.
@@ -345,8 +346,8 @@ def test_variable_length_response_must_be_consistent() -> None:
     session = ClientSession()
     for number, (request, response, data) in enumerate(
         (
-            (pdu_line.get_comm_event_log(), "0C 08 0000 0108 0121 20 00", "08 0000 0108 0121 20 00"),
-            (pdu_line.get_comm_event_log(), "0C 09 0000 0108 0121 20 00", None),
+            (request_builders.get_comm_event_log(), "0C 08 0000 0108 0121 20 00", "08 0000 0108 0121 20 00"),
+            (request_builders.get_comm_event_log(), "0C 09 0000 0108 0121 20 00", None),
             (pdu.raw(0x41, b"?"), "41 0102", "0102"),
             (pdu.raw(0x41, b"?"), "42 0102", None),
         ),

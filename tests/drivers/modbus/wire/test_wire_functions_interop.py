@@ -21,6 +21,7 @@ from drivers.modbus.wire.pdu_line import Diagnostic
 from drivers.modbus.wire.server import ServerSession
 from tests.drivers.modbus import libmodbus
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
+from tests.drivers.modbus.wire import request_builders
 from tests.drivers.modbus.wire.interop_rig import Pump, dissect
 from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, EXTENDED, Memory, example, example_memory, responder
 from tests.support.peers import require
@@ -63,21 +64,24 @@ def test_we_read_and_write_registers_of_pymodbus_in_one_request(pump: Pump) -> N
 
 
 def test_we_read_the_line_functions_of_pymodbus(pump: Pump) -> None:
-    assert len(request_data(pump, pdu_line.read_exception_status())) == 1
-    assert request_data(pump, pdu_line.return_query_data(b"\xa5\x37\1\2")) == b""
-    request_data(pump, pdu_line.diagnostic(Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER))
+    assert len(request_data(pump, request_builders.read_exception_status())) == 1
+    assert request_data(pump, request_builders.return_query_data(b"\xa5\x37\1\2")) == b""
+    request_data(pump, request_builders.diagnostic(Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER))
     for sub_function in Diagnostic:
         if sub_function not in pdu.ECHOED_DIAGNOSTICS:
-            assert len(request_data(pump, pdu_line.diagnostic(sub_function))) == 2, sub_function
-    assert pdu_line.event_counter(request_data(pump, pdu_line.get_comm_event_counter())).status in {0, 0xFFFF}
-    log = pdu_line.event_log(request_data(pump, pdu_line.get_comm_event_log()))
+            assert len(request_data(pump, request_builders.diagnostic(sub_function))) == 2, sub_function
+    assert pdu_line.event_counter(request_data(pump, request_builders.get_comm_event_counter())).status in {
+        0,
+        0xFFFF,
+    }
+    log = pdu_line.event_log(request_data(pump, request_builders.get_comm_event_log()))
     assert len(log.log) <= pdu_line.EVENTS_MAX
 
 
 def test_we_write_files_and_read_queues_of_pymodbus(pump: Pump) -> None:
     records = [FileRecord(4, 7, bytes.fromhex("06AF04BE100D")), FileRecord(3, 0, b"\0\1")]
-    assert request_data(pump, pdu_files.write_file_record(records)) == b""
-    assert pdu_files.fifo_queue(request_data(pump, pdu_files.read_fifo_queue(1246))) == struct.pack(
+    assert request_data(pump, request_builders.write_file_record(records)) == b""
+    assert pdu_files.fifo_queue(request_data(pump, request_builders.read_fifo_queue(1246))) == struct.pack(
         ">4H", 0, 1, 2, 3
     )
 
@@ -225,8 +229,11 @@ def test_wireshark_understands_every_function(tmp_path: Path) -> None:
     server = ServerSession(LineServer(responder(example_memory(), EXTENDED)))
     clauses = [name.split()[0] for name in EXAMPLES]
     requests = [example(clause)[0] for clause in clauses]
-    requests += [pdu_line.diagnostic(Diagnostic.RETURN_BUS_MESSAGE_COUNT), pdu_line.get_comm_event_log()]
-    requests += [pdu_identity.report_server_id(), pdu_files.read_file_record([FileSpan(99, 0, 1)])]
+    requests += [
+        request_builders.diagnostic(Diagnostic.RETURN_BUS_MESSAGE_COUNT),
+        request_builders.get_comm_event_log(),
+    ]
+    requests += [pdu_identity.report_server_id(), request_builders.read_file_record([FileSpan(99, 0, 1)])]
     requests += [pdu_identity.read_device_identification(ReadDeviceId.EXTENDED, 0x80)]
     conversation: list[tuple[str, bytes]] = []
     for request in requests:

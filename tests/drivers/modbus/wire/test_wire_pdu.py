@@ -10,10 +10,10 @@ from drivers.modbus.wire import pdu, pdu_files, pdu_identity, pdu_line
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.pdu_files import FileRecord, FileSpan
 from drivers.modbus.wire.pdu_identity import IdentityReader, ReadDeviceId, ServerId
-from drivers.modbus.wire.pdu_line import Diagnostic
 from drivers.modbus.wire.pdu_response import response_error
 from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNKNOWN_SIZE, request_size, response_size
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
+from tests.drivers.modbus.wire import request_builders
 from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, example, fuzz_identity, fuzz_response, fuzz_sizes
 
 COILS_20_TO_29 = (True, False, True, True, False, False, True, True, True, False)  # clause 6.11, written out
@@ -30,12 +30,12 @@ COILS_20_TO_29 = (True, False, True, True, False, False, True, True, True, False
         ("6.6", pdu.write_single_register(1, 3)),
         ("6.11", pdu.write_multiple_coils(19, COILS_20_TO_29)),
         ("6.12", pdu.write_multiple_registers(1, bytes.fromhex("000A0102"))),
-        ("6.7", pdu_line.read_exception_status()),
-        ("6.8", pdu_line.return_query_data(b"\xa5\x37")),
-        ("6.9", pdu_line.get_comm_event_counter()),
-        ("6.10", pdu_line.get_comm_event_log()),
-        ("6.14", pdu_files.read_file_record([FileSpan(4, 1, 2), FileSpan(3, 9, 2)])),
-        ("6.15", pdu_files.write_file_record([FileRecord(4, 7, bytes.fromhex("06AF04BE100D"))])),
+        ("6.7", request_builders.read_exception_status()),
+        ("6.8", request_builders.return_query_data(b"\xa5\x37")),
+        ("6.9", request_builders.get_comm_event_counter()),
+        ("6.10", request_builders.get_comm_event_log()),
+        ("6.14", request_builders.read_file_record([FileSpan(4, 1, 2), FileSpan(3, 9, 2)])),
+        ("6.15", request_builders.write_file_record([FileRecord(4, 7, bytes.fromhex("06AF04BE100D"))])),
         ("6.16", pdu.mask_write_register(4, and_mask=0xF2, or_mask=0x25)),
         (
             "6.17",
@@ -43,7 +43,7 @@ COILS_20_TO_29 = (True, False, True, True, False, False, True, True, True, False
                 read_start=3, read_count=6, write_start=14, data=bytes.fromhex("00FF00FF00FF")
             ),
         ),
-        ("6.18", pdu_files.read_fifo_queue(1246)),
+        ("6.18", request_builders.read_fifo_queue(1246)),
         ("6.21", pdu_identity.read_device_identification(ReadDeviceId.BASIC)),
     ],
 )
@@ -236,28 +236,13 @@ def test_custom_requests_accept_any_response_data() -> None:
 
 
 def test_limits_of_requests() -> None:
-    assert len(pdu_files.write_file_record([FileRecord(1, 0, bytes(244))])) == 253
-    assert len(pdu_files.read_file_record([FileSpan(1, n, 1) for n in range(35)])) == 2 + 0xF5
     assert len(
         pdu.read_write_multiple_registers(read_start=0, read_count=125, write_start=0, data=bytes(242))
     )
     for build_invalid in (
-        lambda: pdu_files.read_file_record([]),
-        lambda: pdu_files.read_file_record([FileSpan(1, n, 1) for n in range(36)]),
-        lambda: pdu_files.read_file_record([FileSpan(1, 0, 125)]),  # a response of 2 + 2 + 250 bytes
-        lambda: pdu_files.read_file_record([FileSpan(0, 0, 1)]),
-        lambda: pdu_files.read_file_record([FileSpan(1, 9999, 2)]),
-        lambda: pdu_files.read_file_record([FileSpan(1, 0, 0)]),
-        lambda: pdu_files.write_file_record([FileRecord(1, 0, bytes(246))]),
-        lambda: pdu_files.write_file_record([FileRecord(1, 0, b"\0")]),
-        lambda: pdu_files.write_file_record([]),
-        lambda: pdu_files.read_fifo_queue(0x10000),
         lambda: pdu.read_write_multiple_registers(read_start=0, read_count=126, write_start=0, data=b"\0\0"),
         lambda: pdu.read_write_multiple_registers(read_start=0, read_count=1, write_start=0, data=bytes(244)),
         lambda: pdu.read_write_multiple_registers(read_start=0, read_count=1, write_start=0, data=b"\0"),
-        lambda: pdu_line.return_query_data(b"\0"),
-        lambda: pdu_line.return_query_data(bytes(252)),
-        lambda: pdu_line.diagnostic(Diagnostic.RETURN_BUS_MESSAGE_COUNT, 0x10000),
         lambda: pdu_identity.read_device_identification(ReadDeviceId.BASIC, 256),
     ):
         with pytest.raises(LocalProtocolError, match="expected"):

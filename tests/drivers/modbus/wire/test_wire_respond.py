@@ -313,15 +313,13 @@ def test_counters_follow_clause_6_8_1() -> None:
     send_request(server, "03 0000 0001", unit=9)  # a request for another unit
     server.overheard()  # that unit's response
     server.count_bad_frame()
-    server.overran()
     # messages, corrupted, exceptions, processed, no response, NAK, busy, overruns; each count includes the
     # preceding queries
-    assert counts() == [5, 1, 1, 5, 0, 0, 0, 1]
+    assert counts() == [5, 1, 1, 5, 0, 0, 0, 0]
     # one read and eight diagnostics; excludes this request and the exception
     assert send_request(server, "0B") == "0B 00 00 00 09"
     assert send_request(server, "0B") == "0B 00 00 00 09"
     assert send_request(server, "08 0014 0000") == "08 00 14 00 00"
-    assert counts()[7] == 0
     assert send_request(server, "08 000A 0000") == "08 00 0A 00 00"
     assert counts() == [1, 0, 0, 3, 0, 0, 0, 0]
     assert send_request(server, "08 0002 0000") == "08 00 02 00 00"
