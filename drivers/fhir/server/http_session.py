@@ -24,6 +24,7 @@ UNCHECKED_BYTES_MAX: Final = 65_536
 # Limit (FHIR): Time from the first to the last byte of a request at the FHIR server.
 # Beyond: The connection is closed.
 REQUEST_TIMEOUT_NS: Final = 30_000_000_000
+_UNSENT_MAX: Final = 8  # responses that may queue up for a client that does not read them
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,14 +102,16 @@ class ServerSession:
     def respond(self, response: Response) -> list[Request]:
         """Queue a response and return the next pipelined request, if there is one.
 
-        The connection is closed after the response to a request that was not read completely.
+        The connection is closed after the response to a request that was not read completely, and if
+        the client does not read its responses.
         """
         headers = [
             ("Content-Length", str(len(response.body))),
             ("Cache-Control", "no-store"),
             *response.headers,
         ]
-        self._to_send.append(self._http.respond(response.status, headers, response.body))
+        close = len(self._to_send) > _UNSENT_MAX
+        self._to_send.append(self._http.respond(response.status, headers, response.body, close=close))
         self._is_waiting = False
         return [] if self.is_over else self._events(None)
 

@@ -316,6 +316,18 @@ def test_the_rest_of_a_request_that_is_too_long_is_not_read() -> None:
     assert b"Connection: close" in b"".join(session.to_send(0))
 
 
+def test_responses_do_not_pile_up_for_a_client_that_does_not_read() -> None:
+    reading, stalled = ServerSession(), ServerSession()
+    for _ in range(100):
+        for session in (reading, stalled):
+            if session.receive(b"GET /fhir/metadata HTTP/1.1\r\nHost: x\r\n\r\n", 0):
+                session.respond(Response(status=200))
+        assert len(reading.to_send(0)) == 1
+    queued = stalled.to_send(0)
+    assert (len(queued), stalled.is_over, reading.is_over) == (10, True, False)
+    assert b"Connection: close" in queued[-1]
+
+
 def test_malformed_head_request_does_not_affect_other_connections(tmp_path: Path) -> None:
     """An error response has a body, but a response to HEAD must not."""
 
