@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, Final, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
+from pydantic import BeforeValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from drivers.dnp3.wire.terms import ADDRESS_MAX
-from gateway.config.keys.certificate_keys import certificate_files, pair_problems, server_problems
-from gateway.config.keys.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys import certificate_keys, lines
 from gateway.config.keys.networks import NetworkField
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.station_zone import ZoneField
 from gateway.config.model import Model, defaults
-from gateway.config.parsing.scalars import format_choices
-from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host_port, wrap_in_list
+from gateway.config.values import Duration, HostPort, host_port, peer_address, wrap_in_list
 from gateway.core.errors import Problem
 
 PORT: Final = 20000  # IANA dnp
@@ -27,27 +25,18 @@ _NETWORK: Final = frozenset({"tcp", "tls", "udp"})
 _STREAM: Final = frozenset({"tcp", "tls"})
 _SERIAL: Final = frozenset({"serial"})
 _KEYS: Final = {
-    "host": _NETWORK, "listen": _NETWORK, "allow": _NETWORK, "port": _SERIAL, "serial": _SERIAL,
-    "rs485": _SERIAL, "ca": frozenset({"tls"}), "cert": frozenset({"tls"}), "key_file": frozenset({"tls"}),
-    "server_name": frozenset({"tls"}),
-}  # fmt: skip
+    **dict.fromkeys(("host", "listen", "allow"), _NETWORK),
+    **dict.fromkeys(lines.SERIAL_KEYS, _SERIAL),
+    **certificate_keys.TLS_KEYS,
+}
 """The transports to which each key applies. Keys that are not listed apply to all."""
 
 
 def _address(value: object, info: ValidationInfo) -> HostPort | None:
     if value is None or isinstance(value, HostPort):
         return value
-    address = host_port(value, PORT_TLS if info.data.get("transport") == "tls" else PORT)
-    if not address.port and info.field_name == "host":
-        raise fault("the port 0", "a port from 1 to 65535")
-    return address
-
-
-def _required_for_serial(value: object, info: ValidationInfo) -> object:
-    if value is None and info.data.get("transport") == "serial":
-        key = str(info.field_name)
-        raise fault(f"no '{key}'", f"{key}: {PORT_EXPECTED if key == 'port' else LINE_EXPECTED}")
-    return value
+    default = PORT_TLS if info.data.get("transport") == "tls" else PORT
+    return peer_address(value, default) if info.field_name == "host" else host_port(value, default)
 
 
 AddressField = Annotated[HostPort | None, PlainValidator(_address), WithJsonSchema({"type": "string"})]
@@ -81,34 +70,15 @@ class Wiring(Model):
         default_factory=list,
         description="With listen: addresses that may connect, `[10.0.0.5]`. Default: any.",
     )
-    port: Annotated[Port | None, AfterValidator(_required_for_serial)] = Field(
-        None, validate_default=True, description="Serial port, preferably as /dev/serial/by-id/…."
-    )
-    serial: Annotated[Line | None, AfterValidator(_required_for_serial)] = Field(
+    port: Annotated[lines.SerialPort, lines.required_with(_SERIAL, lines.PORT_EXPECTED)] = None
+    serial: Annotated[lines.Line | None, lines.required_with(_SERIAL, lines.LINE_EXPECTED)] = Field(
         None, validate_default=True, description="Baud rate, data bits, parity, stop bits: `9600-8N1`."
     )
-    rs485: Rs485Mode | None = Field(
-        None,
-        description="RS-485 direction control by the port's driver, if it supports this; `{}` for its "
-        "defaults.",
-    )
-    ca: Annotated[str, FileRef()] | None = Field(
-        None,
-        description="File with the CA certificates that verify the remote station (PEM). Default, if the "
-        "gateway connects: the system's. This and the next three keys apply only to tls.",
-    )
-    cert: Annotated[str, FileRef()] | None = Field(
-        None, description="File with the gateway's certificate (PEM)."
-    )
-    key_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="File with the private key of this certificate (PEM)."
-    )
-    server_name: Text | None = Field(
-        None,
-        min_length=1,
-        description="Expected name in the remote station's certificate, if the gateway connects. Default: "
-        "the host.",
-    )
+    rs485: lines.Rs485Control = None
+    ca: certificate_keys.CaFile = None
+    cert: certificate_keys.CertFile = None
+    key_file: certificate_keys.KeyFile = None
+    server_name: certificate_keys.ServerName = None
     reconnect: Reconnect = Field(
         default_factory=defaults(Reconnect), description="Delays between connection attempts."
     )
@@ -140,7 +110,7 @@ class Wiring(Model):
         See `gateway.config.models.Link`.
         """
         if self.port is not None:
-            return canonical_port(self.port)
+            return lines.canonical_port(self.port)
         if self.host is not None:
             return f"{'udp' if self.transport == 'udp' else 'tcp'} {self.host}"
         over = "udp" if self.transport == "udp" else "tcp"
@@ -158,24 +128,18 @@ class Wiring(Model):
 
     def files(self) -> tuple[str, ...]:
         """Return the certificate and key files that the link uses."""
-        return certificate_files(self)
+        return certificate_keys.certificate_files(self)
 
     def wiring_problems(self) -> Iterable[Problem]:
         """Yield the configuration errors that involve several keys."""
-        for key, transports in _KEYS.items():
-            if self.transport not in transports and key in self.model_fields_set:
-                expected = f"no {key}: it applies only to {format_choices(sorted(transports))}"
-                if key == "port" and self.transport in _NETWORK:
-                    expected = "no port: that key is for serial ports; write a network port as host:port"
-                yield Problem((key,), f"{key} with transport: {self.transport}", expected)
+        yield from lines.inapplicable_keys(self, self.transport, _KEYS)
         if self.transport in _NETWORK:
             yield from self._end_problems()
-        yield from pair_problems(self)
-        if self.rs485 is not None:
-            yield from (Problem(("rs485", *p.path), p.found, p.expected) for p in self.rs485.problems())
-            if self.rs485.receive_during_send:
-                found, expected = "receive_during_send", "none: the gateway must not receive its own frames"
-                yield Problem(("rs485", "receive_during_send"), found, expected)
+        yield from certificate_keys.pair_problems(self)
+        yield from lines.rs485_problems(self.rs485)
+        if self.rs485 is not None and self.rs485.receive_during_send:
+            found, expected = "receive_during_send", "none: the gateway must not receive its own frames"
+            yield Problem(("rs485", "receive_during_send"), found, expected)
         yield from self.reconnect.problems()
 
     def _end_problems(self) -> Iterable[Problem]:
@@ -195,4 +159,4 @@ class Wiring(Model):
                 "listen: without host, or no allow",
             )
         if self.transport == "tls" and self.is_listening:
-            yield from server_problems(self)
+            yield from certificate_keys.server_problems(self)

@@ -10,28 +10,33 @@ from collections.abc import Iterable, Mapping
 from typing import Annotated, ClassVar, Final, Literal
 
 import msgspec
-from pydantic import BeforeValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
+from pydantic import Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from drivers.iec104.config import Iec104Device
 from drivers.iec104.wire.asdu import Codec, Sizes
 from drivers.iec104.wire.settings import WINDOW_MAX, Acknowledgement, Settings
 from drivers.iec104.wire.terms import ASDU_SIZE_MAX, SERIAL_ASDU_SIZE_MAX
 from gateway.config.form_hints import SECURITY, SERIAL_CHOICES, TIMING, FormHints
-from gateway.config.keys.certificate_keys import certificate_files, pair_problems
-from gateway.config.keys.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys import certificate_keys, lines
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.station_zone import ZoneField
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device, Link
 from gateway.config.tag import Tag
-from gateway.config.values import Duration, FileRef, HostPort, Text, duration_text, fault, host_port
+from gateway.config.values import Duration, HostPort, duration_text, peer_address
 from gateway.core.errors import Problem
 from gateway.core.pair.duty import Output
 
 PORT: Final = 2404  # IANA iec-104
 PORT_TLS: Final = 19998  # as used by lib60870 and in the manuals of several devices
 HOSTS_MAX: Final = 8  # maximum connections in one redundancy group
-_SERIAL_KEYS: Final = ("port", "serial", "rs485")
+_NETWORK: Final = ("tcp", "tls")
+_SERIAL: Final = ("serial",)
+_KEYS: Final = {  # the transports to which a key applies
+    "host": _NETWORK,
+    **dict.fromkeys(lines.SERIAL_KEYS, _SERIAL),
+    **certificate_keys.TLS_KEYS,
+}
 _KEYS_OF: Final = {  # the keys that apply to only one protocol
     "iec104": ("standby", "k", "w", "t1", "t2", "t3"),
     "iec101": ("balanced", "link_address_size", "timeout", "retries", "poll"),
@@ -39,20 +44,7 @@ _KEYS_OF: Final = {  # the keys that apply to only one protocol
 
 
 def _host(value: object, info: ValidationInfo) -> HostPort:
-    default = PORT_TLS if info.data.get("transport") == "tls" else PORT
-    address = value if isinstance(value, HostPort) else host_port(value, default)
-    if not address.port:
-        raise fault("port 0", "a port from 1 to 65535")
-    return address
-
-
-def _required(value: object, info: ValidationInfo) -> object:
-    """Require the keys that the link's transport needs."""
-    key, transport = str(info.field_name), info.data.get("transport")
-    if value is None and transport is not None and (transport == "serial") == (key != "host"):
-        expected = {"host": "the station's address", "port": PORT_EXPECTED, "serial": LINE_EXPECTED}[key]
-        raise fault(f"no '{key}'", f"{key}: {expected}")
-    return value
+    return peer_address(value, PORT_TLS if info.data.get("transport") == "tls" else PORT)
 
 
 HostField = Annotated[HostPort, PlainValidator(_host), WithJsonSchema({"type": "string"})]
@@ -171,7 +163,7 @@ class Iec104Link(ProtocolParameters, Link):
         labels={"protocol": "Standard", "port": "Serial port", "poll": "Poll interval"},
         shown_if={
             "host": ("transport", "tcp", "tls"),
-            **dict.fromkeys(_SERIAL_KEYS, ("transport", "serial")),
+            **dict.fromkeys(lines.SERIAL_KEYS, ("transport", "serial")),
             **dict.fromkeys(_KEYS_OF["iec101"], ("protocol", "iec101")),
             **dict.fromkeys(_KEYS_OF["iec104"], ("protocol", "iec104")),
         },
@@ -190,23 +182,17 @@ class Iec104Link(ProtocolParameters, Link):
     transport: Literal["tcp", "tls", "serial"] = Field(
         "tcp", description="tcp, tls (IEC 62351-3), or with iec101 serial for a serial port."
     )
-    host: Annotated[HostField | None, BeforeValidator(_required)] = Field(
+    host: Annotated[HostField | None, lines.required_with(_NETWORK, "the station's address")] = Field(
         None,
         validate_default=True,
         description=f"Address and port of the station or device server. The default port is {PORT}, or "
         f"{PORT_TLS} with tls. Put an IPv6 address in brackets.",
     )
-    port: Annotated[Port | None, BeforeValidator(_required)] = Field(
-        None, validate_default=True, description="Serial port, preferably as /dev/serial/by-id/…."
-    )
-    serial: Annotated[Line | None, BeforeValidator(_required)] = Field(
+    port: Annotated[lines.SerialPort, lines.required_with(_SERIAL, lines.PORT_EXPECTED)] = None
+    serial: Annotated[lines.Line | None, lines.required_with(_SERIAL, lines.LINE_EXPECTED)] = Field(
         None, validate_default=True, description="Baud rate, data bits, parity, stop bits: `9600-8E1`."
     )
-    rs485: Rs485Mode | None = Field(
-        None,
-        description="RS-485 direction control by the port's driver, if it supports this; `{}` for its "
-        "defaults.",
-    )
+    rs485: lines.Rs485Control = None
     balanced: bool = Field(
         False,
         description="With iec101: the line has one station, which sends without being polled. Default: "
@@ -244,26 +230,16 @@ class Iec104Link(ProtocolParameters, Link):
     originator: int = Field(
         0, ge=0, le=255, description="Originator address in commands and requests; 0: not used."
     )
-    ca: Annotated[str, FileRef()] | None = Field(
-        None,
-        description="File with the CA certificates that verify the station (PEM). Default: the system's CA "
-        "certificates. Requires tls, as do the next three keys.",
-    )
-    cert: Annotated[str, FileRef()] | None = Field(
-        None, description="File with the gateway's certificate (PEM)."
-    )
-    key_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="File with the private key of this certificate (PEM)."
-    )
-    server_name: Text | None = Field(
-        None, min_length=1, description="Name expected in the station's certificate. Default: the host."
-    )
+    ca: certificate_keys.CaFile = None
+    cert: certificate_keys.CertFile = None
+    key_file: certificate_keys.KeyFile = None
+    server_name: certificate_keys.ServerName = None
     reconnect: Reconnect = Field(
         default_factory=defaults(Reconnect), description="Delays between connection attempts."
     )
 
     def wire(self) -> str | None:
-        return f"tcp {self.host}" if self.port is None else canonical_port(self.port)
+        return f"tcp {self.host}" if self.port is None else lines.canonical_port(self.port)
 
     def wire_key(self) -> str:
         return "host" if self.port is None else "port"
@@ -288,17 +264,13 @@ class Iec104Link(ProtocolParameters, Link):
         return device.common_address if device.link_address is None else device.link_address
 
     def files(self) -> tuple[str, ...]:
-        return certificate_files(self)
+        return certificate_keys.certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
         yield from self.parameter_problems()
         yield from self._line_problems()
-        for key in ("ca", "cert", "key_file", "server_name"):
-            if self.transport != "tls" and key in self.model_fields_set:
-                yield Problem(
-                    (key,), f"{key} with transport: {self.transport}", f"no {key}, or transport: tls"
-                )
-        yield from pair_problems(self)
+        yield from lines.inapplicable_keys(self, self.transport, _KEYS)
+        yield from certificate_keys.pair_problems(self)
         seen = {self.host}
         for index, host in enumerate(self.standby):
             if host in seen:
@@ -315,18 +287,13 @@ class Iec104Link(ProtocolParameters, Link):
                 yield Problem(
                     (key,), f"{key} with protocol: {self.protocol}", f"no {key}, or protocol: {other}"
                 )
-        for key in ("host",) if self.transport == "serial" else _SERIAL_KEYS:
-            if key in given:
-                hint = "; write a network port as host:port" if key == "port" else ""
-                yield Problem((key,), f"{key} with transport: {self.transport}", f"no {key}{hint}")
         if self.transport == "serial" and self.protocol == "iec104":
             yield Problem(("transport",), "transport: serial with IEC 104", "protocol: iec101")
         if not self.link_address_size and not self.balanced:
             yield Problem(("link_address_size",), "0 on an unbalanced line", "1 or 2")
         if self.originator and self.sizes.cause == 1 and self.protocol == "iec101":
             yield Problem(("originator",), "an originator with a one-octet cause in sizes:", "no originator")
-        if self.rs485 is not None:
-            yield from (Problem(("rs485", *p.path), p.found, p.expected) for p in self.rs485.problems())
+        yield from lines.rs485_problems(self.rs485)
 
     def clock_effects(self, devices: Mapping[str, object]) -> Iterable[str]:
         """Name the stations whose clocks are set. Implements `LinkNeedsClock`."""

@@ -37,7 +37,7 @@ _REQUEST_SIZES: Final = {
 
 
 def _by_transport(keys: Mapping[str, Collection[str]]) -> dict[str, tuple[str, ...]]:
-    return {key.removesuffix("_ns"): ("transport", *sorted(transports)) for key, transports in keys.items()}
+    return {key: ("transport", *sorted(transports)) for key, transports in keys.items()}
 
 
 def link_hints(keys: Mapping[str, Collection[str]]) -> FormHints:

@@ -5,18 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final, Literal
 
-from pydantic import AfterValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
+from pydantic import Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from drivers.modbus import forms
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
 from gateway.config.form_hints import FormHints
-from gateway.config.keys.certificate_keys import certificate_files, pair_problems
-from gateway.config.keys.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys import certificate_keys, lines
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
-from gateway.config.parsing.scalars import format_choices, format_value
-from gateway.config.values import Duration, FileRef, HostPort, Text, duration_text, fault, host_port
+from gateway.config.parsing.scalars import format_value
+from gateway.config.values import Duration, HostPort, duration_text, fault, peer_address
 from gateway.core.errors import Problem
 from gateway.core.pair.duty import Output
 
@@ -30,21 +29,15 @@ SERIAL_FRAMING: Final = SERIAL | {"rtu_over_tcp", "ascii_over_tcp"}
 NETWORK: Final = frozenset({"tcp", "tls", "udp", "rtu_over_tcp", "ascii_over_tcp"})
 KEYS: Final = {
     "host": NETWORK,
-    "port": SERIAL,
-    "serial": SERIAL,
-    "rs485": SERIAL,
+    **dict.fromkeys(lines.SERIAL_KEYS, SERIAL),
     "echo": SERIAL_FRAMING,
     "turnaround": SERIAL_FRAMING,
     "max_in_flight": NETWORK - SERIAL_FRAMING,
     "ignore_transaction_id": NETWORK - SERIAL_FRAMING,
     "socket": NETWORK,
-    "ca": frozenset({"tls"}),
-    "cert": frozenset({"tls"}),
-    "key_file": frozenset({"tls"}),
-    "server_name": frozenset({"tls"}),
+    **certificate_keys.TLS_KEYS,
 }
 """The transports to which each configuration key applies. Unlisted keys apply to all transports."""
-_ALIASES: Final = {"turnaround": "turnaround_ns"}
 AUTO: Final = 0
 """The internal value of `max_in_flight: auto`."""
 
@@ -71,19 +64,7 @@ def _host(value: object, info: ValidationInfo) -> HostPort | None:
     default = PORT_TLS if transport == "tls" else PORT
     if value is None and transport in NETWORK:
         raise fault("no 'host'", f"host: the server's address and port; the default port is {default}")
-    if value is None or isinstance(value, HostPort):
-        return value
-    address = host_port(value, default)
-    if not address.port:
-        raise fault("port 0", "a port from 1 to 65535")
-    return address
-
-
-def _required_for_serial(value: object, info: ValidationInfo) -> object:
-    if value is None and info.data.get("transport") in SERIAL:
-        key = str(info.field_name)
-        raise fault(f"no '{key}'", f"{key}: {PORT_EXPECTED if key == 'port' else LINE_EXPECTED}")
-    return value
+    return None if value is None else peer_address(value, default)
 
 
 class ModbusLink(Link):
@@ -106,21 +87,11 @@ class ModbusLink(Link):
         description=f"Address and port of the server. The default port is {PORT}, or {PORT_TLS} with tls. "
         "Put an IPv6 address in brackets. Not with rtu and ascii.",
     )
-    port: Annotated[Port | None, AfterValidator(_required_for_serial)] = Field(
-        None,
-        validate_default=True,
-        description="Serial port, preferably as /dev/serial/by-id/…. Only with rtu and ascii.",
+    port: Annotated[lines.SerialPort, lines.required_with(SERIAL, lines.PORT_EXPECTED)] = None
+    serial: Annotated[lines.Line | None, lines.required_with(SERIAL, lines.LINE_EXPECTED)] = Field(
+        None, validate_default=True, description="Baud rate, data bits, parity, stop bits: `19200-8E1`."
     )
-    serial: Annotated[Line | None, AfterValidator(_required_for_serial)] = Field(
-        None,
-        validate_default=True,
-        description="Baud rate, data bits, parity, stop bits: `19200-8E1`. Only with rtu and ascii.",
-    )
-    rs485: Rs485Mode | None = Field(
-        None,
-        description="RS-485 direction control by the port's driver, if supported; `{}` for the defaults. "
-        "Most USB adapters do not need it. Only with rtu and ascii.",
-    )
+    rs485: lines.Rs485Control = None
     socket: int = Field(
         1,
         ge=1,
@@ -139,20 +110,12 @@ class ModbusLink(Link):
         alias="turnaround",
         description="Delay after a broadcast, to let the devices execute it. Not with tcp, tls and udp.",
     )
-    ca: Annotated[str, FileRef()] | None = Field(
-        None,
-        description="File with the CA certificates that verify the server (PEM). Default: the system's CA "
-        "certificates. Requires tls, as do the next three keys.",
-    )
-    cert: Annotated[str, FileRef()] | None = Field(
+    ca: certificate_keys.CaFile = None
+    cert: certificate_keys.CertFile = Field(
         None, description="File with the gateway's certificate (PEM), which contains its role."
     )
-    key_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="File with the private key of this certificate (PEM)."
-    )
-    server_name: Text | None = Field(
-        None, min_length=1, description="Name expected in the server's certificate. Default: the host."
-    )
+    key_file: certificate_keys.KeyFile = None
+    server_name: certificate_keys.ServerName = None
     timeout_ns: Annotated[int, Duration("10ms", "60s")] = Field(
         "1s", validate_default=True, alias="timeout", description="Response timeout."
     )
@@ -204,7 +167,7 @@ class ModbusLink(Link):
 
     def wire(self) -> str | None:
         if self.port is not None:
-            return canonical_port(self.port)
+            return lines.canonical_port(self.port)
         if self.host is None:
             return None
         further = f" socket {self.socket}" if self.socket > 1 else ""
@@ -220,12 +183,12 @@ class ModbusLink(Link):
         return super().field_address().removesuffix(f" socket {self.socket}")
 
     def files(self) -> tuple[str, ...]:
-        return certificate_files(self)
+        return certificate_keys.certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
         yield from self._inapplicable_keys()
         yield from self._line_problems()
-        yield from pair_problems(self)
+        yield from certificate_keys.pair_problems(self)
         if self.ignore_transaction_id and self.max_in_flight != 1:
             description = f"max_in_flight {self.max_in_flight or 'auto'} with ignore_transaction_id"
             yield Problem(
@@ -239,17 +202,12 @@ class ModbusLink(Link):
         yield from self.reconnect.problems()
 
     def _inapplicable_keys(self) -> Iterable[Problem]:
-        for key, transports in KEYS.items():
-            if self.transport in transports or _ALIASES.get(key, key) not in self.model_fields_set:
-                continue
-            expected = f"no {key}: it applies only to {format_choices(_in_order(transports))}"
-            if key == "max_in_flight" and self.max_in_flight == 1:
-                continue
-            if key == "max_in_flight":
+        for problem in lines.inapplicable_keys(self, self.transport, KEYS):
+            if problem.path != ("max_in_flight",):
+                yield problem
+            elif self.max_in_flight != 1:
                 expected = "1: these frames have no transaction identifier to match responses to requests"
-            if key == "port":
-                expected = "no port: this key is for a serial port; give a network port as part of host"
-            yield Problem((key,), f"{key} with transport: {self.transport}", expected)
+                yield Problem(problem.path, problem.found, expected)
 
     def _line_problems(self) -> Iterable[Problem]:
         if self.serial is not None and self.transport in SERIAL:
@@ -258,22 +216,13 @@ class ModbusLink(Link):
                 yield Problem(("serial",), description, "8 data bits, or transport: ascii")
             elif self.serial.data_bits not in {7, 8}:
                 yield Problem(("serial",), f"{self.serial.data_bits} data bits", "7 or 8 data bits")
-        if self.rs485 is not None:
-            yield from (
-                Problem(("rs485", *problem.path), problem.found, problem.expected)
-                for problem in self.rs485.problems()
-            )
-            if self.rs485.receive_during_send and not self.echo:
-                description = "receive_during_send without echo"
-                yield Problem(("rs485", "receive_during_send"), description, "echo: true together with rs485")
+        yield from lines.rs485_problems(self.rs485)
+        if self.rs485 is not None and self.rs485.receive_during_send and not self.echo:
+            description = "receive_during_send without echo"
+            yield Problem(("rs485", "receive_during_send"), description, "echo: true together with rs485")
 
     def is_shareable(self) -> bool:
         return self.transport in {"tcp", "tls", "udp"}  # the others have no transaction identifier
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.SESSION if self.is_shareable() else Output.BUS
-
-
-def _in_order(transports: Iterable[str]) -> list[str]:
-    order = list(TransportName.__args__)  # type: ignore[attr-defined]  # the arguments of Literal[…]
-    return sorted(transports, key=order.index)

@@ -17,10 +17,18 @@ from drivers.modbus.link import NETWORK, SERIAL, SERIAL_FRAMING, TransportName
 from drivers.modbus.wire.pdu import Table
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.certificate_keys import certificate_files, server_problems
-from gateway.config.keys.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys.lines import (
+    LINE_EXPECTED,
+    PORT_EXPECTED,
+    Line,
+    Port,
+    Rs485Mode,
+    canonical_port,
+    inapplicable_keys,
+)
 from gateway.config.keys.networks import NetworkField
 from gateway.config.models import Exposed, Exposure, ServerLink
-from gateway.config.parsing.scalars import format_choices, format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem, split_found_expected
@@ -34,7 +42,7 @@ _KEYS: Final = {
     "allow": NETWORK,
     "connections": NETWORK,
     "connections_per_peer": NETWORK,
-    "idle_ns": NETWORK,
+    "idle": NETWORK,
     "full": NETWORK - {"udp"},  # UDP peers never disconnect, so an idle one is always dropped
     "port": SERIAL,
     "serial": SERIAL,
@@ -137,11 +145,7 @@ class ModbusServerLink(ServerLink):
         return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
-        for key, transports in _KEYS.items():
-            name = "idle" if key == "idle_ns" else key
-            if key in self.model_fields_set and self.transport not in transports:
-                expected = f"no {name}: it applies only to {format_choices(sorted(transports))}"
-                yield Problem((name,), f"{name} with transport: {self.transport}", expected)
+        yield from inapplicable_keys(self, self.transport, _KEYS)
         if self.transport in SERIAL:
             if self.port is None:
                 yield Problem((), "no 'port'", f"port: {PORT_EXPECTED}")

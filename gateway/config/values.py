@@ -184,6 +184,14 @@ class HostPort(msgspec.Struct, frozen=True):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
+def peer_address(value: object, default_port: int) -> HostPort:
+    """Parse an address to connect to. Raises a validation error."""
+    address = value if isinstance(value, HostPort) else host_port(value, default_port)
+    if not address.port:
+        raise fault("port 0", "a port from 1 to 65535")
+    return address
+
+
 def host_port(value: object, default_port: int | None) -> HostPort:
     """Parse `10.0.0.5:502`, `plc.example` or `[fe80::1]:502` into a lower-case host and a port.
 

@@ -1,15 +1,41 @@
-"""Helpers for the keys `ca`, `cert` and `key_file` in any section: list their files and validate their
-combination.
-"""
+"""The keys `ca`, `cert` and `key_file` in any section: their types, their files and their combination."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, Protocol
+from typing import Annotated, Final, Protocol, TypeAlias
 
+from pydantic import Field
+
+from gateway.config.values import FileRef, Text
 from gateway.core.errors import Problem
 
 CERTIFICATE_KEYS: Final = ("ca", "cert", "key_file")
+TLS_KEYS: Final = dict.fromkeys((*CERTIFICATE_KEYS, "server_name"), frozenset({"tls"}))
+"""The keys of a link that apply only to `transport: tls`."""
+
+# Not a base class, because the order of a model's fields is that of its form and its reference page.
+CaFile: TypeAlias = Annotated[
+    Annotated[str, FileRef()] | None,
+    Field(
+        description="File with the CA certificates that verify the peer (PEM). Default, if the gateway "
+        "connects: the system's. Requires tls, as do the next three keys."
+    ),
+]
+CertFile: TypeAlias = Annotated[
+    Annotated[str, FileRef()] | None, Field(description="File with the gateway's certificate (PEM).")
+]
+KeyFile: TypeAlias = Annotated[
+    Annotated[str, FileRef(secret=True)] | None,
+    Field(description="File with the private key of this certificate (PEM)."),
+]
+ServerName: TypeAlias = Annotated[
+    Text | None,
+    Field(
+        min_length=1,
+        description="Name expected in the peer's certificate, if the gateway connects. Default: the host.",
+    ),
+]
 
 
 class KeyPair(Protocol):

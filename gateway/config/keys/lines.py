@@ -1,20 +1,24 @@
-"""Configuration types for serial lines: `port: /dev/serial/by-id/…`, `serial: 19200-8E1`, `rs485: {…}`."""
+"""Configuration types for serial lines: `port: /dev/serial/by-id/…`, `serial: 19200-8E1`, `rs485: {…}`.
+
+Also the checks of a link whose `transport` chooses between such a line and the network.
+"""
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable
-from typing import Annotated, Final, Literal, TypeAlias
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Annotated, Final, Literal, TypeAlias, get_args
 
-from pydantic import Field, PlainValidator, WithJsonSchema
+from pydantic import AfterValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from gateway.config.model import Model
-from gateway.config.parsing.scalars import format_value
+from gateway.config.parsing.scalars import format_choices, format_value
 from gateway.config.values import Duration, duration_text, fault
 from gateway.core.errors import Problem
 from gateway.core.serial_line import SerialLine
 
+SERIAL_KEYS: Final = ("port", "serial", "rs485")
 BAUD_MIN: Final = 50
 BAUD_MAX: Final = 4_000_000  # the highest baud rate constant in Linux's termbits.h
 LINE_EXPECTED: Final = (
@@ -88,3 +92,46 @@ class Rs485Mode(Model):
                 yield Problem(
                     (key,), duration_text(delay_ns), "whole milliseconds, which the kernel requires"
                 )
+
+
+SerialPort: TypeAlias = Annotated[
+    Port | None,
+    Field(validate_default=True, description="Serial port, preferably as /dev/serial/by-id/…."),
+]
+Rs485Control: TypeAlias = Annotated[
+    Rs485Mode | None,
+    Field(
+        description="RS-485 direction control by the serial port's driver, if supported; `{}` for the "
+        "defaults. Most USB adapters do not need it."
+    ),
+]
+
+
+def required_with(transports: Collection[str], expected: str) -> AfterValidator:
+    """Require a key with these transports. Its field must follow `transport`, and validate its default."""
+
+    def check(value: object, info: ValidationInfo) -> object:
+        if value is None and info.data.get("transport") in transports:
+            raise fault(f"no '{info.field_name}'", f"{info.field_name}: {expected}")
+        return value
+
+    return AfterValidator(check)
+
+
+def inapplicable_keys(link: Model, transport: str, keys: Mapping[str, Collection[str]]) -> Iterator[Problem]:
+    """Yield a problem for each key that is set without one of the transports that `keys` has for it."""
+    fields = type(link).model_fields
+    given = {fields[name].alias or name for name in link.model_fields_set}
+    for key, transports in keys.items():
+        if key in given and transport not in transports:
+            choices = [name for name in get_args(fields["transport"].annotation) if name in transports]
+            reason = f"it applies only to {format_choices(choices)}"
+            if key == "port":
+                reason = "this key is for a serial port; give a network port as part of host"
+            yield Problem((key,), f"{key} with transport: {transport}", f"no {key}: {reason}")
+
+
+def rs485_problems(mode: Rs485Mode | None) -> Iterator[Problem]:
+    """Yield the problems of a link's `rs485`."""
+    for problem in () if mode is None else mode.problems():
+        yield Problem(("rs485", *problem.path), problem.found, problem.expected)

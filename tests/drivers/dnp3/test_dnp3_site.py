@@ -127,7 +127,7 @@ def faults(
         (
             "link",
             "host: h, port: /dev/x",
-            "found port with transport: tcp, expected no port: that key is for serial",
+            "found port with transport: tcp, expected no port: this key is for a serial port",
         ),
         (
             "link",
