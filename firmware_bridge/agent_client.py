@@ -35,7 +35,6 @@ from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import ACCESS_DENIED, BUSY, SESSION_OVER
 from gateway.core.encoding.float32 import shortest_floats
 from gateway.core.errors import GatewayError, RemoteProtocolError
-from gateway.core.timing.transfer_time import check_progress
 
 GROUP: Final = 100  # default SMP group id; the firmware may use another
 NAME: Final = "edge-gateway"  # the name of the SMP group
@@ -43,9 +42,6 @@ ENUMERATION: Final = 10
 KEY_BYTES: Final = 32
 ABOUT, TASKS, MEMORY, INTERRUPTS, JOBS, LOCKS, POINTS, VALUES, EVENTS, TIMERS, LOG, BUFFER = range(12)
 OPEN, SET, START, CONTROL, SERVICE = range(12, 17)  # write commands; BUFFER can be written too
-# Limit (RTOS): Size of one buffer that is read from a board.
-# Beyond: The request fails.
-BUFFER_BYTES_MAX: Final = 16 << 20
 PAGES_MAX: Final = 1000
 OPEN_ATTEMPTS_MAX: Final = 5
 BUSY_S: Final = 2.0  # how long a write is retried while the board reports that it is busy
@@ -354,23 +350,6 @@ class AgentClient:
         ]
         return LogLines(lines, *(_require_int(response, key) for key in ("cursor", "lost", "start")))
 
-    async def read_buffer(self, handle: int) -> bytes:
-        """Return the buffer's content. Raises `RemoteProtocolError` if it is too large or too slow."""
-        data = bytearray()
-        now_s = asyncio.get_running_loop().time
-        started_s = now_s()
-        while True:
-            check_progress(len(data), elapsed_s=now_s() - started_s)
-            response = await self._board.request(self._group, BUFFER, {"handle": handle, "off": len(data)})
-            part = response.get("data")
-            if not isinstance(part, bytes):
-                raise RemoteProtocolError("a response without 'data'")
-            data += part
-            if not part or len(data) >= (size := _require_int(response, "len")):
-                return bytes(data)
-            if size > BUFFER_BYTES_MAX:
-                raise RemoteProtocolError(f"a buffer of {size} bytes, expected at most {BUFFER_BYTES_MAX}")
-
     # Write requests raise `BoardRejectedError`, `BoardRestartedError`, or `OutcomeUnknownError` if the
     # request may have been
     # executed. With any other error, nothing was sent. A request is not sent after `within_s` has passed.
@@ -428,10 +407,6 @@ class AgentClient:
             }
             await self._change(BUFFER, body)
         return handle
-
-    async def free_buffer(self, handle: int) -> None:
-        """Release a buffer before its lease expires."""
-        await self._change(BUFFER, {"handle": handle, "ms": 0})
 
     async def open_service(self, for_ms: int) -> None:
         """Allow the standard SMP write commands, such as reset, for `for_ms`."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
@@ -102,6 +102,3 @@ class Kinds(msgspec.Struct, frozen=True, kw_only=True):
     installed: Callable[[], Iterable[str]] = lambda: ()
     shipped: Collection[str] = ()
     secret_files: Callable[[], Mapping[str, str]] = lambda: {}
-
-
-NO_PLUGINS: Final = Kinds(drivers={}, uplinks={}, implicit_driver="")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from hashlib import sha256
 from types import SimpleNamespace
 from typing import Any
 
@@ -25,7 +26,7 @@ from drivers.iec104.one_shot_client import OneShotClient
 from drivers.iec104.polling.inquiry import Inquiries, interrogation
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.terms import Cause, TypeId
-from firmware_bridge import agent_client, files, images
+from firmware_bridge import files, images
 from gateway.aio.clock import SystemClock
 from gateway.core.errors import LinkError, RemoteProtocolError
 from tests.support.declared_limits import reaches
@@ -202,22 +203,18 @@ def test_board_transfer_that_trickles_or_rewinds_is_aborted() -> None:
 
     with pytest.raises(RemoteProtocolError, match="too slow"):
         run(files.read_file(board(trickle), "log"))
-    with pytest.raises(RemoteProtocolError, match="too slow"):
-        run(agent_client.AgentClient(board(trickle)).read_buffer(1))
     going_back = board(lambda body: {"off": 0 if body.get("off") else 100})
     with pytest.raises(RemoteProtocolError, match="too slow"):
         run(images._send(going_back, bytes(1000), b"", 0, lambda _: None))
 
 
-def test_board_on_slow_connection_delivers_large_buffer() -> None:
-    slow = board(lambda _: {"data": bytes(60), "len": 54_000})
-    assert run(agent_client.AgentClient(slow).read_buffer(1)) == bytes(54_000)
+def test_board_on_slow_connection_delivers_large_file() -> None:
+    slow = board(lambda _: {"data": bytes(60), "len": 54_000, "output": sha256(bytes(54_000)).digest()})
+    assert run(files.read_file(slow, "log")) == bytes(54_000)
 
 
-@reaches("firmware_bridge.files.FILE_BYTES_MAX", "firmware_bridge.agent_client.BUFFER_BYTES_MAX")
-def test_the_files_and_buffers_of_a_board_are_capped() -> None:
+@reaches("firmware_bridge.files.FILE_BYTES_MAX")
+def test_the_files_of_a_board_are_capped() -> None:
     huge = board(lambda _: {"data": b"x", "len": 1 << 30})
     with pytest.raises(files.FileTransferError, match="the limit is"):
         run(files.read_file(huge, "log"))
-    with pytest.raises(RemoteProtocolError, match="expected at most"):
-        run(agent_client.AgentClient(huge).read_buffer(1))

@@ -8,6 +8,7 @@ from firmware_bridge import standard
 from firmware_bridge.agent_client import BoardRestartedError
 from firmware_bridge.board import BoardRejectedError
 from gateway.core.errors import GatewayError
+from tests.firmware_bridge.buffer_requests import free_buffer, read_buffer
 
 
 async def until(poll, condition):
@@ -92,16 +93,16 @@ async def priority_is_restored_when_its_lease_expires(_board, agent):
 async def recipe_is_passed_in_a_buffer(_board, agent):
     recipe = b"setpoint 71.5" + b" " * 900  # more than fits in one message
     handle = await agent.fill_buffer(recipe, for_ms=60_000)
-    assert await agent.read_buffer(handle) == recipe
+    assert await read_buffer(agent, handle) == recipe
     (number,) = [point.number for point in await agent.points() if point.name == "recipe"]
     with pytest.raises(BoardRejectedError, match="rejects this value"):
         await agent.set_point(number, handle + 1)
     await agent.set_point(number, handle)
     values = {point.number: point.value for point in (await agent.values(0)).values}
     assert values[1] == 71.5
-    await agent.free_buffer(handle)
+    await free_buffer(agent, handle)
     with pytest.raises(BoardRejectedError, match="no such entry"):
-        await agent.read_buffer(handle)
+        await read_buffer(agent, handle)
     assert (await agent.log(0)).lines[0].text == "started"
 
 

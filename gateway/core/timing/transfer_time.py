@@ -11,7 +11,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.errors import RemoteProtocolError
 
 SLOWEST_BYTES_PER_S: Final = 50  # slower than a 1,200 baud serial line
-# Limit (Devices): Time by which a file, image or buffer of a board, or a file that `gateway probe` reads
+# Limit (Devices): Time by which a file or image of a board, or a file that `gateway probe` reads
 # from an outstation, may fall behind 50 bytes per second.
 # Beyond: The transfer fails.
 LAG_S_MAX: Final = 300

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from gateway.api.ports import Ports
-from gateway.config.kinds import NO_PLUGINS
+from gateway.config.kinds import Kinds
 from gateway.config.load import load
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival, Command, CommandResult, Outcome, Policy, RejectionCause
@@ -86,7 +86,7 @@ class SyncRig:
         )
         self.service = SyncService(
             ports,
-            kinds=NO_PLUGINS,
+            kinds=Kinds(drivers={}, uplinks={}, implicit_driver=""),
             commands=self,
             written=self.written,
             publish=self._publish,

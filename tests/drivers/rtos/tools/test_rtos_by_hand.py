@@ -15,6 +15,7 @@ from firmware_bridge.simulation.board import SimulatedBoard
 from gateway.core.errors import GatewayError
 from tests.firmware_bridge.agent_rig import signed_image
 from tests.firmware_bridge.board_rig import run_with_board, simulated_board
+from tests.firmware_bridge.buffer_requests import read_buffer
 
 SHOWN = {
     "agent": "boiler 1.4",
@@ -83,7 +84,7 @@ def test_tasks_interrupts_jobs_and_values_are_changed(tmp_path):
         await do("write", "setpoint", "61")
         assert "setpoint 61.0 °C" in await do("points")
         assert "11 bytes stored in buffer 1" in await do("buffer", str(recipe))
-        assert await agent.read_buffer(1) == b"setpoint 70"
+        assert await read_buffer(agent, 1) == b"setpoint 70"
         board.advance(board.kernel.now_us + 5_000_000)
         assert board.kernel.jobs[1].runs == runs + 1
         with pytest.raises(GatewayError, match="found 'door', expected control"):
