@@ -80,5 +80,5 @@ class DeliveryEntry(msgspec.Struct, eq=False):
             self.drop_reason = reason
 
     def acknowledge(self) -> None:
-        """Call `delivered`. The manual of 0.6.0 shows this name, so installed uplinks use it."""
+        """Do the same as `delivered`. Installed uplinks use either name."""
         self.delivered()
