@@ -42,6 +42,19 @@ MECHANISMS = {
         "gateway/core/encoding/csv_reader.py",
         "gateway/kit/messages/text_fields.py",  # one line of limited length
     ),
+    r'",;\\t\||";,\\t\||"\\t", "\|"': ("gateway/core/encoding/csv_reader.py",),  # choosing a separator
+    r"\\u200b": ("gateway/core/encoding/csv_reader.py",),  # removing invisible characters
+    r"(?:import|from) chardet": ("gateway/core/encoding/text_files.py",),
+    # it guesses, so only imports use it: a file that a running site reads is never guessed
+    r"\bdecode_file\(": (
+        "gateway/core/encoding/text_files.py",
+        "gateway/api/management/file_inspection.py",
+        "gateway/pipeline/plan/tables/tag_sheet.py",
+        "drivers/bacnet/tools/ede.py",
+        "drivers/logix/tools/exports.py",
+        "drivers/modbus/tools/importing/table/text_file.py",
+        "drivers/s7/tools/importing/importer.py",
+    ),
     # portable builds of Python lack these three
     r"os\.posix_spawn": ("gateway/aio/host/children.py",),
     r"memfd_create": ("gateway/disk/memory_file.py",),

@@ -58,8 +58,7 @@ class Lookup(Model):
     encoding: str | None = Field(
         None,
         min_length=1,
-        description="Encoding of a table without a byte order mark, such as cp1251 or cp932. Default: UTF-8, "
-        "or else a guess with a warning.",
+        description="Encoding of a table without a byte order mark, such as cp1252 or cp932. Default: UTF-8.",
     )
 
     @property

@@ -10,7 +10,7 @@ from typing import Annotated, ClassVar, Final, Generic, Literal, NamedTuple, Sel
 import msgspec
 from pydantic import Field
 
-from gateway.config.document_edits import EditStep, LookupTables
+from gateway.config.document_edits import EditStep, LookupTables, TableColumns
 from gateway.config.document_edits import Texts as Texts  # noqa: PLC0414 - plug-ins import it from here
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.patients import PatientsSection
@@ -252,6 +252,7 @@ class DocumentsSpec(msgspec.Struct, frozen=True, kw_only=True):
     routes: tuple[DocumentRoute, ...]
     maps: dict[str, DocumentMap] = {}  # the maps that routes refer to, by name
     tables: LookupTables = {}  # the tables that edits refer to
+    unusable_tables: frozenset[TableColumns] = frozenset()  # empty in `tables`; their documents wait
     gateway: str = ""  # gateway name, which maps can include in their output
     site: str = ""
     patients: PatientsSection | None = None

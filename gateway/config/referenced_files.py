@@ -24,9 +24,12 @@ CERTIFICATE_KEYS: Final = frozenset({"ca", "cert"})
 
 
 class Connection(NamedTuple):
-    """A link with devices, an uplink or the mail server: a part that the rest of a site can run without."""
+    """A part that the rest of a site can run without.
 
-    kind: Literal["link", "uplink", "notify"]
+    It is a link with devices, an uplink, the mail server, or the lookups in one table.
+    """
+
+    kind: Literal["link", "uplink", "notify", "lookup"]
     name: str
 
     def __str__(self) -> str:
@@ -34,7 +37,7 @@ class Connection(NamedTuple):
 
 
 MayStop = Callable[[Connection], bool]
-"""Whether an unusable key, certificate or password stops only this connection, instead of being an error."""
+"""Whether an unusable file, such as a key, stops only this connection, instead of being an error."""
 
 
 def no_connection(_connection: Connection) -> bool:
@@ -54,7 +57,7 @@ class ReferencedFile(msgspec.Struct, frozen=True, kw_only=True):
     place: str = ""  # `FILE:LINE:COLUMN` of the reference, if known
     key: str = ""  # the key that names it; empty for the configuration's own files
     name: str = ""  # as written
-    connection: Connection | None = None  # set if it is a key, certificate or password of one
+    connection: Connection | None = None  # set if it is a key, certificate, password or unusable table of one
     key_file: Path | None = None  # for a `cert`, the key that is named with it
     error: str = ""  # why it was unreadable at loading, which `MayStop` has allowed
 

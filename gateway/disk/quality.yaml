@@ -50,6 +50,8 @@ a start on a failed disk:
 
 next start:
   an unreadable key or password is named, and stops only its connection: {status: done, proof: [tests/system/test_unreadable_files.py, tests/pipeline/plan/test_stopped_connections.py, tests/cli/test_check_as_root.py]}
+  an unusable lookup table is named, and its documents wait: {status: done, proof: [tests/system/documents/test_edits_end_to_end.py, tests/features/documents/delivery/test_edited_delivery.py]}
+  resending compares edited identifiers while a lookup table is unusable: {status: todo, kind: defect, why: "as after any failed edit, documents are compared by their unedited identifiers, and merges that are indexed meanwhile keep only those"}
   state in memory is reported: {status: done, proof: [tests/system/test_state_in_memory.py, tests/disk/test_mounts.py]}
   a container's state in the host's memory is reported: {status: exempt, why: "a container cannot see the file system below its own layer"}
   check sees the unit's sandbox: {status: exempt, why: "it reads as the service's user, so it accepts a readable file under /home or /tmp, which the unit hides; a reload rejects that file, and a start names it"}

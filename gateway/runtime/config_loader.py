@@ -86,7 +86,7 @@ class ConfigLoader:
             if not active.stopped:
                 raise
             site = load(self._path, kinds(state=self._state), before=active.site, may_stop=any_connection)
-            if not active.sources.is_unchanged() or site.version != active.site.version:
+            if active.is_edited() or site.version != active.site.version:
                 raise
         return self._compile(msgspec.structs.replace(site, may_stop=may_stop), reused, kept=active)
 

@@ -155,6 +155,6 @@ def _take_sample(
         for connection, stopped in compiled.stopped.items()
         if (digests := file_digests(stopped.files)) != stopped.digests
     }
-    is_edited = bool(changed) and not compiled.sources.is_unchanged()
+    is_edited = bool(changed) and compiled.is_edited()
     renewals = check_renewals(compiled, renewals, now_ns)
     return _Sample(configuration, files, read_failures(files), changed, is_edited, renewals, now_ns)

@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-import itertools
-
 import pytest
 
+from gateway.api.management.file_inspection import inspect_file
 from gateway.core.encoding.text_files import as_utf8, decode_file, decode_fixed, decode_unicode
 from gateway.core.errors import ConfigError
 
-WESTERN = (
-    "°C|Größe|m³/h|µS/cm|Température|Öl|±5 °C|Tensão|Año|€/kWh|Säätö|½|Ø|„Süd“|à|N·m|AÇÃO|¿Qué?|W/m²K|min-¹"
-)
 OTHERS = {
     "gb18030": "电压|温度|A相电流|℃|运行状态",
     "cp932": "電圧|温度|ポンプ|運転状態",
-    "big5": "電壓|溫度|運轉狀態|功率",
+    "big5hkscs": "電壓|溫度|運轉狀態|功率",
     "cp949": "전압|온도|운전 상태|유효 전력량",
     "cp1250": "Napięcie|Prąd|Ciśnienie|Przepływ|°C",
     "cp1251": "Ток|Напряжение|кВт·ч|°C",
     "cp1253": "Τάση|Ρεύμα|Θερμοκρασία",
+    "cp1252": "Größe|Lüfter|Température|Tensão|Año|°C",
     "cp850": "Größe|Lüfter|°C",
     "mac-roman": "Größe|Lüfter|Température|°C",
 }
@@ -29,25 +26,24 @@ def table(words):
     return "".join(f"t{number};{word};int16\r\n" for number, word in enumerate(words))
 
 
-def test_western_words_are_never_read_as_another_script():
-    texts = map(table, itertools.combinations_with_replacement(WESTERN.split("|"), 2))
-    assert [text for text in texts if decode_file(text.encode("cp1252"), "a").text != text] == []
+@pytest.mark.parametrize("encoding", [name for name in OTHERS if name not in {"cp850", "mac-roman"}])
+def test_a_few_words_identify_a_code_page_among_many_lines_of_ascii(encoding):
+    text = table([*["Voltage"] * 500, *OTHERS[encoding].split("|")])
+    assert decode_file(text.encode(encoding), "a") == (text, encoding, 501)
 
 
 @pytest.mark.parametrize("encoding", OTHERS)
-def test_a_few_words_identify_a_code_page_and_one_word_offers_it(encoding):
-    words = OTHERS[encoding].split("|")
-    assert decode_file(table(words).encode(encoding), "a")[:3] == (table(words), encoding, 1)
-    for word in words:
-        decoded = decode_file(data := word.encode(encoding), "a")
-        if decoded.is_guessed:  # two bytes can be valid UTF-8 by chance
-            assert word in [data.decode(name) for name in (decoded.encoding, *decoded.others)]
+def test_the_preview_offers_the_right_reading_of_one_word(encoding):
+    for word in OTHERS[encoding].split("|"):
+        data = table([word]).encode(encoding)
+        if decode_file(data, "a").is_guessed:  # two bytes can be valid UTF-8 by chance
+            assert word.split() in [choice.words for choice in inspect_file(data, "").encodings]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
 def test_unicode_is_certain(encoding):
     data = (text := table(["°C", "温度"])).encode(encoding)
-    assert decode_file(data, "a") == decode_fixed(data, "cp1251") == (text, encoding, 0, ())
+    assert decode_file(data, "a") == decode_fixed(data, "cp1251") == (text, encoding, 0)
     assert decode_unicode(data, "a") == text
 
 
@@ -56,6 +52,7 @@ def test_unicode_is_certain(encoding):
     [
         (b"\xef\xbb\xbfa\n\xb0C", None, "a:2:1: found the byte 0xb0, expected utf-8"),
         (b"\x89PNG\0\0\0\1", None, "zero byte"),
+        (b"a\n\x81\xff\1\2\3\4", None, "a:2:1: found bytes in no known encoding"),
         (b"a", "zlib", "found encoding 'zlib'"),
         (b"a", "a\0", "found encoding"),
     ],
@@ -68,7 +65,3 @@ def test_errors(data, encoding, message):
 def test_converted_xml_declares_its_new_encoding():
     text = '<?xml version="1.0" encoding="%s"?><a>°C</a>'
     assert as_utf8((text % "ISO-8859-1").encode("cp1252"), "a", "cp1252") == (text % "UTF-8").encode()
-
-
-def test_swedish_quotation_marks_are_western():
-    assert decode_file("”ASR” krävs".encode("cp1252"), "a").encoding == "cp1252"

@@ -6,9 +6,9 @@ further sheets of a workbook. Columns are found by their headings, because tools
 
 from __future__ import annotations
 
-import csv
-import io
 import re
+import unicodedata
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -23,17 +23,15 @@ from gateway.config.draft import Draft
 from gateway.config.parsing.bounded_read import TABLE_BYTES_MAX, read_bounded
 from gateway.config.parsing.scalars import clip
 from gateway.config.parsing.tree import FilePosition
-from gateway.core.encoding.csv_reader import CsvReader
+from gateway.core.encoding.csv_reader import Row, clean_cell, read_table
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
-from gateway.pipeline.plan.tables.workbook import Row, is_workbook, read_sheets
+from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
 
 # Limit (BACnet): Rows of an imported EDE table.
 # Beyond: The file is rejected.
 ROWS_MAX: Final = 200_000
 _OBJECT_TYPE_MAX: Final = 1023
-_SEPARATORS: Final = ";,\t|"
-_SAMPLE: Final = 64 * 1024  # characters in which the separator is detected
 _HEADINGS: Final = {
     "device": ("deviceobjinstance", "deviceobjectinstance", "deviceinstance"),
     "type": ("objecttype",),
@@ -47,9 +45,8 @@ _HEADINGS: Final = {
 }
 _REQUIRED: Final = frozenset({"device", "type", "instance"})
 _YES: Final = frozenset({"y", "yes", "j", "ja", "true", "1", "x"})
-_INTEGER: Final = re.compile(r"\+?([0-9]{1,10})(?:[.,]0{1,2})?")  # 1.000 may be a thousand
-_INVISIBLE: Final = re.compile(r"[\u200b\u200e\u200f\u2060\ufeff]")
-_TEXT_MARK: Final = re.compile(r"=\"(.*)\"|'([0-9]+)", re.DOTALL)  # how spreadsheets mark a number as text
+_INTEGER: Final = re.compile(r"\+?(\d{1,10})(?:[.,]0{1,2})?")  # 1.000 may be a thousand
+_REFERENCE: Final = re.compile(r"\+?\w+(?:[.,]0{1,2})?")
 
 
 class _Table(msgspec.Struct, frozen=True):
@@ -128,52 +125,31 @@ def _read_tables(data: bytes, file: str, encoding: str | None, builder: DraftBui
     if is_workbook(data):
         sheets = read_sheets(data, file, None, rows_max=ROWS_MAX).sheets
         return [
-            _Table(f"{file}[{name}]", [Row(row.number, list(map(_clean, row.cells))) for row in rows])
+            _Table(f"{file}[{name}]", [_normalised(row, map(clean_cell, row.cells)) for row in rows])
             for name, rows in sheets
         ]
-    text, encoding, guessed_line, _ = decode_file(data, file, encoding)
+    text, encoding, guessed_line = decode_file(data, file, encoding)
     if guessed_line:
         builder.remark(
             FilePosition(file, 1, 1),
             f"the file is not UTF-8 and is read as {encoding}: check the names, or use --encoding NAME",
         )
-    return [_Table(file, _parse_csv(text, file))]
-
-
-def _detect_separator(text: str) -> str:
-    """Return the separator of the heading row, or else the one that follows the first reference number."""
-    lines = text[:_SAMPLE].splitlines()
-    for line in lines:
-        for separator in _SEPARATORS:
-            if _columns(line.split(separator)):
-                return separator
-    matches = (re.match(rf'\W?\w+"? *([{_SEPARATORS}])', line) for line in lines if re.match(r"\W?\d", line))
-    return next((match[1] for match in matches if match), ";")
-
-
-def _parse_csv(text: str, file: str) -> list[Row]:
-    separator = _detect_separator(text)
-    reader = CsvReader(io.StringIO(text, newline=""), file, delimiter=separator, skipinitialspace=True)
     rows: list[Row] = []
-    line = 1
-    try:
-        for cells in reader:
-            # Many exporters do not quote, so a text that starts with a quote would swallow the next rows.
-            if any(part.count(separator) > 3 for cell in cells for part in cell.splitlines()[1:]):
-                raise ConfigError(f"{file}:{line}:1: found an unclosed quote, expected a closing quote")
-            if any(cleaned := list(map(_clean, cells))):
-                rows.append(Row(line, cleaned))
-            if len(rows) > ROWS_MAX:
-                raise ConfigError(f"{file}:{line}:1: found more than {ROWS_MAX} rows; split the file")
-            line = reader.line_num + 1
-    except csv.Error as error:
-        raise ConfigError(f"{file}:{line}:1: found invalid CSV: {error}") from None
-    return rows
+    for row in read_table(text, file, _score).rows:
+        if len(rows) == ROWS_MAX:
+            raise ConfigError(f"{file}:{row.line}:1: found more than {ROWS_MAX} rows; split the file")
+        rows.append(_normalised(row, row.cells))
+    return [_Table(file, rows)]
 
 
-def _clean(cell: str) -> str:
-    cell = " ".join(_INVISIBLE.sub("", cell).split())
-    return (match[1] or match[2] or "") if (match := _TEXT_MARK.fullmatch(cell)) else cell
+def _score(sample: Iterator[Row]) -> tuple[bool, int]:
+    """Return whether there is a heading, and how many rows start with a reference, as state texts do."""
+    rows = [row.cells for row in sample if len(row.cells) > 1]
+    return any(map(_columns, rows)), sum(bool(_REFERENCE.fullmatch(cells[0])) for cells in rows)
+
+
+def _normalised(row: Row, cells: Iterable[str]) -> Row:
+    return Row(row.line, [" ".join(unicodedata.normalize("NFC", cell).split()) for cell in cells])
 
 
 def _columns(cells: list[str]) -> dict[str, int] | None:

@@ -12,7 +12,6 @@ from drivers.can.database.dbc import read_dbc
 from drivers.can.database.model import Database, DatabaseProblem, Message
 from gateway.config.parsing.bounded_read import read_bounded
 from gateway.config.parsing.scalars import format_value
-from gateway.core.encoding.code_pages import misfit
 from gateway.core.encoding.text_files import decode_fixed
 from gateway.core.errors import ConfigError
 
@@ -66,7 +65,7 @@ def read_database(data: bytes, file: str, encoding: str | None = None) -> Databa
 
 def _parse(data: bytes, file: str, encoding: str | None) -> Database:
     try:
-        text, code_page, guessed_line, _ = decode_fixed(data, encoding)
+        text, _, assumed_line = decode_fixed(data, encoding)
     except (LookupError, ValueError) as error:
         raise ConfigError(f"{file}: cannot be decoded as {encoding}: {error}") from None
     text = text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\x00\x1a")
@@ -80,12 +79,12 @@ def _parse(data: bytes, file: str, encoding: str | None) -> Database:
     if not database.messages and not _STATEMENT.search(text):
         first, _, _ = text[:200].strip().partition("\n")
         raise ConfigError(f"{file}: found {format_value(first)}, expected a CAN database")
-    lines = enumerate(text.split("\n") if guessed_line else (), 1)
-    doubtful = (number for number, line in lines if not line.isascii() and misfit(line, code_page))
-    if doubtful_line := next(doubtful, 0):
-        found = "text that is not UTF-8 and may be garbled as Windows-1252"
-        expected = "its code page, such as gbk, in the link's `database_encoding` or the import's --encoding"
-        warning = DatabaseProblem(f"{file}:{doubtful_line}", found, expected, is_warning=True)
+    if assumed_line:
+        found = "text that is not UTF-8 and is read as Windows-1252"
+        expected = (
+            "its code page (cp1252, gbk …) in the link's `database_encoding` or the import's --encoding"
+        )
+        warning = DatabaseProblem(f"{file}:{assumed_line}", found, expected, is_warning=True)
         return Database(database.messages, [*database.problems, warning])
     return database
 

@@ -5,8 +5,6 @@ See "Logix 5000 Controllers Import/Export" (Rockwell publication 1756-RM014).
 
 from __future__ import annotations
 
-import csv
-import io
 import re
 from collections.abc import Iterator
 from typing import Final
@@ -15,7 +13,7 @@ from xml.parsers import expat
 import msgspec
 
 from gateway.config.parsing.scalars import clip
-from gateway.core.encoding.csv_reader import CsvReader
+from gateway.core.encoding.csv_reader import Row, clean_cell, read_table
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
@@ -224,7 +222,7 @@ def parse_csv(data: bytes, file: str) -> Export:
     notes: list[tuple[int, dict[str, str]]] = []
     has_header, is_escaped = False, True
     for line, cells in _rows(data, file, export):
-        headings = [re.sub(r"[\W_]", "", cell).upper() for cell in cells]
+        headings = _headings(cells)
         if {"TYPE", "SCOPE"} <= set(headings):  # each section of the file has its own header
             columns = headings if {"NAME", "DATATYPE"} <= set(headings) else []
             has_header |= bool(columns)
@@ -232,7 +230,7 @@ def parse_csv(data: bytes, file: str) -> Export:
         if not columns:
             is_escaped &= "TXTIMPORTEXPORT" not in headings
             continue
-        row = dict.fromkeys(_COLUMNS, "") | dict(zip(columns, map(str.strip, cells), strict=False))
+        row = dict.fromkeys(_COLUMNS, "") | dict(zip(columns, cells, strict=False))
         row["DESCRIPTION"] = _unescape(row["DESCRIPTION"], has_codes=is_escaped)
         kind = row["TYPE"].upper()
         if kind == "COMMENT":
@@ -288,20 +286,18 @@ def _decode(data: bytes, file: str, export: Export) -> str:
 def _rows(data: bytes, file: str, export: Export) -> Iterator[tuple[int, list[str]]]:
     if is_workbook(data):
         for _, rows in read_sheets(data, file, None, rows_max=_SHEET_ROWS_MAX).sheets:
-            yield from ((row.number, row.cells) for row in rows)
-        return
-    text = _decode(data, file, export)
-    header = re.search(r'(?im)^[^\n]{0,200}?\b(?:TYPE|SCOPE|NAME)\b"? ?([,;\t|])[^\n]*DATA.?TYPE', text)
-    reader = CsvReader(
-        io.StringIO(text), file, delimiter=header[1] if header else ",", skipinitialspace=True, strict=False
-    )
-    line = 1
-    try:
-        for cells in reader:
-            yield line, cells
-            line = reader.line_num + 1
-    except csv.Error as error:
-        raise ConfigError(f"{file}:{line}:1: found invalid CSV ({error}), expected a tag list") from None
+            yield from ((row.number, list(map(clean_cell, row.cells))) for row in rows)
+    else:
+        table = read_table(_decode(data, file, export), file, _has_header)
+        yield from ((row.line, row.cells) for row in table.rows)
+
+
+def _headings(cells: list[str]) -> list[str]:
+    return [re.sub(r"[\W_]", "", cell).upper() for cell in cells]
+
+
+def _has_header(sample: Iterator[Row]) -> bool:
+    return any({"TYPE", "SCOPE"} <= set(_headings(row.cells)) for row in sample)
 
 
 def _unescape(text: str, *, has_codes: bool) -> str:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
+import re
+from itertools import islice
 from typing import Final
 
 import msgspec
 
 from gateway.config.plugins.packages import PluginError
-from gateway.core.encoding.code_pages import CODE_PAGES, sample_words
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.plugins import load_driver_part
@@ -16,7 +18,24 @@ from gateway.pipeline.plan.signals.signal_sheet import is_signal_list
 from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
 
 _log = logging.getLogger("gateway.management")
+# Offered after the guess
+_CODE_PAGES: Final = {
+    "cp1252": "Western European (Windows-1252)",
+    "gb18030": "Simplified Chinese (GB 18030)",
+    "cp932": "Japanese (Shift JIS)",
+    "big5hkscs": "Traditional Chinese (Big5)",
+    "cp949": "Korean (Windows-949)",
+    "cp1250": "Central European (Windows-1250)",
+    "cp1251": "Cyrillic (Windows-1251)",
+    "cp1253": "Greek (Windows-1253)",
+    "cp1254": "Turkish (Windows-1254)",
+    "cp1257": "Baltic (Windows-1257)",
+    "cp850": "Western European (DOS)",
+    "mac-roman": "Western European (Macintosh)",
+}
 _WORDS: Final = 12  # in the preview of an encoding
+_WORD: Final = re.compile(r"[A-Za-z]{0,20}[^\0-\x7f][^\0-/:-@]{0,40}")  # with a character outside ASCII
+_WORDS_SEARCHED: Final = 1000
 
 
 class InspectQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,7 +55,7 @@ class EncodingChoice(msgspec.Struct, frozen=True):
 class FileFacts(msgspec.Struct, frozen=True, kw_only=True):
     """The ways in which a file can be imported."""
 
-    encodings: list[EncodingChoice]  # the most plausible first; none for Unicode and for binary files
+    encodings: list[EncodingChoice]  # the guess first; none for Unicode and for binary files
     is_table: bool  # it has the columns for `POST /config/tags/import`
     is_signal_list: bool  # it has those for `POST /config/signals/import`
     formats: list[str]  # those of the device's driver, for `POST /import`
@@ -61,8 +80,18 @@ def _encodings(data: bytes) -> list[EncodingChoice]:
         decoded = decode_file(data, "")
     except ConfigError:
         return []
-    names = (decoded.encoding, *decoded.others) if decoded.is_guessed else ()
-    return [EncodingChoice(name, CODE_PAGES[name], sample_words(data.decode(name), _WORDS)) for name in names]
+    if not decoded.is_guessed:
+        return []
+    lines = b"\n".join(line for line in data.splitlines() if not line.isascii())
+    choices: dict[int, EncodingChoice] = {}  # one for each different text
+    for name in (decoded.encoding, *_CODE_PAGES):
+        with contextlib.suppress(UnicodeDecodeError):  # which rules out the code page
+            text = lines.decode(name)
+            words = dict.fromkeys(word[0] for word in islice(_WORD.finditer(text), _WORDS_SEARCHED))
+            choices.setdefault(
+                hash(text), EncodingChoice(name, _CODE_PAGES.get(name, name), list(words)[:_WORDS])
+            )
+    return list(choices.values())
 
 
 def import_formats(driver: str) -> list[str]:

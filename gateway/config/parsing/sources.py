@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
+from collections.abc import Collection
 from collections.abc import Mapping as MappingOf
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -99,8 +100,8 @@ class Sources:
         sources.denied = self.denied
         return sources
 
-    def is_unchanged(self) -> bool:
-        """Return whether all files and pattern matches are unchanged.
+    def is_unchanged(self, ignored: Collection[Path] = ()) -> bool:
+        """Return whether all pattern matches, and all files but the `ignored` absolute paths, are unchanged.
 
         Return False if anything cannot be read.
         """
@@ -112,6 +113,7 @@ class Sources:
             ) and all(
                 digest is not None and hashlib.sha256(read_regular(path)).digest() == digest
                 for path, digest in self._files.items()
+                if path.absolute() not in ignored
             )
         except (OSError, ValueError, NotImplementedError):
             return False

@@ -1,75 +1,157 @@
-"""Reads the rows of a CSV file, and rejects a row with too many columns before it fills the memory."""
+"""Reads a CSV table as numbered rows, with one rule for separators, quotes and invisible characters."""
 
 from __future__ import annotations
 
 import csv
-from collections.abc import Iterable, Iterator
-from typing import Final
+import io
+import re
+from collections.abc import Callable, Iterable, Iterator
+from itertools import count
+from typing import Final, NamedTuple
+
+import msgspec
 
 from gateway.core.errors import FileContentError, FoundExpectedError
 
 # Limit (Configuration): Columns of a CSV table, as in Excel.
 # Beyond: The file is rejected.
 COLUMNS_MAX: Final = 16_384
+SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
+_SEPARATORS: Final = ",;\t|"
 _SEPARATORS_MAX: Final = 16 * COLUMNS_MAX  # of a row that is not parsed yet, so including quoted ones
+_SAMPLE_CHARACTERS: Final = 100_000
+_SEPARATOR_LINE: Final = re.compile(r'"?sep=([^"\n])"?\n')  # tells Excel the separator
+_INVISIBLE: Final = re.compile(
+    r"[\0-\x08\x0e-\x1f\u200b\u200e\u200f\u2060\ufeff]"
+    # Between letters of other scripts, and in emoji, the two joiners are part of the spelling.
+    r"|[\u200c\u200d](?:(?<![^\0-\x7f].)|(?![^\0-\x7f]))"
+)
+_MARKED_AS_TEXT: Final = re.compile(r"""="(.*)"|'([\d.,]+)""", re.DOTALL)  # preserves leading zeros
 
 
-class TooManyColumnsError(FileContentError):
-    """A row of a table has more than `COLUMNS_MAX` cells."""
+class Row(msgspec.Struct, omit_defaults=True):
+    """A non-empty row. `number` is one-based, as in a spreadsheet."""
 
-
-class CsvReader:
-    """A `csv.reader` that also raises `TooManyColumnsError`."""
-
-    def __init__(
-        self,
-        lines: Iterable[str],
-        file: str,
-        *,
-        delimiter: str,
-        skipinitialspace: bool = False,
-        strict: bool = False,
-        first_line: int = 1,
-    ) -> None:
-        """Create a reader. `file` and `first_line` locate `lines` in error messages."""
-        self._file: Final = file
-        self._first_line: Final = first_line
-        self._row_line = first_line
-        self._separators = 0  # in the current row, which may span lines
-        self._reader: Final = csv.reader(
-            self._count_separators(lines, delimiter),
-            delimiter=delimiter,
-            skipinitialspace=skipinitialspace,
-            strict=strict,
-        )
+    number: int
+    cells: list[str]
+    breaks_above: int = 0  # the line breaks within the cells of earlier rows
 
     @property
-    def line_num(self) -> int:
-        """The number of lines read so far."""
-        return self._reader.line_num
+    def line(self) -> int:
+        """The line on which the row starts in a text editor."""
+        return self.number + self.breaks_above
 
-    def __iter__(self) -> CsvReader:
-        return self
 
-    def __next__(self) -> list[str]:
-        self._separators, self._row_line = 0, self._first_line + self.line_num
-        cells = next(self._reader)
-        if len(cells) > COLUMNS_MAX:
-            raise self._error()
-        return cells
+class Table(NamedTuple):
+    """A CSV table. Iterating over `rows` raises `FileContentError`."""
 
-    def _count_separators(self, lines: Iterable[str], delimiter: str) -> Iterator[str]:
-        for line in lines:
-            self._separators += line.count(delimiter)
-            if self._separators > _SEPARATORS_MAX:
-                raise self._error()
+    separator: str
+    rows: Iterator[Row]
+
+
+def read_table(text: str, file: str, score: Callable[[Iterator[Row]], int | tuple[int, ...]]) -> Table:
+    """Read a table with the separator that it declares, or else with the one that has the highest score.
+
+    `score` gets the first rows as one separator divides them. Raises `FileContentError`.
+    """
+    text = _visible(text)
+    if declared := _SEPARATOR_LINE.match(text):
+        return Table(declared[1], _rows(text[declared.end() - 1 :], declared[1], file))
+    sample = text[:_SAMPLE_CHARACTERS]
+    separator = max(_SEPARATORS, key=lambda separator: score(_rows(sample, separator, file, is_sample=True)))
+    return Table(separator, _rows(text, separator, file))
+
+
+def clean_cell(cell: str) -> str:
+    """Clean a cell from another source, such as a workbook, as `read_table` cleans its cells."""
+    return _unmarked(_visible(cell))
+
+
+def _visible(text: str) -> str:
+    return _INVISIBLE.sub("", text).replace("\r\n", "\n").replace("\r", "\n")
+
+
+def _unmarked(cell: str) -> str:
+    cell = cell.strip()
+    if match := _MARKED_AS_TEXT.fullmatch(cell):
+        return match[2] or match[1].replace('""', '"')
+    return cell
+
+
+class _Lines:
+    """Feeds a text to the parser, and keeps the lines of the current row."""
+
+    def __init__(self, text: str, separator: str, file: str) -> None:
+        self._text: Final = text
+        self._separator: Final = separator
+        self._file: Final = file
+        self.first = 1  # the number of the row's first line
+        self.of_row: list[str] = []
+
+    def __iter__(self) -> Iterator[str]:
+        separators = 0
+        for line in io.StringIO(self._text):
+            separators = line.count(self._separator) + (separators if self.of_row else 0)
+            if separators > _SEPARATORS_MAX:  # before the cells fill the memory
+                raise self.too_wide()
+            self.of_row.append(line)
             yield line
 
-    def _error(self) -> TooManyColumnsError:
-        return TooManyColumnsError(
-            FoundExpectedError(
-                f"more than {COLUMNS_MAX} columns",
-                "at most that many: check the file's line endings",
-                position=f"{self._file}:{self._row_line}:1",
-            )
-        )
+    def start_row(self) -> None:
+        self.first, self.of_row = self.first + len(self.of_row), []
+
+    def too_wide(self) -> FileContentError:
+        expected = "at most that many: check the file's line endings"
+        return self._error(f"more than {COLUMNS_MAX} columns", expected)
+
+    def invalid(self) -> FileContentError:
+        limit = f"{csv.field_size_limit():,} characters"
+        if '"' in self.of_row[0]:
+            return self._error("an unclosed quote", f"a closing quote at the end of the cell, within {limit}")
+        return self._error(f"a cell of more than {limit}", "at most that many")
+
+    def _error(self, found: str, expected: str) -> FileContentError:
+        return FileContentError(FoundExpectedError(found, expected, f"{self._file}:{self.first}:1"))
+
+
+def _rows(text: str, separator: str, file: str, *, is_sample: bool = False) -> Iterator[Row]:
+    """Yield the rows. A sample may be cut off or have the wrong separator, so its quotes may stay open."""
+    lines = _Lines(text, separator, file)
+    parser = _parser(lines, separator)
+    for number in count(1):
+        lines.start_row()
+        try:
+            records = [next(parser)]
+        except StopIteration:
+            return
+        except csv.Error:
+            if len(lines.of_row) == 1 and (cells := _with_literal_quotes(lines.of_row[0], separator)):
+                records = [cells]
+            elif is_sample:
+                records = [line.replace('"', "").split(separator) for line in lines.of_row]
+            else:
+                raise lines.invalid() from None
+        for cells in records:
+            if len(cells) > COLUMNS_MAX:
+                raise lines.too_wide()
+            if any(cleaned := list(map(_unmarked, cells))):
+                yield Row(number, cleaned, lines.first - number)
+
+
+def _parser(lines: Iterable[str], separator: str) -> Iterator[list[str]]:
+    return csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
+
+
+def _with_literal_quotes(line: str, separator: str) -> list[str] | None:
+    """Parse a line with a cell such as `"Main" pump`, whose quotes are text. Return None if it is invalid."""
+
+    def quoted(cell: re.Match[str]) -> str:
+        text = cell[0].strip()
+        return '"' + text.replace('"', '""') + '"' if cell[1].strip() else text
+
+    other = f"[^{re.escape(separator)}\n]"
+    line = re.sub(f'(?<!{other}) *"[^"]*(?:""[^"]*)*"(?!")({other}*)', quoted, line)
+    try:
+        return next(_parser([line], separator))
+    except csv.Error:
+        return None

@@ -192,6 +192,7 @@ def _spec_of(reading: SectionReader) -> DocumentsSpec | None:
         if route.map is not None
         and (document_map := _map(node, number, route, sources, maps, errors)) is not None
     }
+    tables, unusable_tables = read_tables(reading, section.routes)
     return DocumentsSpec(
         keep_ns=section.keep_ns,
         max_bytes=section.max_bytes,
@@ -199,7 +200,8 @@ def _spec_of(reading: SectionReader) -> DocumentsSpec | None:
         destinations=destinations,
         routes=routes,
         maps={document_map.path.stem: document_map for document_map in route_maps.values()},
-        tables=read_tables(reading, section.routes),
+        tables=tables,
+        unusable_tables=unusable_tables,
         gateway="" if host.gateway is None else host.gateway.name,
         site=host.topics.names.get("site", ""),
         patients=section.patients,

@@ -14,6 +14,7 @@ from gateway.config.document_models import DocumentsSpec
 from gateway.core.documents.document import Document, DocumentKind
 from gateway.core.documents.document_editing import Content, EditableKind
 from gateway.core.documents.document_paths import DocumentFilter
+from gateway.core.errors import LinkError
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.routes import routes_of
 from gateway.features.documents.translation import EDIT_REMOVED, NO_MAP, Translation, map_name, read_head
@@ -37,6 +38,7 @@ class RouteEdits:
         """`types` has the parser of each document type."""
         self._types: Final = types
         self._tables: Final = section.tables
+        self._unusable_tables: Final = section.unusable_tables
         self._routes: Final = routes_of(section)
         self._sources: Final = section.sources
         self._steps: Final = {route.edit_id: route.edit for route in section.routes if route.edit}
@@ -89,7 +91,7 @@ class RouteEdits:
 
         `fields` has the envelope and any fields that are already known. `accepted` is the destination's entry
         in the record of a queued document. Raises `ValueError` with the reason for dead-lettering the
-        document, and otherwise as `Edit.apply`.
+        document, `LinkError` if it must wait for a lookup table, and otherwise as `Edit.apply`.
         """
         queued_with = "" if accepted is None else accepted.edit
         edit_id = self._select((destination, type_, NO_MAP), queued_with, content, source, fields)
@@ -182,6 +184,10 @@ class RouteEdits:
     def _compile(self, edit_id: str, type_: str, *, may_block: bool) -> Edit:
         if (edit_id, type_) in self._compiled:
             return self._compiled[edit_id, type_]
+        for step in self._steps[edit_id]:
+            for lookup in (step.lookup or {}).values():
+                if lookup.columns in self._unusable_tables:
+                    raise LinkError(f"the lookup table {lookup.table} is unusable: see `gateway check`")
         if not may_block:  # a document type may load definitions
             raise WouldBlockError
         kind: object = self._types.get(type_)

@@ -2,31 +2,28 @@
 
 from __future__ import annotations
 
-import csv
-import io
 import re
 import unicodedata
 from collections import Counter
+from collections.abc import Iterable
+from itertools import chain, islice
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from gateway.config.parsing.bounded_read import read_bounded
-from gateway.core.encoding.csv_reader import CsvReader, TooManyColumnsError
+from gateway.core.encoding import csv_reader
 from gateway.core.encoding.text_files import decode_fixed
+from gateway.core.errors import FileContentError
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN
 
 GATEWAY: Final = "gateway"  # the column with the gateway names
 GATEWAYS_MAX: Final = 10_000
 TABLE_BYTES_MAX: Final = 16_000_000
-_SEPARATORS: Final = ",;\t|"
 _TITLE_ROWS_MAX: Final = 20
 _SKIPPED_SHOWN: Final = 20
-_INVISIBLE: Final = re.compile("[\u200b-\u200f\u2060\ufeff]")
-_TEXT_FORMULA: Final = re.compile(r'="(.*)"', re.DOTALL)  # matches ="007", which preserves leading zeros
-_SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -58,32 +55,20 @@ def read_value_table(path: Path) -> ValueTable:
         text, notes = _decode(read_bounded(path, TABLE_BYTES_MAX), path)
     except OSError as error:
         raise FleetError(f"cannot read {path}: {error.strerror}") from error
-    lines = io.StringIO(_INVISIBLE.sub("", text).removesuffix("\x1a"), newline=None).readlines()
-    header_line, separator, columns = _find_header(lines, path)
     rows: dict[str, Row] = {}
-    reader = CsvReader(
-        lines[header_line:],
-        str(path),
-        first_line=header_line + 1,
-        delimiter=separator,
-        skipinitialspace=True,
-        strict=True,
-    )
-    line = header_line + 1
     skipped: list[str] = []
     try:
-        for raw_cells in reader:
-            position, line = f"{path}:{line}", header_line + reader.line_num + 1
-            cells = [_clean(cell) for cell in raw_cells]
-            if cells and cells[0].startswith("#"):
-                if _may_be_row(cells, columns):
-                    skipped.append(position)
-            elif any(cells):
-                _add(rows, Row(position, _by_column(cells, columns, position), separator != ","))
-    except TooManyColumnsError as error:
+        table = csv_reader.read_table(text, str(path), _widest_header)
+        first_rows = list(islice(table.rows, _TITLE_ROWS_MAX))
+        header_line, columns = _find_header(first_rows, path)
+        for row in chain((row for row in first_rows if row.line > header_line), table.rows):
+            position = f"{path}:{row.line}"
+            if not row.cells[0].startswith("#"):
+                _add(rows, Row(position, _by_column(row.cells, columns, position), table.separator != ","))
+            elif _may_be_row(row.cells, columns):
+                skipped.append(position)
+    except FileContentError as error:
         raise FleetError(str(error)) from None
-    except csv.Error as error:
-        raise FleetError(f"{path}:{line}: found an unclosed quote or other invalid CSV ({error})") from None
     comments = (_describe_skipped(skipped),) if skipped else ()
     if not rows:
         raise FleetError(
@@ -95,7 +80,7 @@ def read_value_table(path: Path) -> ValueTable:
 def _may_be_row(cells: list[str], columns: list[str]) -> bool:
     """Return whether a line that starts with `#` could be a gateway's row rather than just a comment."""
     is_name = columns[0] == GATEWAY and re.match(NAME_PATTERN, cells[0].lstrip("# ")) is not None
-    return is_name or any(cells[1:]) or _SPREADSHEET_ERROR.fullmatch(cells[0]) is not None
+    return is_name or any(cells[1:]) or csv_reader.SPREADSHEET_ERROR.fullmatch(cells[0]) is not None
 
 
 def _describe_skipped(positions: list[str]) -> str:
@@ -111,42 +96,33 @@ def _describe_skipped(positions: list[str]) -> str:
 def _decode(data: bytes, path: Path) -> tuple[str, tuple[str, ...]]:
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
         raise FleetError(f"{path}: found a spreadsheet workbook, expected a CSV table: save it as CSV UTF-8")
-    text, encoding, line, _ = decode_fixed(data)
+    text, encoding, line = decode_fixed(data)
     if text != data.decode(encoding, "ignore") or (line and "\0" in text):
         raise FleetError(f"{path}: found bytes that are not text, expected a CSV table: save it as CSV UTF-8")
     warning = "the text is not UTF-8 and is read as Windows-1252. If that is wrong, save it as CSV UTF-8"
     return text, (f"{path}:{line}: {warning}",) if line else ()
 
 
-def _find_header(lines: list[str], path: Path) -> tuple[int, str, list[str]]:
-    """Find the header and return its line number, separator and columns. Title rows may precede it."""
-    headers = []
-    for number, line in enumerate(lines[:_TITLE_ROWS_MAX], 1):
-        for separator in _SEPARATORS:
-            reader = CsvReader(
-                [line], str(path), first_line=number, delimiter=separator, skipinitialspace=True
-            )
-            try:
-                cells = next(reader, [])
-            except TooManyColumnsError as error:
-                raise FleetError(str(error)) from None
-            except csv.Error:  # too long for a header
-                continue
-            if GATEWAY in (columns := [column_name(cell) for cell in cells]):
-                headers.append((number, separator, columns))
-    if not headers:
+def _header_width(row: csv_reader.Row) -> int:
+    """Return the number of titles in a row, or 0 if it is no header."""
+    return sum(map(bool, row.cells)) if GATEWAY in map(column_name, row.cells) else 0
+
+
+def _widest_header(rows: Iterable[csv_reader.Row]) -> int:
+    return max(map(_header_width, islice(rows, _TITLE_ROWS_MAX)), default=0)
+
+
+def _find_header(rows: list[csv_reader.Row], path: Path) -> tuple[int, list[str]]:
+    """Find the header and return its line number and columns. Title rows may precede it."""
+    if not _widest_header(rows):
         raise FleetError(
             f"{path}:1: found no column `{GATEWAY}`, expected a header such as gateway,address,site"
         )
-    number, separator, columns = max(headers, key=lambda header: sum(map(bool, header[2])))
+    header = max(rows, key=_header_width)
+    columns = list(map(column_name, header.cells))
     if twice := next((column for column, count in Counter(columns).items() if column and count > 1), None):
-        raise FleetError(f"{path}:{number}: found the column {twice!r} twice, expected it once")
-    return number, separator, columns
-
-
-def _clean(cell: str) -> str:
-    match = _TEXT_FORMULA.fullmatch(cell.strip())
-    return match[1] if match else cell.strip()
+        raise FleetError(f"{path}:{header.line}: found the column {twice!r} twice, expected it once")
+    return header.line, columns
 
 
 def _by_column(cells: list[str], columns: list[str], position: str) -> dict[str, str]:
@@ -159,7 +135,7 @@ def _by_column(cells: list[str], columns: list[str], position: str) -> dict[str,
         column: cell for column, cell in zip(columns, cells + [""] * len(columns), strict=False) if column
     }
     for column, cell in values.items():
-        if _SPREADSHEET_ERROR.fullmatch(cell):
+        if csv_reader.SPREADSHEET_ERROR.fullmatch(cell):
             raise FleetError(
                 f"{position}: found {cell} in the column {column}, expected a value: its formula failed"
             )

@@ -153,6 +153,11 @@ class CompiledSite(msgspec.Struct):
         """Return the `MayStop` of a reload that nobody has requested: only stopped connections stay so."""
         return frozenset(self.stopped).__contains__
 
+    def is_edited(self) -> bool:
+        """Return whether the configuration on disk differs, apart from repairs of stopped parts. Blocks."""
+        repairable = {path for stopped in self.stopped.values() for path in stopped.files}
+        return not self.sources.is_unchanged(repairable)
+
     def credentials_in_use(self) -> dict[Path, str]:
         """Return the `credentials` of the connections that are not stopped."""
         return {

@@ -1,4 +1,4 @@
-"""Links and uplinks that do not start, because a key, certificate or password is unusable."""
+"""Parts of a site that do not start, because a key, certificate, password or lookup table is unusable."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class StoppedConnections:
 
     def _connection_of(self, problem: Problem) -> Connection | None:
         for connection in self._keys:
-            if connection.kind == "notify":  # it reads its files for each mail, so compiling finds no problem
+            if connection.kind not in {"link", "uplink"}:  # compiling uses only their files
                 continue
             spec = (self._site.links if connection.kind == "link" else self._site.uplinks)[connection.name]
             if problem.path[: len(spec.path)] == spec.path:

@@ -146,8 +146,8 @@ def test_the_user_chooses_an_encoding_from_previews(rig):
         False,
     )
     assert [(choice["name"], choice["words"]) for choice in facts["encodings"][:2]] == [
-        ("cp1252", ["Poèet"]),
         ("cp1250", ["Počet"]),
+        ("cp1252", ["Poèet"]),
     ]
     assert upload(rig, data, encoding="cp1250")["notes"] == []
     assert "Počet" in rig.draft_text()

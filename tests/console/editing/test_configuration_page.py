@@ -295,8 +295,9 @@ def test_discovered_devices_open_in_editor(
 
 def test_list_is_imported_and_invalid_requests_are_rejected_immediately(console: Console) -> None:
     erik = ApiClient(console, "erik")
-    table = b"Name;Host;Slave;Address;Type\nspeed;10.0.0.3;4;40001;UINT16\n"
-    job = erik("POST", "import?format=csv&file=My%20list.csv&option=addresses%3Dmodicon", table)
+    table = "Name;Host;Slave;Address;Type;Comment\nspeed;10.0.0.3;4;40001;UINT16;Počet\n".encode("cp1250")
+    query = "format=csv&file=My%20list.csv&option=addresses%3Dmodicon&encoding=cp1251"  # unlike the guess
+    job = erik("POST", f"import?{query}", table)
     assert job.code == 202, job.body
     path = f"jobs/{job.json['id']}"
     finished = until(
@@ -306,6 +307,7 @@ def test_list_is_imported_and_invalid_requests_are_rejected_immediately(console:
     draft = erik("POST", f"{path}/draft", {}).json
     assert list(draft["files"]) == ["devices/My_list.yaml"]
     assert "speed" in draft["files"]["devices/My_list.yaml"]
+    assert "Počet".encode("cp1250").decode("cp1251") in draft["files"]["devices/My_list.yaml"]
     assert erik("DELETE", path).code == 204
     assert erik("GET", path).code == 404
     for body, field in [

@@ -29,6 +29,7 @@ def test_export_edit_and_import(open_page, tmp_path):
     table = f"device;tag;description;device.link;device.unit\n{device};{tag};Počet;;\nspare;;;plc;77\n"
     (file := tmp_path / "new.csv").write_text(table, "cp1250")
     page.set_input_files("#tag-import [name=file]", file)
+    page.select_option("#tag-import [name=encoding]", "cp1252")
     page.wait_for_selector("#tag-import samp:text('Poèet')")
     page.select_option("#tag-import [name=encoding]", "cp1250")
     page.wait_for_selector("#tag-import .result :is(li:has-text('Počet'), .bad)")

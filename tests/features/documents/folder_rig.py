@@ -37,7 +37,7 @@ class FolderRig:
         self.source = "ward"
         self.destination = {"driver": "folder", "path": str(folder / "out")}
 
-    def spec(self, routes):
+    def spec(self, routes, **options):
         for name in ("in", "out"):
             (self.folder / name).mkdir(exist_ok=True)
         section = {
@@ -47,7 +47,7 @@ class FolderRig:
         }
         file = self.folder / "gateway.yaml"
         file.write_text(json.dumps({"version": 1, "gateway": {"name": "gw"}, "documents": section}))
-        return load(file, kinds()).section(DocumentsSpec)
+        return load(file, kinds(), **options).section(DocumentsSpec)
 
     async def reload(self, *routes):
         await self.documents.reload(self.spec(routes))

@@ -11,7 +11,7 @@ import pytest
 from drivers.hl7.documents import KIND
 from gateway.core.contracts.document_transport import ConfirmationFollows
 from gateway.core.documents.document import Document
-from gateway.core.errors import InvariantError
+from gateway.core.errors import InvariantError, LinkError
 from gateway.core.health.components import ComponentState
 from gateway.core.poison import PoisonInputError, isolated
 from gateway.features.documents.components import destination_component, source_components
@@ -97,6 +97,18 @@ def test_a_document_whose_order_is_unknown_is_not_sent() -> None:
     peer = Peer()
     assert len(deliver(peer, at_once=3, keys_of=keys_of).store.dead_letters["lab"]) == 1
     assert peer.received == [("2", False)]
+
+
+def test_nothing_overtakes_a_document_whose_order_is_not_known_yet() -> None:
+    peer, failures = Peer(), [LinkError("its lookup table is unusable")] * 2
+
+    async def keys_of(delivery) -> frozenset[int]:
+        if delivery.stored.document.data == b"JANE" and failures:
+            raise failures.pop()
+        return frozenset({1})
+
+    assert not deliver(peer, at_once=3, keys_of=keys_of).store.dead_letters.get("lab")
+    assert [text for text, _ in peer.received] == ["JANE", "2"]
 
 
 @pytest.mark.parametrize("kind", ERRORS)

@@ -73,7 +73,7 @@ def test_tables_as_spreadsheets_save_them(tmp_path, saved):
         ("gateway,a,A\np1,1,2", "t.csv:1: found the column 'a' twice"),
         ("gateway,a\np1,1\n\np1,2", "t.csv:4: found p1 again, expected it once (first: "),
         ("gateway,a\np1,1,5", "t.csv:2: found more cells than the header has columns"),
-        ('gateway,a\np1,"1\np2,2', "t.csv:2: found an unclosed quote"),
+        ('gateway,a\np1,"1\np2,2', "t.csv:2:1: found an unclosed quote"),
         ("gateway,a\np1,#N/A", "t.csv:2: found #N/A in the column a"),
         ("gateway,a\n,1", "t.csv:2: found '' as the gateway"),
         ("gateway,a\n", "found no row"),

@@ -1,6 +1,6 @@
 """Every reader of CSV tables rejects a huge row before it is split into cells."""
 
-import io
+import tracemalloc
 from types import SimpleNamespace
 
 import pytest
@@ -9,7 +9,7 @@ from drivers.bacnet.tools import ede
 from drivers.logix.tools import exports
 from drivers.modbus.tools.importing.table import text_file
 from drivers.s7.tools.importing import tag_table
-from gateway.core.encoding.csv_reader import COLUMNS_MAX, CsvReader
+from gateway.core.encoding.csv_reader import COLUMNS_MAX, read_table
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.features.documents.checks.lookup_tables import read_lookup_table
 from gateway.fleet.repository.value_table import read_value_table
@@ -23,8 +23,8 @@ READERS = {
     "old,new": lambda file: read_lookup_table(file.read_bytes(), LOOKUP, print),
     "name,address": lambda file: text_file.read_text(file.read_bytes(), file.name, None, None),
     "NAME,DATATYPE": lambda file: list(exports._rows(file.read_bytes(), file.name, None)),
-    "1,2": lambda file: ede._parse_csv(file.read_text(), file.name),
-    "Name,Address": lambda file: list(tag_table._rows(file.read_text(), ",", file.name, is_strict=True)),
+    "1,2": lambda file: ede.read_ede(file.read_bytes(), file.name),
+    "Name,Address": lambda file: tag_table.read_text(file.read_text(), file.name),
 }
 
 
@@ -38,17 +38,22 @@ def test_a_wide_row_is_rejected_with_its_line(tmp_path, header, line):
     assert f"t.csv:{line}:1" in str(error.value)
 
 
+@pytest.mark.own_process
 def test_a_wide_row_is_rejected_before_its_end_is_read():
-    lines = iter(['"\n', *['"' + ",ab" * 1000 + ',"\n'] * 3000])  # one row, with quoted line breaks
-    with pytest.raises(ConfigError):
-        next(CsvReader(lines, "t.csv", delimiter=","))
-    assert len(list(lines)) > 2500
+    text = 'sep=,\n"\n' + ('"' + ",ab" * 1000 + ',"\n') * 3000  # one row, with quoted line breaks
+    tracemalloc.start()
+    try:
+        with pytest.raises(ConfigError, match="columns"):
+            next(read_table(text, "t.csv", any).rows)
+        assert tracemalloc.get_traced_memory()[1] < 8 * len(text)  # all cells would need 20 times the text
+    finally:
+        tracemalloc.stop()
 
 
 def test_the_limit_counts_the_cells_of_each_row():
     widest = '"a,\nb"' + "," * (COLUMNS_MAX - 1)
-    reader = CsvReader(io.StringIO(f"{widest}\n" * 20 + f"{widest},"), "t.csv", delimiter=",")
-    assert {len(next(reader)) for _ in range(20)} == {COLUMNS_MAX}
+    reader = read_table(f"{widest}\n" * 20 + f"{widest},", "t.csv", lambda _sample: 0).rows
+    assert {len(next(reader).cells) for _ in range(20)} == {COLUMNS_MAX}
     with pytest.raises(ConfigError, match=r"t\.csv:41:1"):
         next(reader)
 

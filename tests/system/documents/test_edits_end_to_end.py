@@ -5,10 +5,12 @@ from __future__ import annotations
 import getpass
 import json
 from collections import Counter
+from functools import partial
 
 import pytest
 
 from drivers.dicom.documents import KIND as DICOM
+from gateway.fleet.installer.check import CheckRequest, run_check
 from tests.kit.simulate.simulator import gateway as run_main
 from tests.system.documents.document_rig import command, count_delivered_files, drop
 from tests.system.waiting import until
@@ -36,7 +38,7 @@ def expected(numbers, place):
 class DocumentEditRig:
     """`out` receives documents whose place is translated by a table, and `archive` the originals."""
 
-    def __init__(self, folder, make_gateway):
+    def __init__(self, folder, make_gateway, **sections):
         def at(name, **keys):
             (folder / name).mkdir()
             return {"driver": "folder", "path": str(folder / name), **keys}
@@ -53,6 +55,7 @@ class DocumentEditRig:
         self.folder = folder
         self.gateway = make_gateway(
             {"version": 1, "gateway": {"name": "gw"}, "http": {"listen": "127.0.0.1:0"}, "documents": section}
+            | sections
         )
         self.write_table(OLD="NEW")
 
@@ -154,3 +157,32 @@ def test_retry_replay_reload_and_kills_never_send_an_unedited_document(tmp_path,
     site.wait_for("out", sent + expected([0], "THIRD"))
     site.wait_for("archive", expected([0], "ODD") + expected(range(1, 31), "OLD"))
     assert gateway.stop()[0] == 0
+
+
+def test_documents_wait_for_a_table_in_an_unknown_encoding(tmp_path, make_gateway):
+    impatient = "import gateway.runtime.file_monitor as m; m.EVERY_NS = m.REPAIR_EVERY_NS = 0\n"
+    program = ("-c", impatient + "from gateway.cli.main import main; main()")
+    rig = DocumentEditRig(tmp_path, partial(make_gateway, program=program), alarms={"own": True})
+    gateway, table = rig.gateway, rig.gateway.config_dir / "t.csv"
+    table.write_bytes("old,new\nOLD,NEW\nS,Süd\n".encode("cp1252"))
+    checked = run_main("check", str(gateway.config_dir / "gateway.yaml"))
+    assert checked.returncode == 78
+    assert "not UTF-8 in t.csv:3:1, expected a table saved as CSV UTF-8, or `encoding`" in checked.stdout
+    update = CheckRequest(configuration=str(gateway.config_dir / "gateway.yaml"), state=str(tmp_path / "s"))
+    assert "not UTF-8 in t.csv:3:1" in run_check(update).errors[0]
+
+    gateway.start()
+    rig.send([1], "OLD")
+    rig.wait_for("archive", expected([1], "OLD"))
+    gateway.await_log("the lookup table t.csv is unusable")
+    (files,) = (item for item in gateway.status()["components"] if item["name"] == "files")
+    assert "lookup t.csv is stopped" in files["reason"]
+    assert "save" in files["reason"]
+    until(lambda: b"gw:service files" in gateway.get("/v1/alarms").body, "the alarm")
+    waiting = rig.listed("waiting", 3)
+    assert "t.csv is unusable" in command(gateway, "preview", waiting["ward"]["id"], code=1)
+    assert not count_delivered_files(tmp_path / "out")
+
+    drop(table.parent, table.name, "old,new\nOLD,NEW\nS,Süd\n".encode())
+    rig.wait_for("out", expected([1], "NEW"))
+    assert "is stopped" not in str(gateway.status()["health"])

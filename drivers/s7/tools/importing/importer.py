@@ -159,7 +159,7 @@ class _Importer:
         self._count = 0
 
     def decode(self, data: bytes, file: str, encoding: str | None) -> str:
-        text, encoding, guessed_line, _ = decode_file(data, file, encoding)
+        text, encoding, guessed_line = decode_file(data, file, encoding)
         if guessed_line:
             self._remark(
                 FilePosition(file, 1, 1),

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import csv
-import io
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, islice
 from typing import Final, NamedTuple
 from xml.parsers import expat
 
 from gateway.config.parsing.tree import FilePosition
-from gateway.core.encoding.csv_reader import CsvReader
+from gateway.core.encoding.csv_reader import Row, clean_cell, read_table
 from gateway.core.errors import ConfigError
-from gateway.pipeline.plan.tables.workbook import Row, read_sheets
+from gateway.pipeline.plan.tables.workbook import read_sheets
 
 # Limit (S7): Rows of an imported tag table, and tags from one imported file.
 # Beyond: The file is rejected.
@@ -26,7 +25,6 @@ _TITLES: Final = {
 }
 _FIELDS: Final = {title: field for field, titles in _TITLES.items() for title in titles}
 _ADDRESS: Final = re.compile(r"%?[A-Z]{1,3} *[0-9]+(?:\.\w+)*(?::P)?", re.IGNORECASE)
-_INVISIBLE: Final = re.compile(r"[\x00-\x08\x0e-\x1f\u200b-\u200f\u2060\ufeff]")
 _FIRST_ROWS: Final = 50  # searched for the header
 _EXPECTED: Final = (
     "a PLC tag table with the columns Name, Data Type and Logical Address, or the source of a data block"
@@ -63,18 +61,16 @@ def read_text(text: str, file: str) -> list[TableTag]:
     if re.match(r"126,[^\n]{24}[A-Z]", text):  # ASC has columns of fixed width
         return [
             TableTag(
-                FilePosition(file, number, 1), *map(_clean, (row[4:28], row[28:40], row[40:50], row[50:]))
+                FilePosition(file, number, 1), *map(clean_cell, (row[4:28], row[28:40], row[40:50], row[50:]))
             )
             for number, row in enumerate(text.split("\n"), 1)
-            if _clean(row)
+            if clean_cell(row)
         ]
     text = "\n".join(map(_escape_quotes, text.split("\n")))
-    sample = text.split("\n", _FIRST_ROWS)[:_FIRST_ROWS]
-    for separator in ",;\t|":
-        # line by line, so that a quote in a title cannot hide the header
-        rows = [row for line in sample for row in _rows(line, separator, file, is_strict=False)]
-        if columns := _columns(rows):
-            return list(_tags(_rows(text, separator, file, is_strict=True), columns, file))
+    rows = read_table(text, file, lambda sample: bool(_columns(list(islice(sample, _FIRST_ROWS))))).rows
+    first_rows = list(islice(rows, _FIRST_ROWS))
+    if columns := _columns(first_rows):
+        return list(_tags(chain(first_rows, rows), columns, file))
     raise ConfigError(f"{file}:1:1: found no tags, expected {_EXPECTED}")
 
 
@@ -86,24 +82,6 @@ def _escape_quotes(line: str) -> str:
         return line
     escaped = (field.replace('"', '""') if '"' in field.replace('""', "") else field for field in fields)
     return '"' + '","'.join(escaped) + '"'
-
-
-def _rows(text: str, separator: str, file: str, *, is_strict: bool) -> Iterator[Row]:
-    lines = io.StringIO(text, newline="")
-    reader = CsvReader(lines, file, delimiter=separator, skipinitialspace=True)
-    number = 1
-    try:
-        for cells in reader:
-            if is_strict and any(line.count(separator) > 1 for c in cells for line in c.split("\n")[1:]):
-                raise ConfigError(f"{file}:{number}:1: found an unclosed quote, expected a closing quote")
-            yield Row(number, cells)
-            number = reader.line_num + 1
-    except csv.Error as error:
-        raise ConfigError(f"{file}:{number}:1: found invalid CSV: {error}") from None
-
-
-def _clean(cell: str) -> str:
-    return _INVISIBLE.sub("", cell).strip()
 
 
 def _header(row: Row) -> dict[str, int] | None:
@@ -120,7 +98,7 @@ def _columns(rows: Sequence[Row]) -> dict[str, int] | None:
         if columns := _header(row):
             return {**columns, "start": row.number}
     for row in rows[:_FIRST_ROWS]:
-        cells = [_clean(cell) for cell in row.cells]
+        cells = [clean_cell(cell) for cell in row.cells]
         if len(cells) >= 3 and _ADDRESS.fullmatch(cells[1]):
             is_tia = len(cells) > 6 and cells[3].casefold() in {"true", "false", "wahr", "falsch"}
             return {"name": 0, "address": 1, "type": 2, "comment": 6 if is_tia else 3, "start": 0}
@@ -135,10 +113,10 @@ def _tags(rows: Iterable[Row], columns: dict[str, int], file: str) -> Iterator[T
         )
     indexes = [columns.get(field, -1) for field in ("name", "address", "type", "comment")]
     for row in rows:
-        cells = [_clean(row.cells[index]) if 0 <= index < len(row.cells) else "" for index in indexes]
+        cells = [clean_cell(row.cells[index]) if 0 <= index < len(row.cells) else "" for index in indexes]
         is_header = cells[0].casefold() in _TITLES["name"] and _header(row) is not None
         if row.number >= columns["start"] and any(cells) and not is_header:
-            yield TableTag(FilePosition(file, row.number, 1), *cells)
+            yield TableTag(FilePosition(file, row.line, 1), *cells)
 
 
 def _read_xml(text: str, file: str) -> list[TableTag]:
@@ -154,7 +132,7 @@ def _read_xml(text: str, file: str) -> list[TableTag]:
 
     def end(element: str) -> None:
         if element == "Tag":
-            tags[-1] = tags[-1]._replace(name=_clean("".join(characters)))
+            tags[-1] = tags[-1]._replace(name=clean_cell("".join(characters)))
 
     def reject_doctype(*_: object) -> None:
         raise ConfigError(f"{file}:{parser.CurrentLineNumber}:1: found a DOCTYPE, expected a plain tag table")

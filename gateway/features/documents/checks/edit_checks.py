@@ -12,6 +12,7 @@ from typing import Final
 from gateway.config.document_edits import Lookup, LookupTables, TableColumns
 from gateway.config.document_models import ANY_FILE, DocumentRoute, DocumentsSpec
 from gateway.config.parsing.tree import Mapping, Node, Scalar, Sequence
+from gateway.config.referenced_files import Connection, ReferencedFile
 from gateway.config.resolve.reading import SectionReader
 from gateway.core.documents.document_editing import EditableKind
 from gateway.core.errors import PathPart, split_found_expected
@@ -40,8 +41,10 @@ def _children(node: Node, key: str) -> list[Node]:
     return node.items if isinstance(node, Sequence) and key == _EVERY else []
 
 
-def read_tables(reading: SectionReader, routes: list[DocumentRoute]) -> LookupTables:
-    """Read the tables of all `lookup` steps. A table with errors is reported, and returned empty."""
+def read_tables(
+    reading: SectionReader, routes: list[DocumentRoute]
+) -> tuple[LookupTables, frozenset[TableColumns]]:
+    """Return the tables of all `lookup` steps, and which are unusable. Those are reported, and empty."""
     tables: dict[TableColumns, dict[str, str]] = {}
     uses = [
         (lookup, ("routes", number, "edit", index, "lookup", name))
@@ -52,7 +55,7 @@ def read_tables(reading: SectionReader, routes: list[DocumentRoute]) -> LookupTa
     for lookup, path in sorted(uses, key=lambda use: use[0].missing != "keep"):  # `keep` has more warnings
         if lookup.columns not in tables:
             tables[lookup.columns] = _read_table(reading, lookup, path)
-    return tables
+    return tables, frozenset(columns for columns, table in tables.items() if not table)
 
 
 def _read_table(reading: SectionReader, lookup: Lookup, path: tuple[PathPart, ...]) -> dict[str, str]:
@@ -64,8 +67,13 @@ def _read_table(reading: SectionReader, lookup: Lookup, path: tuple[PathPart, ..
     except OSError as error:
         reading.error(path, f"no table {file} ({error.strerror})", "a CSV file, relative to the main file")
     except ValueError as error:
-        found, expected = split_found_expected(error)
-        reading.error(path, found, expected or "the name of a CSV file")
+        if reading.faults.may_stop(connection := Connection("lookup", lookup.table)):
+            reading.faults.referenced_files.append(
+                ReferencedFile(path=file.absolute(), key="table", connection=connection, error=str(error))
+            )
+        else:
+            found, expected = split_found_expected(error)
+            reading.error(path, found, expected or "the name of a CSV file")
     else:
         reading.result.files.append(str(file.absolute()))
         return table

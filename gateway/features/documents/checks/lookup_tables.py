@@ -5,6 +5,7 @@ Error messages name rows and columns but quote no cells, because a table may hol
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Iterator
 from itertools import islice
@@ -12,21 +13,16 @@ from typing import Final
 
 from gateway.config.document_edits import Lookup
 from gateway.config.parsing.scalars import choice
-from gateway.core.encoding.code_pages import sample_words
-from gateway.core.encoding.text_files import decode_file, decode_stable, marked_encoding
+from gateway.core.encoding.csv_reader import SPREADSHEET_ERROR, Row, read_table
+from gateway.core.encoding.text_files import decode_as, marked_encoding
 from gateway.core.errors import FileContentError, FoundExpectedError
-from gateway.pipeline.plan.tables.tag_cells import clean_cell
-from gateway.pipeline.plan.tables.tag_sheet import csv_rows
-from gateway.pipeline.plan.tables.workbook import Row, is_workbook
+from gateway.pipeline.plan.tables.spreadsheet import plain_cell
+from gateway.pipeline.plan.tables.workbook import is_workbook
 
 # Limit (Documents): Rows below the header of a `lookup` table.
 # Beyond: The configuration is rejected.
 ROWS_MAX: Final = 1_000_000
-_SEPARATORS: Final = ",;\t|"
 _USUAL_TITLES: Final = frozenset({"old", "from", "key", "source", "local", "code", "input"})
-_SAMPLE_CHARACTERS: Final = 100_000
-_SEPARATOR_LINE: Final = re.compile(r'"?sep=(.)"?\r?\n')  # tells Excel the separator
-_SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
 _ROUNDED_NUMBER: Final = re.compile(r"\d[.,]\d+E\+\d\d")  # as a spreadsheet saves a long identifier
 
 
@@ -39,8 +35,7 @@ def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], No
     if is_workbook(data):
         raise FoundExpectedError(f"a workbook in {name}", "a CSV table: save it as CSV UTF-8")
     try:
-        text = _decode(data, lookup, warn)
-        return _table(_rows(text.removesuffix("\x1a"), name), lookup, warn)
+        return _table(read_table(_decode(data, lookup, warn), name, _regularity).rows, lookup, warn)
     except FileContentError as error:
         detail = error.detail  # an unknown encoding has no position
         found = f"{detail.found} in {detail.position}" if detail.position else detail.found
@@ -49,35 +44,37 @@ def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], No
 
 def _decode(data: bytes, lookup: Lookup, warn: Callable[[str, str], None]) -> str:
     name = lookup.table
-    if lookup.encoding is None or marked_encoding(data):
-        text, encoding, guessed_line, _ = decode_stable(data, name)
-        if guessed_line:
-            words = ", ".join(map(repr, sample_words(text, 3)))
-            found = f"text in {name} that is not UTF-8 and is read as {encoding} ({words})"
-            warn(found, "a table saved as CSV UTF-8, or `encoding` with its code page")
-        return text
-    text = decode_file(data, name, lookup.encoding).text
-    detected = decode_file(data, name)
-    if not detected.is_guessed and detected.text != text:
-        warn(f"valid UTF-8 in {name}, which is read as {lookup.encoding}", "no `encoding` for a UTF-8 table")
+    if marked := marked_encoding(data):
+        return decode_as(data, name, marked)
+    if b"\0" in data and lookup.encoding is None:
+        raise FoundExpectedError(f"a zero byte in {name}", "a table saved as CSV UTF-8")
+    if lookup.encoding is None:
+        try:
+            return decode_as(data, name, "utf-8")
+        except FileContentError as error:
+            raise FoundExpectedError(
+                f"text that is not UTF-8 in {error.detail.position}",
+                "a table saved as CSV UTF-8, or `encoding` with its code page, such as cp1252",
+            ) from None
+    text = decode_as(data, name, lookup.encoding)
+    with contextlib.suppress(UnicodeDecodeError):  # as expected of a table in a code page
+        if data.decode() != text:
+            warn(
+                f"valid UTF-8 in {name}, which is read as {lookup.encoding}",
+                "no `encoding` for a UTF-8 table",
+            )
     return text
 
 
-def _rows(text: str, name: str) -> Iterator[Row]:
-    def fit(separator: str) -> tuple[bool, int]:
-        """Return whether the header has several cells, and how many of the first rows have as many."""
-        rows = csv_rows(text[:_SAMPLE_CHARACTERS], separator, name, is_strict=False)
-        widths = [len(row.cells) for row in islice(rows, 100)] or [0]
-        return widths[0] > 1, widths.count(widths[0])
-
-    if declared := _SEPARATOR_LINE.match(text):
-        return csv_rows("\n" + text[declared.end() :], declared[1], name, is_strict=True)
-    return csv_rows(text, max(_SEPARATORS, key=fit), name, is_strict=True)
+def _regularity(sample: Iterator[Row]) -> tuple[bool, int]:
+    """Return whether the header has several cells, and how many of the first rows have as many."""
+    widths = [len(row.cells) for row in islice(sample, 100)] or [0]
+    return widths[0] > 1, widths.count(widths[0])
 
 
 def _table(rows: Iterator[Row], lookup: Lookup, warn: Callable[[str, str], None]) -> dict[str, str]:
     name = lookup.table
-    titles = [clean_cell(cell) for cell in next(rows, Row(1, [])).cells]
+    titles = list(map(plain_cell, next(rows, Row(1, [])).cells))
     while titles and not titles[-1]:
         titles.pop()
     key_index, value_index = _columns(titles, lookup)
@@ -95,12 +92,12 @@ def _table(rows: Iterator[Row], lookup: Lookup, warn: Callable[[str, str], None]
         where = f"row {row.number} of {name}"
         if count > ROWS_MAX:
             raise FoundExpectedError(f"more than {ROWS_MAX:,} rows in {name}", "at most that many")
-        if len(row.cells) <= max(key_index, value_index) or any(map(str.strip, row.cells[len(titles) :])):
+        if len(row.cells) <= max(key_index, value_index) or any(row.cells[len(titles) :]):
             raise FoundExpectedError(
                 f"{len(row.cells)} cells in {where}",
                 f"{len(titles)} as in the header: put quotes around a cell that contains the separator",
             )
-        key, value = clean_cell(row.cells[key_index]), clean_cell(row.cells[value_index])
+        key, value = plain_cell(row.cells[key_index]), plain_cell(row.cells[value_index])
         _check_cells(key, value, where)
         if table.setdefault(key, value) != value:
             raise FoundExpectedError(
@@ -117,7 +114,7 @@ def _check_cells(key: str, value: str, where: str) -> None:
     if not key:
         raise FoundExpectedError(f"an empty key in {where}", "a value: empty fields are not looked up")
     for cell in (key, value):
-        if _SPREADSHEET_ERROR.fullmatch(cell):
+        if SPREADSHEET_ERROR.fullmatch(cell):
             raise FoundExpectedError(f"the spreadsheet error {cell} in {where}", "a value")
         if _ROUNDED_NUMBER.fullmatch(cell):
             raise FoundExpectedError(

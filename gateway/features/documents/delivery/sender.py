@@ -215,7 +215,11 @@ class DocumentSender:
             elif delivery is None:
                 await self._ready.wait()
             elif self._at_once > 1:
-                keys = await self._order_keys(delivery)
+                try:
+                    keys = await self._order_keys(delivery)
+                except LinkError as error:  # its edit waits, so later documents might depend on it
+                    await self._pause(str(error))
+                    continue
                 if keys and returned != self._order.returned:
                     continue  # an earlier document was requeued in the meantime and goes first
                 self._queue.mark_in_flight(delivery)

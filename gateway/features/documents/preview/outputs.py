@@ -14,7 +14,7 @@ from gateway.config.document_models import DocumentsSpec
 from gateway.core.documents.document import Document, DocumentKind
 from gateway.core.documents.document_editing import Content
 from gateway.core.documents.document_paths import DocumentFilter
-from gateway.core.errors import StorageError
+from gateway.core.errors import LinkError, StorageError
 from gateway.core.poison import isolated
 from gateway.features.documents.api import EditPreview
 from gateway.features.documents.fields import FieldReader
@@ -110,7 +110,7 @@ class Previewer:
                 elif translation.is_edited:
                     output = output._replace(content=self._edits.edited(name, type_, content, **arguments))
                 output = output._replace(parts=parts)
-            except ValueError as error:
+            except (ValueError, LinkError) as error:
                 output = output._replace(content=None, error=str(error))
             outputs[name] = output
         return outputs

@@ -11,7 +11,7 @@ from gateway.core.documents.document import DOCUMENT_BYTES_MAX, AttachingKind, D
 from gateway.core.documents.document_editing import Content
 from gateway.core.documents.document_head import FieldSubjectKind, load_head
 from gateway.core.documents.document_subjects import MergingKind, Subject, SubjectKind, SubjectType
-from gateway.core.errors import StorageError
+from gateway.core.errors import LinkError, StorageError
 from gateway.core.poison import isolated
 from gateway.disk.record import Position
 from gateway.features.documents.records import StoredDocument
@@ -132,14 +132,14 @@ class VersionReader:
         if self._reader.abilities(type_).has_head:  # too large to be edited for a comparison
             return ()
         try:
-            with isolated(ValueError, StorageError, OSError):
+            with isolated(ValueError, StorageError, OSError, LinkError):
                 return self._versioned(
                     subject
                     for content in edit(stored)
                     for subject in self._reader.parse(type_, content.size_bytes, partial(read_head, content))
                 )
-        except (ValueError, StorageError):  # it is compared unedited; sending reports an edit that fails
-            return ()
+        except (ValueError, StorageError, LinkError):
+            return ()  # it is compared unedited; sending reports an edit that fails
 
     def _subjects(self, stored: StoredDocument) -> Sequence[Subject]:
         try:

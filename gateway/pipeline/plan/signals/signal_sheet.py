@@ -12,6 +12,7 @@ from gateway.config.kinds import Kinds, ServerModels
 from gateway.config.models import ServerLink
 from gateway.config.parsing.scalars import clip, did_you_mean, format_value
 from gateway.config.site import Site
+from gateway.core.encoding.csv_reader import Row
 from gateway.core.formatting import first_few
 from gateway.core.point import INTERNAL_PREFIX
 from gateway.pipeline.plan.planners import Planners
@@ -25,7 +26,6 @@ from gateway.pipeline.plan.tables.tag_sheet import (
     normalise_title,
     read_tag_sheet,
 )
-from gateway.pipeline.plan.tables.workbook import Row
 
 ADDRESS: Final = "address"
 COMMAND: Final = "command address"

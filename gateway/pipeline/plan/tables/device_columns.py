@@ -17,10 +17,10 @@ from gateway.config.editing.short_forms import Settings, merged
 from gateway.config.model import UID, Model
 from gateway.config.parsing.scalars import clip
 from gateway.config.resolve.identities import driver_of
+from gateway.core.encoding.csv_reader import Row
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.site_tags import TagTables
 from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, TagSheet, cell_at
-from gateway.pipeline.plan.tables.workbook import Row
 
 _LINK: Final = "link"
 _NAMES: Final = frozenset({(_LINK,), ("use",)})  # always text

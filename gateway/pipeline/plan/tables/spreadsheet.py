@@ -19,6 +19,11 @@ def text_cell(text: str) -> str:
     return f"'{text}" if text.startswith(_FORMULA_SIGNS) else text
 
 
+def plain_cell(cell: str) -> str:
+    """Remove the apostrophe that `text_cell` adds."""
+    return cell[1:].strip() if cell.startswith("'") and cell.startswith(_FORMULA_SIGNS, 1) else cell
+
+
 def csv_table(heads: Sequence[str], rows: Iterable[Sequence[Cell]]) -> bytes:
     """Return a table as UTF-8 encoded CSV."""
     lines = _Lines()

@@ -9,8 +9,9 @@ from gateway.config.editing.style import format_inline, format_scalar
 from gateway.config.parsing.reader import read_text
 from gateway.config.parsing.scalars import ScalarError, clip, resolve
 from gateway.config.parsing.tree import to_python
+from gateway.core.encoding.csv_reader import clean_cell
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT
-from gateway.pipeline.plan.tables.spreadsheet import Cell, text_cell
+from gateway.pipeline.plan.tables.spreadsheet import Cell, plain_cell
 
 UNCALCULATED: Final = (
     "found a formula without a result, expected a value: recalculate and save the file in a spreadsheet"
@@ -18,7 +19,6 @@ UNCALCULATED: Final = (
 _TEXT_KEYS: Final = frozenset({"description", "unit", "expr", "scan"})  # never numbers, lists or quoted
 _EXACT_MAX: Final = 10**15  # spreadsheets keep 15 digits
 _YAML_START: Final = ("{", "[", '"', "'")
-_TEXT_FORMULA: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="00005" preserves leading zeros
 _FAILED_FORMULA: Final = re.compile(r"#(N/A|NV|[A-Z/0]{3,8}[!?])")
 _DATE: Final = re.compile(r"date (\d{4}-\d\d-\d\d|\d+:\d\d|\d+ days?).*")  # as the workbook reader marks it
 _COMMA: Final = re.compile(r"[-+]?\d+,\d+(?:[eE][-+]?\d+)?(?: ?%)?")
@@ -26,7 +26,6 @@ _COMMA_IN_LIST: Final = re.compile(r"[\[ ]([-+]?\d{1,20}),(\d{1,20})(?= ?\]|, )"
 _GROUPED: Final = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")  # 1,500 is 1.5 or 1500
 _NUMBER: Final = re.compile(r"[-+]?[0-9][0-9.,]*")
 _ASCII_DIGITS: Final = {0xFEE0 + ord(sign): sign for sign in "0123456789+-.,"} | {0x2212: "-", 0x2013: "-"}
-_INVISIBLE: Final = re.compile("[\u200b\u2060\ufeff]")
 # Spreadsheets save true and false in the user's language.
 _BOOLS: Final = dict.fromkeys(("true", "wahr", "vrai", "verdadero", "vero", "waar"), True) | dict.fromkeys(
     ("false", "falsch", "faux", "falso", "onwaar"), False
@@ -47,19 +46,10 @@ def cell_of(key: str, value: Any) -> Cell:
     return value if is_number and abs(value) < _EXACT_MAX else format_inline(value)
 
 
-def clean_cell(cell: str) -> str:
-    """Remove padding, and the marks with which spreadsheets keep text from becoming a number or formula."""
-    cell = _INVISIBLE.sub("", cell).replace("\r\n", "\n").strip()
-    if match := _TEXT_FORMULA.fullmatch(cell):
-        return match[1].replace('""', '"')
-    is_escaped = cell.startswith("'") and (text_cell(cell[1:]) == cell or cell[1:].isdecimal())
-    return cell[1:].strip() if is_escaped else cell
-
-
 def is_unchanged(key: str, cell: str, value: Any) -> bool:
     """Return whether a clean cell is the export of `value`, perhaps as a spreadsheet has saved it again."""
     exported = cell_of(key, value)
-    if cell == clean_cell(str(exported)):
+    if cell == plain_cell(clean_cell(str(exported))):
         return True
     if isinstance(exported, str):  # a spreadsheet drops leading zeros
         return exported.isascii() and exported.isdecimal() and cell == exported.lstrip("0")
@@ -121,6 +111,6 @@ def value_of_cell(key: str, cell: str, *, uses_commas: bool = False) -> Any:
 
 def _reads_as_text(text: str) -> bool:
     try:
-        return clean_cell(text) == text and bool(value_of_cell("", text) == text)
+        return plain_cell(clean_cell(text)) == text and bool(value_of_cell("", text) == text)
     except CellError:
         return False

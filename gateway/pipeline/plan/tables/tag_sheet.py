@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import csv
-import io
 import re
 from collections.abc import Iterator, Sequence
 from itertools import islice
@@ -11,11 +9,11 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from gateway.core.encoding.csv_reader import CsvReader, TooManyColumnsError
+from gateway.core.encoding.csv_reader import Row, clean_cell, read_table
 from gateway.core.encoding.text_files import decode_file
-from gateway.core.errors import ConfigError, FileContentError, FoundExpectedError
-from gateway.pipeline.plan.tables.tag_cells import clean_cell
-from gateway.pipeline.plan.tables.workbook import Row, is_workbook, read_sheets
+from gateway.core.errors import ConfigError
+from gateway.pipeline.plan.tables.spreadsheet import plain_cell
+from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
 
 DEVICE: Final = "device"
 TAG: Final = "tag"
@@ -26,7 +24,6 @@ ROWS_MAX: Final = 100_000
 # Beyond: The file is rejected.
 TITLES_MAX: Final = 1000
 _TITLE_ROWS_MAX: Final = 20
-_SEPARATORS: Final = ",;\t|"
 _TAG_ALIASES: Final = {"name": TAG, "tag_name": TAG, "address": "at"}
 _DEVICE_ALIASES: Final = {"name": DEVICE, "device_name": DEVICE, "unit_id": "unit", "template": "use"}
 _EXAMPLE: Final = "device,tag,at,type,unit, or device,link,unit,use for a list of devices"
@@ -62,12 +59,12 @@ def read_tag_sheet(
         tables = [(name, rows) for name, rows in sheets if _header_index(rows) is not None]
         if len(tables) > 1:
             notes.append(f"Only the sheet {tables[0][0]} is read, not {', '.join(n for n, _ in tables[1:])}.")
-        rows = tables[0][1] if tables else []
+        rows = [Row(row.number, list(map(clean_cell, row.cells))) for row in tables[0][1]] if tables else []
     else:
-        text, encoding, guessed_line, _ = decode_file(data, file, encoding)
+        text, encoding, guessed_line = decode_file(data, file, encoding)
         if guessed_line:
             notes.append(f"The file is not UTF-8 and is read as {encoding}: check units and descriptions.")
-        rows = _text_rows(text.removesuffix("\x1a"), file)
+        rows = list(islice(read_table(text, file, _header_width).rows, ROWS_MAX + _TITLE_ROWS_MAX + 1))
     index = _header_index(rows)
     if index is None:
         raise ConfigError(f"{file}: found no header with the column 'tag', expected one such as {example}")
@@ -76,13 +73,13 @@ def read_tag_sheet(
         raise ConfigError(
             f"{file}: found more than {TITLES_MAX} columns with a title, expected at most that many"
         )
-    body = [Row(row.number, [clean_cell(cell) for cell in row.cells]) for row in rows[index + 1 :]]
-    first_title = clean_cell(rows[index].cells[0]).casefold()
+    body = [Row(row.number, list(map(plain_cell, row.cells))) for row in rows[index + 1 :]]
+    first_title = rows[index].cells[0].casefold()
     # joined tables repeat their header
     body = [row for row in body if any(row.cells) and not _is_header_again(row, header, first_title)]
     if len(body) > ROWS_MAX:
         raise ConfigError(f"{file}: found more than {ROWS_MAX} rows, expected at most that many")
-    written = {clean_cell(cell).casefold() for cell in rows[index].cells}
+    written = {cell.casefold() for cell in rows[index].cells}
     is_native = TAG not in header.cells or (
         "address" not in written and not written.isdisjoint({TAG, DEVICE})
     )
@@ -134,34 +131,7 @@ def _header_index(rows: Sequence[Row]) -> int | None:
     )
 
 
-def _text_rows(text: str, file: str) -> list[Row]:
-    def columns(separator: str) -> int:
-        try:
-            rows = list(islice(csv_rows(text[:100_000], separator, file, is_strict=False), _TITLE_ROWS_MAX))
-        except TooManyColumnsError:
-            raise
-        except ConfigError:
-            return 0
-        index = _header_index(rows)
-        return 0 if index is None else len(rows[index].cells)
-
-    separator = max(_SEPARATORS, key=columns)
-    if not columns(separator):
-        return []
-    return list(islice(csv_rows(text, separator, file, is_strict=True), ROWS_MAX + _TITLE_ROWS_MAX + 1))
-
-
-def csv_rows(text: str, separator: str, file: str, *, is_strict: bool) -> Iterator[Row]:
-    """Yield the non-empty rows of a CSV text. Raises `ConfigError`."""
-    reader = CsvReader(
-        io.StringIO(text, newline=""), file, delimiter=separator, skipinitialspace=True, strict=is_strict
-    )
-    number = 0
-    try:
-        for number, cells in enumerate(reader, 1):
-            if any(cell.strip() for cell in cells):
-                yield Row(number, cells)
-    except csv.Error as error:
-        raise FileContentError(
-            FoundExpectedError(f"invalid CSV ({error})", "a closing quote", f"{file}: row {number + 1}")
-        ) from None
+def _header_width(sample: Iterator[Row]) -> int:
+    rows = list(islice(sample, _TITLE_ROWS_MAX))
+    index = _header_index(rows)
+    return 0 if index is None else len(rows[index].cells)

@@ -13,6 +13,7 @@ from gateway.config.model import UID
 from gateway.config.parsing.scalars import clip, did_you_mean
 from gateway.config.tags.repeat import NUMBER
 from gateway.config.tags.virtual import INHERITED_VIRTUAL_KEYS, VIRTUAL_KEYS
+from gateway.core.encoding.csv_reader import Row
 from gateway.core.errors import ConfigError
 from gateway.core.formatting import first_few
 from gateway.pipeline.plan.tables import tag_cells
@@ -20,7 +21,6 @@ from gateway.pipeline.plan.tables.device_columns import DeviceColumns
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT
 from gateway.pipeline.plan.tables.site_tags import FIRST_COLUMNS, Tags, TagTables
 from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, TagSheet, cell_at
-from gateway.pipeline.plan.tables.workbook import Row
 
 _HINTS_MAX: Final = 20
 _SHOWN_CHARACTERS: Final = 300  # of a value in the preview

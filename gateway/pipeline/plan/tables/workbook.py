@@ -15,6 +15,7 @@ import msgspec
 from gateway.aio.host.child_jobs import ChildJobError, run_job_blocking
 from gateway.aio.host.children import python_command
 from gateway.config.parsing.reader import FILE_BYTES_MAX
+from gateway.core.encoding.csv_reader import Row
 from gateway.core.errors import ConfigError
 
 _ZIP: Final = b"PK\x03\x04"
@@ -24,13 +25,6 @@ _OLE: Final = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
 _UNPACKED_MAX: Final = 64 * 1024 * 1024
 _SECONDS_MAX: Final = 60
 _CHILD: Final = "gateway.pipeline.plan.tables.workbook_child"
-
-
-class Row(msgspec.Struct):
-    """A non-empty row. `number` is one-based, as in a spreadsheet."""
-
-    number: int
-    cells: list[str]
 
 
 class WorkbookResult(msgspec.Struct):

@@ -15,8 +15,9 @@ from typing import Any, Final
 import msgspec
 from python_calamine import CalamineError, CalamineWorkbook, PasswordError, SheetTypeEnum, SheetVisibleEnum
 
+from gateway.core.encoding.csv_reader import Row
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT, marked_cells
-from gateway.pipeline.plan.tables.workbook import Row, WorkbookResult
+from gateway.pipeline.plan.tables.workbook import WorkbookResult
 
 _MEMORY_MAX: Final = 1024 * 1024 * 1024
 _COLUMNS_MAX: Final = 512

@@ -26,8 +26,10 @@ def test_code_page_is_used_or_asked_for(encoding, label):
     assert draft.templates["X"].tags["State"].keys["enum"] == {1: label}
 
 
-def test_western_text_gets_no_warning():
-    assert not read_database((TEXT % "Größe über 5 °C, m³").encode("cp1252"), "a.dbc").problems
+def test_the_default_is_windows_1252_and_naming_it_ends_the_warning():
+    data = (TEXT % "Größe").encode("cp1252")
+    assert read_database(data, "a.dbc").messages[0].signals[0].labels == ((1, "Größe"),)
+    assert not read_database(data, "a.dbc", "cp1252").problems
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "gbkk", "zlib"])

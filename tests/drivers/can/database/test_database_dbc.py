@@ -170,7 +170,7 @@ def test_j1939_is_detected_from_protocol_type_alone():
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_all_encodings_and_line_endings_are_read(encoding, mark, end):
     data = mark + ENGINE.replace("\n", end).encode(encoding)
-    database, expected = read_database(data, "engine.dbc"), read_dbc(ENGINE, "engine.dbc")
+    database, expected = read_database(data, "engine.dbc", "cp1252"), read_dbc(ENGINE, "engine.dbc")
     assert database.problems == ()
     assert database.messages == expected.messages
 

@@ -33,10 +33,13 @@ def test_dialects(data):
     assert read(data) == TABLE
 
 
-def test_a_guessed_encoding_and_a_missing_header_get_a_warning():
-    warnings = []
-    assert read("4A;5W\n007;Süd, links\nB;\n".encode("cp1252"), warnings) == TABLE
-    assert ["not UTF-8" in warnings[0], "read as the header" in warnings[1]] == [True, True]
+def test_a_missing_header_gets_a_warning():
+    assert read("4A;5W\n007;Süd, links\nB;\n", warnings := []) == TABLE
+    assert "read as the header" in warnings[0]
+
+
+def test_a_pasted_key_equals_the_typed_one():
+    assert read("old,new\n\u200e007\u200f,'+1\n") == {"007": "+1"}
 
 
 def test_columns_are_chosen_by_title():
@@ -56,7 +59,7 @@ def test_columns_are_chosen_by_title():
         ("old,new\n,DOE\n", "empty key in row 2"),
         ("old,new\nDOE,#N/A\n", "spreadsheet error #N/A in row 2"),
         ("old;new\n1,23457E+15;DOE\n", "has rounded"),
-        ('old,new\nx,"DOE\n', "invalid CSV .* in t.csv: row 2, expected a closing quote"),
+        ('old,new\nx,"DOE\n', "an unclosed quote in t.csv:2:1, expected a closing quote"),
         (b"PK\x03\x04", "a workbook"),
         (b"old,new\nx,\0y\n", "zero byte in t.csv"),
     ],
@@ -75,28 +78,12 @@ def test_row_limit(monkeypatch):
         read("old,new\na,1\nb,2\nc,3\n")
 
 
-@pytest.mark.parametrize(
-    ("encoding", "words"),
-    [
-        ("cp1252", ["”ASR” krävs", "¡24 horas!", "Süd", "€", "5‰a"]),
-        ("gbk", ["樹狀線寬度", "逾時。", "内科", "pH测定"]),
-        ("cp932", ["ﾅｲｶ"]),
-    ],
-)
-def test_tables_that_earlier_releases_read_correctly_keep_their_text(encoding, words):
-    for first in words:
-        for second in words:
-            data = f"old;new\na;{first}\nb;{second}\n".encode(encoding)
-            assert read(data, []) == {"a": first, "b": second}
-
-
-def test_a_western_word_does_not_become_partly_chinese():
-    assert read("old;new\na;Größe\n".encode("cp1252"), []) == {"a": "Größe"}
-
-
-def test_the_warning_shows_the_words_as_they_are_sent():
-    read("old;new\na;Počet\n".encode("cp1250"), warnings := [])
-    assert "'Poèet'" in warnings[0]
+@pytest.mark.parametrize(("encoding", "word"), [("cp1252", "Größe"), ("gbk", "内科"), ("cp932", "ﾅｲｶ")])
+def test_a_code_page_is_never_guessed(encoding, word):
+    data = f"old;new\na;{word}\n".encode(encoding)
+    with pytest.raises(ValueError, match=r"not UTF-8 in t\.csv:2:1, expected .* CSV UTF-8, or `encoding`"):
+        read(data)
+    assert read(data, encoding=encoding) == {"a": word}
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import json
 
@@ -9,6 +10,7 @@ import msgspec
 import pytest
 
 from gateway.aio.tasks.backoff import Backoff
+from gateway.config.referenced_files import any_connection
 from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from gateway.features.documents.operations import DocumentOperationError
@@ -106,6 +108,30 @@ def test_a_failed_edit_is_dead_lettered_and_retried_with_the_new_table(tmp_path)
         assert await site.sent() == [edited(ADT, "B").replace(b"WARD", b"GW")]
 
     run(tmp_path, routes, scenario)
+
+
+@pytest.mark.parametrize("keys", [{}, {"map": "oru-r01-to-observation"}], ids=["edited", "mapped"])
+def test_only_the_route_with_an_unusable_table_waits(tmp_path, keys):
+    lookup = {"to": "lab", "where": {"MSH-9.1": "ORU"}, "edit": [{"lookup": {"MSH-5": "names.csv"}}], **keys}
+    routes = [route("A", where={"MSH-9.1": "ADT"}), lookup]
+    (tmp_path / "names.csv").write_bytes(b"old,new\nOLD,B\nS,S\xfcd\n")
+
+    async def scenario(site):
+        await site.documents.reload(site.spec(routes, may_stop=any_connection))
+        await site.accept(ADT)
+        assert await site.sent() == [edited(ADT, "A")]
+        await site.accept(ORU)
+        while "names.csv is unusable" not in (queue := site.documents.status().destinations[0]).reason:
+            assert queue.waiting == 1
+            await asyncio.sleep(0.002)
+        (tmp_path / "names.csv").write_text("old,new\nOLD,B\n")
+        await site.reload(*routes)
+        assert (delayed := await site.sent())
+        await site.accept(ORU)
+        assert await site.sent() == delayed
+        assert site.documents.status().destinations[0].refused == 0
+
+    run(tmp_path, routes[:1], scenario)
 
 
 def test_a_document_loses_its_edit_only_by_a_retry_after_the_warning(tmp_path):

@@ -9,7 +9,7 @@ import msgspec
 
 from drivers.modbus.tools.importing.table.numbers import DecimalMark
 from gateway.config.parsing.tree import FilePosition
-from gateway.pipeline.plan.tables.workbook import Row
+from gateway.core.encoding.csv_reader import Row
 
 __all__ = ["ROWS_MAX", "Row", "Sheet", "decimal_mark"]
 
