@@ -13,6 +13,7 @@ from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.point import Value
 from gateway.kit.mqtt.subscriber import NotPublished, PublishUnconfirmed, Subscriber
+from gateway.kit.writes.command_slots import CommandSlots
 from gateway.kit.writes.commands import DeviceCommands
 from gateway.kit.writes.read_back import ReadBack
 
@@ -27,6 +28,7 @@ class MqttCommands(DeviceCommands[Target, None]):
         self._subscriber: Final = subscriber
         self._devices: Final = devices
         self._clock: Final = clock
+        self._window: Final = CommandSlots("the broker", 1, clock=clock)
 
     def _is_current(self, target: Target) -> bool:
         device = self._devices.get(target.device)
@@ -40,6 +42,16 @@ class MqttCommands(DeviceCommands[Target, None]):
         return ""
 
     async def operate(self, command: Command, target: Target, selection: None) -> CommandResult | None:  # noqa: ARG002
+        # A broker accepts only a few unacknowledged messages: 20 for Mosquitto.
+        self._window.limit = self._subscriber.session.server.receive_maximum
+        if (failure := await self._window.enter(command, waits=True)) is not None:
+            return failure
+        try:
+            return await self._publish(command, target)
+        finally:
+            self._window.leave()
+
+    async def _publish(self, command: Command, target: Target) -> CommandResult | None:
         if not self._is_current(target):
             reason = "a reload changed or removed the device"
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.OFFLINE, is_transient=True)
@@ -50,8 +62,10 @@ class MqttCommands(DeviceCommands[Target, None]):
             await self._subscriber.publish(
                 target.topic,
                 target.payload(command.value),
-                qos=self._link.command_qos(target.write),
-                expiry_s=self._link.message_expiry_s(self._remaining_ttl_s(command)),
+                qos=self._link.command_qos(target.write, default_s=target.default_expiry_s),
+                expiry_s=self._link.message_expiry_s(
+                    ttl_s=self._remaining_ttl_s(command), default_s=target.default_expiry_s
+                ),
                 is_command=True,
             )
         except NotPublished as error:

@@ -53,8 +53,8 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
     payload = target.payload(value)
     shown = payload.hex(" ") if target.format in {"cbor", "msgpack"} else payload.decode()
     assert isinstance(parts, LinkParts)
-    how = f"{target.topic}, QoS {parts.model.command_qos(target.write)}"
-    if expiry_s := parts.model.message_expiry_s(None):
+    how = f"{target.topic}, QoS {parts.model.command_qos(target.write, default_s=target.default_expiry_s)}"
+    if expiry_s := parts.model.message_expiry_s(ttl_s=None, default_s=target.default_expiry_s):
         how += f", expires after {expiry_s} s"
     return [Step(name="publish", how=how, value=shown)]
 

@@ -22,7 +22,7 @@ from gateway.kit.layouts import device_layout
 from gateway.kit.messages.models import message_problems
 from gateway.kit.messages.selection import Selector
 from gateway.kit.messages.templates import field_value, render_command
-from gateway.kit.mqtt.link import link_problems
+from gateway.kit.mqtt.link import command_expiry_s, link_problems
 from gateway.kit.mqtt.wire.topics import has_wildcard, topic_filter_error
 
 
@@ -43,6 +43,7 @@ class Target(NamedTuple):
     tag: MqttTag
     write: MqttWrite
     format: str
+    default_expiry_s: int | None  # of its commands in the broker, if the link has no `command_expiry`
 
     def payload(self, value: Value) -> bytes:
         """Return the payload of the command that writes `value`. Raises ValueError."""
@@ -95,11 +96,18 @@ class DevicePlan:
                 tag,
                 tag.write,
                 "json" if feed.format == GATEWAY else feed.format,
+                self._default_expiry_s(tag.write),
             )
             for feed in self.feeds
             for name in feed.tags
             if (tag := self.tags[name]).write is not None
         }
+
+    def _default_expiry_s(self, write: MqttWrite) -> int | None:
+        """Return None if a command must wait for the device, because nobody would notice its loss."""
+        if self.model.may_sleep() or write.verify == "none":
+            return None
+        return command_expiry_s(write.within_ns / 1e9)
 
     def expand(self, template: str) -> str:
         """Return one of the device's topics with its placeholders filled in."""
@@ -225,7 +233,7 @@ class LinkPlan:
     def _unconfirmed_commands(self, plans: Iterable[DevicePlan]) -> Iterator[Problem]:
         for plan in plans:
             for name, target in plan.targets.items():
-                if target.write.verify == "none" and not self.model.command_qos(target.write):
+                if target.write.verify == "none" and not self.model.command_qos(target.write, default_s=None):
                     yield Problem(
                         (*plan.spec.path, "tags", name, "write", "verify"),
                         "verify: none with QoS 0, which the link's command_expiry selects for MQTT 3.1.1",
@@ -239,7 +247,7 @@ class LinkPlan:
             f"{device}/{tag}"
             for device, plan in (self.devices | self.patterns).items()
             for tag, target in plan.targets.items()
-            if target.write.qos
+            if target.write.qos and target.default_expiry_s is None
         ]
         if not queued or self.model.command_expiry_s is not None:
             return []

@@ -105,22 +105,24 @@ class MqttLink(BrokerLink):
         None,
         alias="command_expiry",
         description="How long the broker may queue a command for a disconnected device, or `never` for no "
-        "limit. MQTT 3.1.1 has no expiry, so any duration sends commands with QoS 0. Default: only a "
-        "command's `ttl` limits it, with a warning.",
+        "limit. MQTT 3.1.1 has no expiry, so any duration sends commands with QoS 0. Default: a "
+        "command's `ttl`, or else the longer of 10s and the tag's `within`. That default does not apply to "
+        "devices with `sleeps` and to tags with `verify: none`.",
     )
 
-    def message_expiry_s(self, ttl_s: int | None) -> int | None:
+    def message_expiry_s(self, *, ttl_s: int | None, default_s: int | None) -> int | None:
         """Return a command's Message Expiry Interval (MQTT 5.0 §3.3.2.3.3), or None.
 
-        `ttl_s` is the rest of the command's time to live, if it has one.
+        `ttl_s` is the rest of the command's time to live, and `default_s` the default expiry of its tag.
         """
         if self.version != "5" or self.command_expiry_s == 0:
             return None
-        return min(filter(None, (self.command_expiry_s, ttl_s)), default=None)
+        return min(filter(None, (self.command_expiry_s, ttl_s)), default=default_s)
 
-    def command_qos(self, write: MqttWrite) -> int:
-        """Return the QoS with which a tag's commands are published."""
-        return 0 if self.command_expiry_s and self.version != "5" else write.qos
+    def command_qos(self, write: MqttWrite, *, default_s: int | None) -> int:
+        """Return the QoS with which a tag's commands are published. `default_s` is their default expiry."""
+        expiry_s = default_s if self.command_expiry_s is None else self.command_expiry_s
+        return 0 if expiry_s and self.version != "5" else write.qos
 
 
 class Availability(Model):

@@ -60,16 +60,16 @@ writing:
   commands verified by the reported state: {status: done, proof: *mosquitto}
   a retained, queued or old state never verifies a command: {status: done, proof: &commands [tests/drivers/mqtt/test_mqtt_driver_commands.py]}
   commands to an offline device are rejected: {status: done, proof: *commands}
-  message expiry for commands: {status: done, how: "with `command_expiry`; without it, `gateway check` warns", proof: *mosquitto}
+  message expiry for commands: {status: done, how: "by default, and with `command_expiry`", proof: *mosquitto}
   an explicit ttl is the message expiry: {status: done, proof: [tests/drivers/mqtt/test_mqtt_command_expiry.py]}
   a value that a device already has is verified without a report: {status: exempt, why: "a last message does not show the present state; the outcome is unknown, and `verify: none` avoids that"}
-  commands expire by default:
+  a burst of commands waits for the broker's window: {status: done, proof: *mosquitto}
+  commands expire by default if their loss would go unnoticed:
     status: exempt
     risk: write
-    common: "Commands to MQTT devices"
-    when: "A broker can queue a command for a disconnected device, which executes it when it returns, however late."
+    when: "A broker can queue a command for a disconnected device with `sleeps`, or for a tag with `verify: none`. The device executes it when it returns, however late."
     remedy: "Set [`command_expiry`](../../drivers/mqtt/README.md#commands) on the link."
-    why: "devices that sleep rely on the broker's queue"
+    why: "devices that sleep rely on the broker's queue, and without a read-back nothing would report a lost command"
     proof:
       - tests/drivers/mqtt/test_mqtt_driver_mosquitto.py::test_a_device_that_returns_late_gets_only_commands_without_expiry
 

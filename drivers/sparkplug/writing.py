@@ -20,6 +20,7 @@ from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.formatting import duration
 from gateway.core.point import Value
 from gateway.core.values.written_values import is_same_value
+from gateway.kit.mqtt.link import command_expiry_s
 from gateway.kit.mqtt.subscriber import NotPublished, PublishUnconfirmed, Subscriber
 from gateway.kit.sparkplug.wire.payload import Payload, encode_payload
 from gateway.kit.sparkplug.wire.topics import MessageType
@@ -66,6 +67,8 @@ class MetricCommands(DeviceCommands[Target, None]):
         assert tag.write is not None
         is_verified = tag.write.verify == "readback"
         timeout_s = (tag.write.within_ns if is_verified else self._link.response_timeout_ns) / 1e9
+        # Some brokers queue even QoS 0 for a node that is slow, or that keeps its session.
+        expiry_s = command_expiry_s(timeout_s) if self._link.version == "5" else None
         reported = asyncio.Event()
 
         def on_value(value: Value, quality: q.Quality) -> None:
@@ -81,7 +84,7 @@ class MetricCommands(DeviceCommands[Target, None]):
         deadline_s = asyncio.get_running_loop().time() + timeout_s
         try:
             with contextlib.suppress(PublishUnconfirmed):  # the reported value decides
-                await self._subscriber.publish(topic, payload, qos=0, is_command=True)
+                await self._subscriber.publish(topic, payload, qos=0, expiry_s=expiry_s, is_command=True)
                 if is_settled and not reported.is_set() and self._shows(target, expected):
                     source.unconfirmed.pop(tag.at, None)
                     return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, ClassVar, Final
 
@@ -32,6 +33,7 @@ MESSAGE_BYTES_MAX: Final = 1_000_000
 # Beyond: Further messages wait at the broker, and the link's status shows a warning.
 # Key: `max_rate` of the link
 RATE_MAX: Final = 50_000
+_COMMAND_EXPIRY_S: Final = 10
 
 
 class BrokerLink(Link):
@@ -180,3 +182,8 @@ def link_problems(spec: LinkSpec) -> list[Problem]:
     model = spec.model
     assert isinstance(model, BrokerLink)
     return read_credentials(model, path=spec.path, owner={"link": spec.name}, alpn=model.alpn)[1]
+
+
+def command_expiry_s(response_timeout_s: float) -> int:
+    """Return how long a broker may queue a command by default, given the time for the device's response."""
+    return max(_COMMAND_EXPIRY_S, math.ceil(response_timeout_s))

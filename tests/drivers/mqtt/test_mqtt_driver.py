@@ -181,7 +181,8 @@ def test_explain_and_cases_use_the_drivers_code(tmp_path):
     assert (read.value, read.steps[0].how) == (21.5, "z")
     rig.deliver("z", {"other": 1})
     assert explain.held(rig.parts, rig.driver, "a", "t") is None
-    assert explain.write_steps(rig.parts, "a", "t", 2.5, None)[0].value == '{"t":25}'
+    [step] = explain.write_steps(rig.parts, "a", "t", 2.5, None)
+    assert (step.value, step.how.split(", ")[1:]) == ('{"t":25}', ["QoS 1", "expires after 10 s"])
 
     assert cases.read_case(rig.parts, {"{topic}": b'{"t": 3, "at": 1600000000}'}) == {"t": (0.3, 0)}
     assert cases.write_case(rig.parts, "t", 2.5, {}) == (b"z/set", b'{"t":25}')

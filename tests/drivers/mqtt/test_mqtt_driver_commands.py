@@ -105,11 +105,12 @@ def test_frames_show_commands_reports_and_unreadable_messages(tmp_path):
 @pytest.mark.parametrize(
     ("link", "write", "count"),
     [
-        ({}, {"topic": "./set"}, 1),
+        ({}, {"topic": "./set"}, 0),
+        ({}, {"topic": "./set", "verify": "none"}, 1),
         ({}, {"topic": "./set", "qos": 0}, 0),
         ({}, None, 0),
-        ({"command_expiry": "10s"}, {"topic": "./set"}, 0),
-        ({"command_expiry": "never"}, {"topic": "./set"}, 0),
+        ({"command_expiry": "10s"}, {"topic": "./set", "verify": "none"}, 0),
+        ({"command_expiry": "never"}, {"topic": "./set", "verify": "none"}, 0),
     ],
 )
 def test_check_warns_of_late_commands_that_the_user_has_not_chosen(tmp_path, topic, link, write, count):
@@ -121,5 +122,6 @@ def test_check_warns_of_late_commands_that_the_user_has_not_chosen(tmp_path, top
 def test_an_expiry_with_mqtt_3_needs_a_read_back(tmp_path):
     lamp = {"topic": "lamp", "tags": {"level": {"write": {"topic": "./set", "verify": "none"}}}}
     compile_link(tmp_path, {"a": lamp}, command_expiry="10s")
+    compile_link(tmp_path, {"a": lamp}, version="3.1.1")
     with pytest.raises(ConfigErrors, match="verify: readback"):
         compile_link(tmp_path, {"a": lamp}, command_expiry="10s", version="3.1.1")

@@ -100,7 +100,8 @@ def test_a_command_is_verified_and_the_last_will_marks_the_device(tmp_path, brok
 
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
 def test_a_device_that_returns_late_gets_only_commands_without_expiry(tmp_path, broker, version):
-    lamp = {"topic": "lamp", "tags": {"n": {"type": "int", "write": {"topic": "./set", "within": "1ms"}}}}
+    tags = {"n": {"type": "int", "write": {"topic": "./set", "within": "1ms"}}}
+    lamp = {"topic": "lamp", "sleeps": True, "tags": tags}
     device = client("mosquitto_sub", broker, "-t", "lamp/set", "-c", "-i", "lamp")
 
     async def main():
@@ -114,3 +115,51 @@ def test_a_device_that_returns_late_gets_only_commands_without_expiry(tmp_path, 
     subprocess.run([*device, "-E"], check=True)
     asyncio.run(main())
     assert subprocess.check_output([*device, "-C", "2"]).split() == [b"1", b"2"]
+
+
+@pytest.mark.parametrize(
+    ("link", "device", "write", "expected"),
+    [
+        ({}, {}, {}, [10]),
+        ({}, {}, {"within": "20500ms"}, [21]),
+        ({"version": "3.1.1"}, {}, {}, None),
+        ({}, {"sleeps": True}, {}, []),
+        ({}, {}, {"verify": "none"}, []),
+        ({"version": "3.1.1"}, {"sleeps": True}, {}, []),
+        ({"version": "3.1.1"}, {}, {"verify": "none"}, []),
+        ({"version": "3.1.1", "command_expiry": "never"}, {}, {}, []),
+        ({"command_expiry": "never"}, {}, {}, []),
+        ({"command_expiry": "5s"}, {"sleeps": True}, {}, [5]),
+    ],
+)
+def test_a_command_expires_unless_its_loss_would_go_unnoticed(
+    tmp_path, broker, link, device, write, expected
+):
+    """`expected` has the queued message's expiry, if it has one. With None, the broker has queued nothing."""
+    lamp = {"topic": "lamp", "tags": {"n": {"type": "int", "write": {"topic": "./set", **write}}}, **device}
+    reader = client("mosquitto_sub", broker, "-t", "lamp/set", "-c", "-i", "lamp", "-V", "5")
+
+    async def main():
+        async with Rig(tmp_path, {"a": lamp}, broker.port, **link).running() as rig:
+            is_sent = asyncio.Event()
+            command = asyncio.create_task(rig.write("a/n", 1, is_sent.set))
+            await rig.until(lambda: is_sent.is_set() or command.done())
+            command.cancel()
+
+    subprocess.run([*reader, "-E"], check=True)
+    asyncio.run(main())
+    subprocess.run(client("mosquitto_pub", broker, "-t", "lamp/set", "-m", "last", "-q", "1"), check=True)
+    queued = subprocess.check_output([*reader, "-C", "1", "-F", "%p %E"], text=True).split()
+    assert queued[0] == ("last" if expected is None else "1")
+    assert list(map(int, queued[1:])) == pytest.approx(expected or [], abs=3)
+
+
+def test_a_burst_of_commands_waits_for_the_window_of_the_broker(tmp_path, broker):
+    tags = {"n": {"type": "int", "write": {"topic": "./set", "verify": "none"}}}
+    lamps = {f"lamp{number}": {"topic": f"lamp{number}", "tags": tags} for number in range(200)}
+
+    async def main():
+        async with Rig(tmp_path, lamps, broker.port).running() as rig:
+            return await asyncio.gather(*(rig.write(f"{name}/n", 1) for name in lamps))
+
+    assert {result.outcome for result in asyncio.run(main())} == {Outcome.SENT}
