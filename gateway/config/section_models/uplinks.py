@@ -75,6 +75,11 @@ class UplinkModel(Model):
         """The number of status messages that the uplink itself sends per second."""
         return 0.0
 
+    @property
+    def command_ping_s(self) -> float:
+        """The silence after which an uplink with a command rule pings its receiver; 0 if it does not."""
+        return 0.0
+
     def allowances(self) -> Iterable[Allowance]:
         """Return the quantities that the receiver counts, for `gateway plan`."""
         return ()

@@ -8,6 +8,7 @@ import msgspec
 
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
 from gateway.aio.tasks.backoff import Backoff
+from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival
 from gateway.core.driver import LinkState
@@ -17,6 +18,7 @@ from gateway.kit.mqtt.wire.events import Message
 from gateway.kit.mqtt.wire.packets import Will
 from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.mqtt.wire.stall import StallDetection
 from gateway.kit.mqtt.wire.terms import PACKET_BYTES_MAX, Version
 from gateway.pipeline.flow.uplink import Counters, UplinkReport
 from gateway.uplink.bandwidth import BandwidthEstimate
@@ -34,17 +36,21 @@ class BrokerConnection(msgspec.Struct, frozen=True, kw_only=True):
     password: Callable[[], bytes | None]  # called for each CONNECT; None keeps the session's password
 
 
-def create_endpoint(name: str, model: BrokerUplink, opener: Opener, clock: Clock) -> Endpoint:
-    """Create the endpoint of an uplink without opening it."""
-    return Endpoint(
+def create_endpoint(
+    name: str, model: BrokerUplink, opener: Opener, clock: Clock, *, has_attempts: bool = False
+) -> Endpoint:
+    """Create the endpoint of an uplink without opening it. `has_attempts` enables `start_attempt`."""
+    endpoint = Endpoint(
         name,
         opener,
         clock=clock,
         open_timeout_s=model.connect_timeout_ns / 1e9,
         backoff=Backoff(first_s=model.backoff.min_ns / 1e9, limit_s=model.backoff.max_ns / 1e9),
         back=RestoredWhen.OWNER,
-        is_device=False,
+        is_device=has_attempts,
     )
+    endpoint.set_probing(is_enabled=False)  # MQTT has its own keep-alive
+    return endpoint
 
 
 def create_opener(model: BrokerUplink, url: BrokerUrl, access: Credentials) -> Opener:
@@ -83,13 +89,21 @@ def create_session(
     )
 
 
+def stall_detection(site: Site, uplink: str) -> StallDetection:
+    """Return how an uplink finds out that its commands are late."""
+    if not any(rule.uplink == uplink for rule in site.commands):
+        return StallDetection.OFF
+    return StallDetection.ACTIVE if site.uplinks[uplink].model.command_ping_s else StallDetection.PASSIVE
+
+
 def arrival_of(message: Message) -> Arrival:
-    """Return a message's retain flag, duplicate flag and expiry, which indicate its age."""
+    """Return what a message's delivery shows about its age."""
     expiry_s = message.properties.message_expiry_interval
     return Arrival(
         retained=message.retain,
         redelivered=message.dup,
         expiry_ns=None if expiry_s is None else expiry_s * 1_000_000_000,
+        held_ns=message.held_ns,
     )
 
 

@@ -21,6 +21,7 @@ from gateway.core.errors import Problem
 from gateway.kit.mqtt.keys import MqttVersion, connection_problems, password_warnings
 from gateway.kit.mqtt.url import PORTS
 from gateway.kit.mqtt.url import BrokerUrl as BrokerUrl  # noqa: PLC0414 - part of the models
+from gateway.kit.mqtt.wire.stall import PING_INTERVAL_NS
 from gateway.uplink.backoff import Backoff
 from gateway.uplink.mqtt.presets import (
     FIXED_CLIENT_ID,
@@ -174,6 +175,10 @@ class BrokerUplink(UplinkModel):
     @property
     def data_budget(self) -> Budget | None:
         return self.budget
+
+    @property
+    def command_ping_s(self) -> float:
+        return PING_INTERVAL_NS / 1e9 if self.budget is None else 0.0
 
     @property
     def cloud(self) -> Preset | None:

@@ -51,6 +51,7 @@ class FlowControl:
         self._oldest: PendingPublish | None = None  # oldest message in flight at the last check
         self._suspects: dict[int, PendingPublish] = {}
         self._suspected_ns = 0
+        self._probed_ns = 0  # when the last probe was sent
         self._read_ns: int | None = None  # when the broker was known to have read the suspects
         # by topic: the oldest unacknowledged message and its number of timeouts
         self._timeouts: dict[bytes, tuple[object, int]] = {}
@@ -111,6 +112,7 @@ class FlowControl:
     def _start_probe(self, now_ns: int) -> None:
         if self._session.state is State.CONNECTED and self._session.round_trip(self, now_ns):
             self.congestion_window.start_probe(now_ns)
+            self._probed_ns = now_ns
 
     def check_timeouts(self, now_ns: int) -> list[RejectedPublish]:
         """Resend dropped messages and return those that are permanently rejected. Call it every second."""
@@ -120,7 +122,8 @@ class FlowControl:
             self._suspect(now_ns)
             return rejected
         if self._read_ns is None:
-            self._start_probe(now_ns)  # the probe could not be sent, or has been outstanding for a second
+            if self._probed_ns < self._suspected_ns:  # the probe could not be sent
+                self._start_probe(now_ns)
             return rejected
         if now_ns - self._read_ns < self._ack_timeout_ns:
             return rejected

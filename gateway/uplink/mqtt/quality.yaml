@@ -122,14 +122,20 @@ commands:
   retained commands are rejected: {status: done, proof: [tests/system/test_commands_end_to_end.py]}
   a limited number of responses is queued for the broker: {status: done, proof: [tests/uplink/mqtt/test_uplink_rejections.py]}
   MQTT 5.0 response topic and correlation data: {status: todo, kind: not-planned, why: "responses go to the rule's `reply` topic"}
-  a delayed command without a ttl is rejected:
+  a command that a stalled connection may have held expires:
+    status: done
+    proof: [tests/kit/mqtt/wire/test_mqtt_stalls.py, tests/simulation/gateway/test_held_commands.py, tests/system/cuts/test_held_command.py]
+  a slow, lossy or full line is no stall: {status: done, proof: [tests/uplink/mqtt/test_fresh_commands.py]}
+  a command that is delayed without a silence expires:
     status: exempt
     risk: write
-    common: "Late commands"
-    when: "A command that a stalled MQTT connection delays is executed late, for as long as the uplink's keep-alive allows."
+    when: "A command is executed late if it was delayed before it reached the gateway's connection, or while the broker still responded. With a `budget`, a stall also goes unnoticed while the gateway awaits no response, for up to `keep_alive`."
     remedy: "Add [`rule: {ttl: 5s}`](../send/commands.md#age) to the command rule, and have the sender put its time in each command, as `t`."
     proof:
       - tests/system/test_commands_end_to_end.py::test_age_is_verified_if_the_rule_requires_it
+  a fresh command is accepted as soon as a cut has ended:
+    status: exempt
+    why: "until TCP has repeated the gateway's pings, nothing but its `t` tells it from a held command; it is `expired`"
 
 conformance:
   "all laws of the uplink conformance suite": {status: done, proof: [tests/uplink/conformance/test_broker_laws.py::test_mqtt]}

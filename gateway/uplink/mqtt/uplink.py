@@ -32,7 +32,7 @@ from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, Routes, UplinkFeed
 from gateway.pipeline.translate.one_topic import METHOD_RESPONSES
 from gateway.uplink.bandwidth import Bandwidth
 from gateway.uplink.mqtt.announcements import Announcements, DiscoveryConsumer
-from gateway.uplink.mqtt.broker import BrokerConnection, build_report
+from gateway.uplink.mqtt.broker import BrokerConnection, build_report, stall_detection
 from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor
 from gateway.uplink.mqtt.document_messages import DocumentMessage, DocumentMessages
 from gateway.uplink.mqtt.flow import CHECK_INTERVAL_NS, FlowControl
@@ -186,6 +186,7 @@ class MqttUplink:
 
     def connect(self, feed: UplinkFeed) -> None:
         """Attach the feed's outboxes and routes, and update the discovery messages."""
+        self.session.detect_stalls(stall_detection(feed.site, self.name), self._clock.monotonic_ns())
         if self._retained is not None:
             self._retained.set_feed(feed)
         self.connect_outboxes(feed.lanes, feed.routes)

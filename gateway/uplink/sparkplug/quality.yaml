@@ -91,6 +91,7 @@ node:
   STATE in the Sparkplug 2.2 format: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_old_state.py, tests/system/publishing/test_cloud_services.py], how: "with a scripted host"}
   a DCMD with more than 64 metrics: {status: exempt, why: "it is rejected as a whole, which the log and the node's metrics report"}
   metrics of the node itself (NDATA): {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_uplink.py]}
+  a DCMD that a stalled connection may have held expires: {status: done, proof: [tests/simulation/gateway/test_held_commands.py]}
   DCMD writes tags that a rule allows, with all checks: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node_commands.py, tests/system/publishing/test_sparkplug_node.py]}
   renamed metrics, metrics in folders: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node.py, tests/system/publishing/test_sparkplug_node.py]}
   renamed devices: {status: todo, kind: not-planned, why: "in rules of this uplink, `rename` accepts only tags"}

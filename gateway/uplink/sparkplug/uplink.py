@@ -36,7 +36,7 @@ from gateway.kit.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, UplinkFeed, UplinkPorts, UplinkReport
-from gateway.uplink.mqtt.broker import BrokerConnection, build_report
+from gateway.uplink.mqtt.broker import BrokerConnection, build_report, stall_detection
 from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.send_scheduler import SendScheduler
@@ -170,6 +170,7 @@ class SparkplugUplink:
     def connect(self, feed: UplinkFeed) -> None:
         """Attach the feed's outboxes, and define the node's metrics from its rules."""
         self._commands.set_rules(feed.site, feed.layouts)
+        self.session.detect_stalls(stall_detection(feed.site, self.name), self._clock.monotonic_ns())
         self._plant.set_feed(feed)
         self._publisher.deferred.set_renaming(feed.rename)
         self.connect_outboxes(feed.lanes, metrics_of(feed.streams), names_of(feed.streams))

@@ -320,7 +320,7 @@ class ClientConnection:
                     done.append(entry)
                     position += step
                     continue
-            elif data[position] >> 4 == _PUBLISH and is_connected:
+            elif data[position] >> 4 == _PUBLISH and is_connected and self._keep_alive.stall is None:
                 start, position = position, self._incoming.read_plain(data, position, self._events)
                 if position > start:
                     continue
@@ -388,7 +388,7 @@ class ClientConnection:
             return 0
         packet = decode(data[position], data[start : start + head], Version.V311)
         assert isinstance(packet, Publish)
-        message = self._incoming.publish(packet, skipped_bytes=length - head)
+        message = self._incoming.publish(packet, held_ns=0, skipped_bytes=length - head)
         if message is not None:
             self._events.append(message)
         consumed = min(header + length, len(data) - position)
@@ -398,7 +398,9 @@ class ClientConnection:
     def _handle(self, packet: Packet, done: list[PendingPublish], now_ns: int) -> None:
         match packet:
             case Publish():
-                message = self._incoming.publish(packet)
+                stall = self._keep_alive.stall
+                held_ns = 0 if stall is None else stall.on_message(now_ns, qos=packet.qos)
+                message = self._incoming.publish(packet, held_ns=held_ns)
                 if message is not None:
                     self._events.append(message)
             case Acknowledgement():

@@ -86,6 +86,7 @@ class Message(msgspec.Struct, frozen=True, gc=False):
     packet_id: int = 0
     properties: Properties = NONE
     skipped_bytes: int = 0  # size of a payload dropped for exceeding `Settings.maximum_packet_size`
+    held_ns: int = 0  # for how long a stalled connection may have held it; see `ClientSession.detect_stalls`
 
 
 class Subscribed(msgspec.Struct, frozen=True, kw_only=True):

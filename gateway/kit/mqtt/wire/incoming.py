@@ -74,7 +74,7 @@ class Incoming:
         self._lanes[1].clear()
         self._lanes[2].order.clear()
 
-    def publish(self, packet: Publish, *, skipped_bytes: int = 0) -> Message | None:
+    def publish(self, packet: Publish, *, held_ns: int, skipped_bytes: int = 0) -> Message | None:
         """Handle a PUBLISH and return its message, or None for a QoS 2 duplicate (MQTT 5.0 §4.3.3)."""
         topic = self._topic(packet)
         if packet.qos:
@@ -101,6 +101,7 @@ class Incoming:
             packet_id=packet.packet_id,
             properties=packet.properties,
             skipped_bytes=skipped_bytes,
+            held_ns=held_ns,
         )
         if packet.qos:
             lane.held[packet_id] = message

@@ -18,6 +18,7 @@ from gateway.kit.mqtt.wire.properties import Properties
 from gateway.kit.mqtt.wire.publisher import PendingPublish
 from gateway.kit.mqtt.wire.reasons import ReasonCode
 from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.mqtt.wire.stall import StallDetection
 from gateway.kit.mqtt.wire.terms import Version
 
 __all__ = ["ROUND_TRIPS_MAX", "ClientSession", "State"]
@@ -130,6 +131,10 @@ class ClientSession(ClientConnection):
         """
         self._check_connected("unsubscribe")
         return self._requests.unsubscribe(filters, server=self._server, now_ns=now_ns)
+
+    def detect_stalls(self, detection: StallDetection, now_ns: int) -> None:
+        """Choose whether messages get a `held_ns`, on this connection and later ones. The default is off."""
+        self._keep_alive.detect_stalls(detection, now_ns)
 
     def round_trip(self, token: object, now_ns: int) -> bool:
         """Queue PINGREQ. A `RoundTrip` event follows once the server has read everything queued before it.

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from gateway.config.site import UplinkSpec
+from gateway.core.point import Layout
 from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.estimates.costs import LinkCost
@@ -28,6 +29,7 @@ TLS_BYTES: Final = 29  # overhead per TLS record
 METRIC_BYTES: Final = 18  # per value, for protocols with their own message format
 RECORD_BYTES: Final = 80  # per message, for those protocols
 STATUS_BYTES: Final = 400  # size of the uplink's status message
+PING_BYTES: Final = 3 * HEADERS_BYTES + 4  # a request, its response and the TCP ACK of that
 REQUEST_BYTES: Final = 600  # a batch's request header and response, with their packets
 
 
@@ -66,6 +68,7 @@ def estimate_data_rates(compiled: CompiledSite, costs: list[LinkCost], *, share:
         if uplink_spec.model.statuses_per_s
     ]
     layouts = IndexedLayouts(compiled.layouts)
+    responses_per_s: dict[str, float] = defaultdict(float)  # by uplink, of its most frequent records
     for rule in site.publish:
         stored_rule = rule_subscription(rule)
         uplink, sample, per_s = site.uplinks[rule.uplink], SampleValues(), 0.0
@@ -75,8 +78,10 @@ def estimate_data_rates(compiled: CompiledSite, costs: list[LinkCost], *, share:
             stream = Stream(
                 name=stored_rule.name, policy=to_report_policy(stored_rule.report), lane=lane, columns=columns
             )
+            layout_per_s: dict[Layout, float] = defaultdict(float)
             for flow in flows_of(stream, periods_ns, share):
                 batch = sample.batch(flow)
+                layout_per_s[flow.layout] += flow.per_s
                 sizes = [
                     len(topic) + len(payload) + MQTT_OVERHEAD_BYTES
                     for route in routes(stored_rule.name, flow.layout)
@@ -89,10 +94,19 @@ def estimate_data_rates(compiled: CompiledSite, costs: list[LinkCost], *, share:
                     per_s += flow.per_s * packets_bytes(sizes, is_tls=_is_tls(uplink))
                 else:
                     per_s += flow.per_s * sum(sizes) * (1 + HEADERS_BYTES / SEGMENT_BYTES)
+            for layout, rate in layout_per_s.items():
+                # A protocol without routes confirms its records with round trips.
+                qos = max((route.qos for route in routes(stored_rule.name, layout)), default=1)
+                if qos:
+                    responses_per_s[rule.uplink] = max(responses_per_s[rule.uplink], rate)
         if interval_s is not None:
             per_s += REQUEST_BYTES * records_per_s / max(1.0, records_per_s * interval_s)
         rates.append(RuleDataRate(rule.uplink, rule.index, rule.about, per_s, messages_per_s))
-    return rates
+    return rates + [
+        RuleDataRate(name, None, "pings", per_s, {})
+        for name in dict.fromkeys(rule.uplink for rule in site.commands)
+        if (per_s := _ping_bytes_per_s(site.uplinks[name], responses_per_s[name]))
+    ]
 
 
 def packets_bytes(sizes: list[int], *, is_tls: bool) -> float:
@@ -105,6 +119,17 @@ def packets_bytes(sizes: list[int], *, is_tls: bool) -> float:
 
 def _status_bytes_per_s(uplink: UplinkSpec) -> float:
     return packets_bytes([STATUS_BYTES], is_tls=_is_tls(uplink)) * uplink.model.statuses_per_s
+
+
+def _ping_bytes_per_s(uplink: UplinkSpec, responses_per_s: float) -> float:
+    """Return the rate of the pings that fill the pauses between the receiver's other responses."""
+    interval_s = uplink.model.command_ping_s
+    if not interval_s:
+        return 0.0
+    pings_per_s = 1 / interval_s
+    if responses_per_s:
+        pings_per_s = responses_per_s * (math.ceil(round(pings_per_s / responses_per_s, 6)) - 1)
+    return pings_per_s * (PING_BYTES + (2 * TLS_BYTES if _is_tls(uplink) else 0))
 
 
 def _is_tls(uplink: UplinkSpec) -> bool:

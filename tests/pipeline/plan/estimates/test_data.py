@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from click.testing import CliRunner
 
@@ -58,3 +60,25 @@ def test_status_volume_scales_with_its_interval(tmp_path):
 
     assert status_bytes("1m") == pytest.approx(23e6, rel=0.05)
     assert status_bytes("1h") == pytest.approx(status_bytes("1m") / 60)
+
+
+@pytest.mark.parametrize(
+    ("scan", "uplink", "pings_a_minute"),
+    [
+        ("1s", {}, 0),
+        ("10s", {}, 18),
+        ("1h", {}, 20),
+        ("1s", {"qos": 0}, 20),
+        ("1h", {"budget": {"month": "5MB"}}, 0),
+    ],
+)
+def test_an_uplink_with_a_command_rule_pings_between_acknowledgements(tmp_path, scan, uplink, pings_a_minute):
+    file = config(tmp_path, scan=scan) / "gateway.yaml"
+    site = json.loads(file.read_text())
+    site["uplinks"]["broker"] |= uplink
+    next(iter(next(iter(site["devices"].values()))["tags"].values()))["write"] = {}
+    file.write_text(json.dumps(site | {"commands": [{"uplink": "broker", "topic": "set"}]}))
+    compiled = compile_site(load(tmp_path, kinds()))
+    rates = estimate_data_rates(compiled, link_costs(compiled), share=1.0)
+    bytes_per_s = sum(rate.bytes_per_s for rate in rates if rate.about == "pings")
+    assert bytes_per_s * 60 == pytest.approx(160 * pings_a_minute, rel=0.01)

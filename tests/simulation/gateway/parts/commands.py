@@ -54,6 +54,12 @@ class Commands(Part):
             [f"actuator lose_response; {burst}", resend],
             [f"actuator lose_response; {burst}; {cut}; actuator pause 1; {resend_all}"],
         ]
+        for name in UPLINKS:
+            if name in site:
+                held = (
+                    f"{name} goes silent; {_draw_command(dice, name, tags)}; wait {dice.choice([7, 12, 28])}"
+                )
+                episodes.append([f"{held}; {name} goes up"])
         if "operator" in site:
             inhibit = f"operator override inhibit {tags[0]} 40"
             episodes += [[f"{burst}; {inhibit}", burst], [f"{inhibit}; {interrupt}; wait 1; {burst}"]]
@@ -87,6 +93,7 @@ class Commands(Part):
 
     async def start(self) -> None:
         self._commands: list[Command] = []
+        self._clock_offset_s: float | None = None
         self._sessions = {name: asyncio.Semaphore(4 if name == "modbus" else 1) for name in WRITERS}
 
     async def do_send(self, sender: str, *assignments: str) -> None:
@@ -97,6 +104,10 @@ class Commands(Part):
             self.world.spawn(self._write(command))
         else:
             self._publish(command)
+
+    async def do_clock(self, offset_s: str) -> None:
+        """Set the senders' clock this far ahead. From now on, MQTT commands carry its time too."""
+        self._clock_offset_s = float(offset_s)
 
     async def do_resend(self, back: str) -> None:
         """Send an MQTT command again with its id. 1 is the latest."""
@@ -112,9 +123,11 @@ class Commands(Part):
     def _publish(self, command: Command) -> None:
         if command.sender not in self.trace.site:
             return
+        time_ms = self.world.to_ms(self.world.now_s() + (self._clock_offset_s or 0))
         if command.sender == "cloud":
             parts = [{"tag": tag, "v": value} for tag, value in command.values.items()]
             body = {"id": command.id, "device": "actuator"} | ({"values": parts} if parts[1:] else parts[0])
+            body |= {} if self._clock_offset_s is None else {"t": time_ms}
             topic, payload = "set", json.dumps(body).encode()
         else:
             metrics = [
@@ -124,7 +137,7 @@ class Commands(Part):
                 for tag, value in command.values.items()
             ]
             topic = "spBv1.0/plant/DCMD/gw/actuator"
-            payload = encode_payload(Payload(timestamp=self.world.to_ms(self.world.now_s()), metrics=metrics))
+            payload = encode_payload(Payload(timestamp=time_ms, metrics=metrics))
         if self.world.parts[command.sender].publish(topic, payload):
             self.world.note(self.name, "command", command)
 
