@@ -99,13 +99,14 @@ a redundant pair:
   a gateway that reconnects does not replace its partner's newer retained values: {status: done, proof: [tests/simulation/gateway/test_stories.py]}
   a retained value of a pair is restored after a delayed message: {status: done, proof: [tests/features/redundancy/test_pair_backlog.py]}
   a replacement never leaves two new gateways that wait for each other: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_a_gateway_becomes_active_if_the_first_is_replaced_just_after_a_conversion, tests/features/redundancy/test_pair_machines.py::test_a_newcomer_must_be_forced_before_it_replaces_its_partner]}
+  the late messages of a dead gateway replace no retained value: {status: done, proof: [tests/features/redundancy/test_pair_backlog.py::test_the_late_messages_of_a_dead_gateway_replace_no_retained_value]}
   a retained value of a pair never goes back in time:
     status: todo
     kind: defect
     risk: wrong
-    when: "Around a takeover, a delayed message can replace a newer retained value until its sender has reconnected. Triggered records that have waited are retained too."
+    when: "If a gateway loses the role while it is frozen or cut off from the broker, its delayed message can replace a newer retained value until the active gateway repeats that. Triggered records that have waited are retained too."
     remedy: "Have subscribers compare the timestamps."
-    proof: [tests/features/redundancy/test_pair_backlog.py::test_the_late_messages_of_a_dead_gateway_replace_no_retained_value]
+    proof: [tests/features/redundancy/test_pair_backlog.py::test_a_retained_value_is_restored_after_a_delayed_message_of_the_former_active_gateway]
   a new standby fills the gap of an active gateway whose disk is full:
     status: todo
     kind: defect

@@ -100,7 +100,7 @@ class CompiledMqtt:
             return StatusConnection(second, status, gate, ports.position()[0])
 
         return PairedMqttUplink(
-            connection(member_id, has_will=False),
+            connection(member_id, has_will=False, has_attempts=True),
             settings,
             ports,
             gate,
@@ -142,6 +142,7 @@ class CompiledMqtt:
         client_id: str,
         *,
         has_will: bool,
+        has_attempts: bool = False,
     ) -> BrokerConnection:
         """Create a connection without opening it."""
         name, model, host = self._name, self._model, self._model.url.address.host
@@ -158,7 +159,7 @@ class CompiledMqtt:
 
         return BrokerConnection(
             name=name,
-            endpoint=create_endpoint(name, model, opener, clock),
+            endpoint=create_endpoint(name, model, opener, clock, has_attempts=has_attempts),
             session=create_session(
                 model,
                 credentials(),

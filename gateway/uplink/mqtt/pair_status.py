@@ -14,6 +14,7 @@ import msgspec
 
 from gateway.aio.duty_changes import running, until
 from gateway.aio.tasks.waiting import wait_at_most
+from gateway.aio.transport.device_socket import Attempt
 from gateway.core.clock import NS_PER_S
 from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.pair.duty import Duty, Output, OutputGate
@@ -26,6 +27,7 @@ from gateway.uplink.mqtt.message_sender import NO_STATUS, StatusSettings
 from gateway.uplink.mqtt.uplink import MqttSettings, MqttUplink, status_only
 
 HANDOVER_S: Final = 3.0  # the time for the partner's status to appear, before the pair is reported offline
+_UNACKNOWLEDGED_S: Final = 600.0  # as for any uplink: the keep-alive detects a dead broker
 
 
 class _Status(msgspec.Struct, frozen=True):
@@ -86,6 +88,14 @@ class PairedMqttUplink(MqttUplink):
         self._create_status: Final = create_status
         self._status: StatusConnection | None = None
         self._successor: MqttUplink | None = None
+
+    def link_up(self) -> None:
+        """Send CONNECT, on a connection whose unacknowledged data ends with it or with the process.
+
+        The kernel would deliver that data later, when it replaces the partner's newer retained values.
+        """
+        self.endpoint.start_attempt(Attempt(_UNACKNOWLEDGED_S), is_one_piece=False)
+        super().link_up()
 
     def pass_replies_to(self, successor: Uplink) -> None:
         """As `PassesReplies.pass_replies_to`."""

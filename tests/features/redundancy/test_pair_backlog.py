@@ -187,7 +187,6 @@ def test_no_gap_and_a_short_overlap(tmp_path, name):
     scenario(tmp_path, play)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="an uplink's sent data outlives its process")
 def test_the_late_messages_of_a_dead_gateway_replace_no_retained_value(tmp_path):
     async def play(rig):
         rig.network.lenient_ports.clear()
@@ -254,20 +253,43 @@ def test_sparkplug_has_one_session_which_ends_at_the_partners_birth(tmp_path):
     scenario(tmp_path, play, SPARKPLUG)
 
 
-def test_a_retained_value_is_restored_after_a_delayed_message_of_the_former_active_gateway(tmp_path):
-    async def play(rig):
-        def setpoints():
-            return [payload["v"] for payload in rig.payloads("north/plc/setpoint") if not payload.get("h")]
+def setpoints(rig):
+    return [payload["v"] for payload in rig.payloads("north/plc/setpoint") if not payload.get("h")]
 
-        rig.network.lenient_ports.clear()
-        rig.network.cut(1, BROKER)
-        rig.registers[1] = 1
-        await asyncio.sleep(2)
+
+async def hold_a_setpoint(rig):
+    """Leave the value 1 in the kernel of the active gateway."""
+    rig.network.lenient_ports.clear()
+    rig.network.cut(1, BROKER)
+    rig.registers[1] = 1
+    await asyncio.sleep(2)
+
+
+def test_a_gateway_that_hands_over_discards_its_delayed_messages(tmp_path):
+    async def play(rig):
+        await hold_a_setpoint(rig)
         await rig.switch()
         rig.registers[1] = 2
         await asyncio.sleep(8)
         rig.heal()
         await asyncio.sleep(15)
-        assert setpoints()[-3:] == [2, 1, 2]
+        assert setpoints(rig) == sorted(setpoints(rig))
+        assert setpoints(rig)[-1] == 2
+
+    scenario(tmp_path, play)
+
+
+def test_a_retained_value_is_restored_after_a_delayed_message_of_the_former_active_gateway(tmp_path):
+    async def play(rig):
+        await hold_a_setpoint(rig)
+        rig[1].pause()
+        await rig.until(lambda: rig.duty(2) is Duty.ACTIVE)
+        rig.registers[1] = 2
+        await asyncio.sleep(4)
+        rig.heal()
+        await rig.until(lambda: setpoints(rig)[-1] == 1)
+        rig[1].resume()
+        await asyncio.sleep(15)
+        assert setpoints(rig)[-3:] == [2, 1, 2]
 
     scenario(tmp_path, play)
