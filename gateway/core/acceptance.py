@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
-# The service that is degraded after such a command has failed. Its alarm has no delay.
+# The service that is degraded after such a command, or a recipe, has failed halfway. Its alarm has no delay.
 UNFINISHED_COMMANDS: Final = "unfinished-commands"
 
 # Not a parameter, because the signature of `CommandTarget.execute` is released.

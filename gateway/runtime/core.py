@@ -174,6 +174,7 @@ class Core:
         gatekeeper.on_result = on_result
         self._commanded_devices: Final = gatekeeper.busy_devices
         self.slow_commands: Final = gatekeeper.slow
+        self._unfinished_commands: Final = gatekeeper.unfinished
         self._alarm: Final = DeadlineTimer(
             loop=asyncio.get_running_loop(), clock=clock, fire=self._on_deadline
         )
@@ -376,7 +377,7 @@ class Core:
     def on_started(self) -> None:
         """Record that the start has succeeded, so that an orderly shutdown will call `stop`."""
         self._calculated.is_started = True
-        self.slow_commands.on_started()
+        self._unfinished_commands.on_started()
 
     def maintain(self) -> None:
         """Run the periodic maintenance. Called once per second."""
@@ -392,7 +393,7 @@ class Core:
                     self.hub.mark_time(batch)
                     self.hub.dispatch(batch)
         self.overrides.expire()
-        self.slow_commands.each_second()
+        self._unfinished_commands.each_second()
         self._calculated.maintain()
         self.server_events.maintain()
         self.earlier_events.each_second()

@@ -95,7 +95,7 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "gateway/features/redundancy/configuration/part.py": (_NO_PAIR,),
     "gateway/features/redundancy/role/servers.py": (_NO_PAIR,),
     "gateway/fleet/service.py": (_NO_PLANT,),
-    "gateway/pipeline/commands/slow_commands.py": (
+    "gateway/pipeline/commands/unfinished.py": (
         Gap("no plant has a switch that travels; see tests/system/test_slow_switches.py"),
     ),
     "gateway/runtime/connections/link_components.py": ("link/boilers", "server/building"),

@@ -44,6 +44,7 @@ class IdRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     target: str
     request: str  # a digest
     result: _Result | None = None
+    is_open_recipe: bool = False  # it has several values, and neither a result nor an alarm
 
 
 class UncommittedIds(Protocol):
@@ -103,7 +104,13 @@ class SharedIds:
         if not self._executor.shares_command(arrival):
             return None
         key = _store_key(known.key)
-        record = IdRecord(self._executor.member, self._run, command.target, _digest(known.request))
+        record = IdRecord(
+            self._executor.member,
+            self._run,
+            command.target,
+            _digest(known.request),
+            is_open_recipe=known.values > 1,
+        )
         self._claims[known.key] = record
         if self._executor.is_forced and self._uncommitted is not None:
             if error := await self._uncommitted.add(key, record):
@@ -149,10 +156,27 @@ class SharedIds:
         """As `IdSharing.finish`."""
         if (record := self._claims.pop(known.key, None)) is None:
             return
-        self._unshared[_store_key(known.key)] = msgspec.structs.replace(record, result=_shorten(known.result))
+        self._unshared[_store_key(known.key)] = msgspec.structs.replace(
+            record, result=_shorten(known.result), is_open_recipe=False
+        )
         if len(self._unshared) > ACCEPTED_MAX:
             del self._unshared[next(iter(self._unshared))]
         self._has_results.set()
+
+    def take_abandoned_recipes(self) -> dict[bytes, IdRecord]:
+        """Return, once, the recipes that other gateways have left without a result, by their keys.
+
+        The audit file reports those of this gateway's earlier runs.
+        """
+        abandoned = {}
+        for key, item in self._store.items(IDS).items():
+            record = msgspec.json.decode(item.value, type=IdRecord)
+            if record.is_open_recipe and record.run != self._run and key not in self._unshared:
+                self._unshared[key] = msgspec.structs.replace(record, is_open_recipe=False)
+                self._has_results.set()
+                if record.member != self._executor.member:
+                    abandoned[key] = record
+        return abandoned
 
     async def run(self) -> None:
         """Share results, and delete the oldest ids, until cancelled."""
@@ -209,7 +233,7 @@ class SharedIds:
         if key.startswith(_REJECTED):
             return True
         if (stored := self._read(key)) is not None:
-            return stored.run == self._run
+            return stored.run == self._run or (stored.run == record.run and stored.is_open_recipe)
         return record.result is not None and not record.result.outcome.is_unexecuted
 
     async def _prune(self) -> None:

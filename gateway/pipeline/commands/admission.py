@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -15,6 +16,7 @@ from gateway.core.command import (
     Action,
     Arrival,
     Command,
+    CommandResult,
     Operation,
     Outcome,
     Policy,
@@ -38,13 +40,19 @@ from gateway.pipeline.commands.checks import (
     rejection,
     seconds,
 )
+from gateway.pipeline.commands.pacing import Pacing
 from gateway.pipeline.commands.point_queue import PointQueues, QueueEntry
 from gateway.pipeline.commands.selections import Selections
 from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 
 log = logging.getLogger("gateway.flow.gatekeeper")
 
-DEADLINE_NS: Final = 10_000_000_000  # for a command whose issuer and rule set no time to live
+# Limit (Commands): Wait of a command without a `ttl` while no other command on its link is answered.
+# Beyond: The command is `expired`.
+DEADLINE_NS: Final = 10_000_000_000
+_LINK_STALLED: Final = Rejection(
+    Outcome.EXPIRED, "expired while waiting for earlier commands on its link", RejectionCause.BUSY
+)
 
 
 class Admission:
@@ -78,6 +86,7 @@ class Admission:
         self._run_id: Final = current_environment().random_bytes(8).hex()  # the clock can repeat after a boot
         self.points: Mapping[str, Writable] = {}
         self.queues: Final = PointQueues()
+        self.pacing: Final = Pacing(clock)
 
     def use_points(self, points: Mapping[str, Writable]) -> None:
         """Replace the points, keyed by name. Commands that wait are rejected if their meaning changes."""
@@ -100,7 +109,10 @@ class Admission:
 
     def command(self, parsed: ParsedCommand, *, issuer: str, policy: Policy, selection: str = "") -> Command:
         """Build a `Command` from a parsed message, generating an id if it has none."""
-        ttl_ns = effective_ttl_ns(policy, parsed.ttl_ns)
+        ttl_ns, now_ns = effective_ttl_ns(policy, parsed.ttl_ns), self._clock.wall_ns()
+        left_ns = DEADLINE_NS if ttl_ns is None else ttl_ns
+        if ttl_ns is not None and parsed.issued_ns is not None and self._clock.is_synchronised():
+            left_ns -= max(now_ns - parsed.issued_ns, 0)
         return Command(
             id=parsed.id or self.new_id(),
             device=parsed.device,
@@ -108,8 +120,8 @@ class Admission:
             value=parsed.value,
             issuer=issuer,
             issued_ns=parsed.issued_ns,
-            received_ns=self._clock.wall_ns(),
-            deadline_monotonic_ns=self._clock.monotonic_ns() + (DEADLINE_NS if ttl_ns is None else ttl_ns),
+            received_ns=now_ns,
+            deadline_monotonic_ns=self._clock.monotonic_ns() + left_ns,
             selection=selection,
             action=self._action(parsed),
             has_ttl=ttl_ns is not None and policy.is_ttl_explicit,
@@ -161,7 +173,6 @@ class Admission:
             or self.check_point_state(
                 command, queue or self.points[command.target].queue, has_response=arrival.has_response
             )
-            or self.queues.check_capacity(command)
             or self._check_deadline(command)
             or self.check_online(command)
             or self._check_partner_writes(command)
@@ -177,12 +188,15 @@ class Admission:
         """Just after a takeover, reject a command that cannot wait until the partner's writes expire."""
         if not (wait_ns := self.gate.partner_writes.wait_ns(command.device)):
             return None
-        traits = self.points[command.target].traits
-        is_repeatable = command.action.operation is Operation.SET and (traits is None or traits.is_repeatable)
         left_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
-        if not is_repeatable:  # a switch must not move after its sender has stopped waiting
+        if not self.is_repeatable(command):  # a switch must not move after its sender has stopped waiting
             left_ns //= 2
         return None if wait_ns < left_ns else partner_write_pending(wait_ns)
+
+    def is_repeatable(self, command: Command) -> bool:
+        """Return whether a command only sets a value, unlike a double command, a step or a pulse."""
+        traits = self.points[command.target].traits
+        return command.action.operation is Operation.SET and (traits is None or traits.is_repeatable)
 
     def check_target_and_value(self, command: Command, route: CommandTarget | None) -> Rejection | None:
         """Check the command's target and value, which do not depend on timing."""
@@ -215,12 +229,16 @@ class Admission:
             return rejection(f"{command.device} is offline: {offline}", RejectionCause.OFFLINE)
         return None
 
+    def _check_inhibit(self, command: Command) -> Rejection | None:
+        reason = self.inhibition(command.target)
+        return rejection(reason, RejectionCause.INHIBITED) if reason else None
+
     def check_point_state(
         self, command: Command, queue: Queue, *, has_response: bool = True
     ) -> Rejection | None:
         """Return a rejection if the point is inhibited, busy or selected."""
-        if reason := self.inhibition(command.target):
-            return rejection(reason, RejectionCause.INHIBITED)
+        if (rejected := self._check_inhibit(command)) is not None:
+            return rejected
         if (rejected := self.queues.check(command, queue, has_response=has_response)) is not None:
             return rejected
         if (rejected := self._selections.check(command)) is not None:
@@ -232,31 +250,69 @@ class Admission:
             return rejection(f"{command.target}: {reason}", RejectionCause.BUSY)
         return None
 
-    def with_deadline(self, command: Command, policy: Policy) -> Command:
-        """Return the command with its deadline shortened by the time since it was issued."""
-        if policy.ttl_ns is None or command.issued_ns is None or not self._clock.is_synchronised():
-            return command
-        rest_ns = policy.ttl_ns - max(self._clock.wall_ns() - command.issued_ns, 0)
-        deadline_ns = min(command.deadline_monotonic_ns, self._clock.monotonic_ns() + rest_ns)
-        return msgspec.structs.replace(command, deadline_monotonic_ns=deadline_ns)
+    def take_turn(self, entry: QueueEntry) -> asyncio.Future[None]:
+        """Queue the first command of a point for its device and link, once. Return the end of that wait."""
+        if entry.turn is None:
+            entry.turn = self.pacing.enter(entry.command.device)
+            if not entry.turn.ready.done():
+                entry.waits_for = entry.waits_for or "earlier commands"
+        return entry.turn.ready
 
-    async def wait(self, queue_entry: QueueEntry, route: CommandTarget) -> Rejection | None:
-        """Wait for the command's turn, then revalidate it, as the configuration or device state may have
-        changed.
-        """
-        command = queue_entry.command
-        within_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
+    async def wait_for_point(self, entry: QueueEntry) -> Rejection | None:
+        """Wait until a command is the first of its point. Reject it if it is superseded or expires."""
+        while True:
+            rejected = await self.queues.wait(entry, within_ns=self._left_ns(entry))
+            if not self._move_deadline(entry) or entry.begun.done():
+                return rejected
+
+    async def wait_for_link(self, entry: QueueEntry) -> Rejection | None:
+        """Wait for the turn of a point's first command. Return a rejection if it expires."""
+        ready = self.take_turn(entry)
+        while not ready.done():
+            await asyncio.wait([ready], timeout=self._left_ns(entry) / 1e9)
+            if not self._move_deadline(entry) and not ready.done():
+                return entry.outdated or _LINK_STALLED
+        return None
+
+    def _left_ns(self, entry: QueueEntry) -> int:
+        return max(entry.command.deadline_monotonic_ns - self._clock.monotonic_ns(), 0)
+
+    def _move_deadline(self, entry: QueueEntry) -> bool:
+        """Count the deadline from the last answered command on the link. Return whether that moves it."""
+        answered_ns = None if entry.has_fixed_deadline else self.pacing.answered_ns(entry.command.device)
+        if answered_ns is None or answered_ns + DEADLINE_NS <= entry.command.deadline_monotonic_ns:
+            return False
+        entry.set_deadline(answered_ns + DEADLINE_NS)
+        return True
+
+    def recheck(self, entry: QueueEntry, route: CommandTarget) -> Rejection | None:
+        """Check a command again after a wait, as the configuration or the device's state may have changed."""
         return (
-            await self.queues.wait(queue_entry, within_ns=within_ns)
-            or queue_entry.outdated
-            or self.check_target_and_value(command, route)
-            or self.check_online(command, is_queued=True)
+            entry.outdated
+            or self.check_target_and_value(entry.command, route)
+            or self._check_inhibit(entry.command)
+            or self.check_online(entry.command, is_queued=True)
         )
+
+    def free_link(self, entry: QueueEntry) -> None:
+        """Let the link take other commands, because the device has confirmed or accepted this one."""
+        if entry.turn is not None:
+            self.pacing.leave_link(entry.turn, was_answered=True)
+
+    def leave(self, entry: QueueEntry, result: CommandResult | None = None) -> None:
+        """Remove a command from all queues. `result` is None if it has none."""
+        self.queues.leave(entry)
+        turn, entry.turn = entry.turn, None
+        if turn is not None:
+            was_answered = result is not None and (
+                result.outcome.is_confirmed or result.cause is RejectionCause.DEVICE
+            )
+            self.pacing.leave(turn, was_answered=was_answered)
 
     def recheck_after_audit(self, command: Command) -> Rejection | None:
         """Recheck inhibition and the deadline after the audit write, which can be slow."""
-        if reason := self.inhibition(command.target):
-            return rejection(reason, RejectionCause.INHIBITED)
+        if (rejected := self._check_inhibit(command)) is not None:
+            return rejected
         late_ns = self._clock.monotonic_ns() - command.deadline_monotonic_ns
         if late_ns <= 0:
             return None

@@ -56,6 +56,7 @@ class AuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     reason: str = ""
     result: Any = None  # the value read back
     values: tuple[ValueRecord, ...] = ()  # only for a command with several values
+    incomplete: bool = False  # the outcome of such a command, if only some of them may have been written
 
 
 class InterventionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -87,7 +88,7 @@ class AuditContents(msgspec.Struct, kw_only=True):
     taken: list[KnownCommand]
     refused: list[KnownCommand]
     problems: list[str]
-    # the final records of commands that failed after the step `TRAVEL`, and lack the step `ALARM`
+    # the final records of commands that are incomplete or failed after the step `TRAVEL`, and lack `ALARM`
     unreported: Sequence[AuditRecord] = ()
 
 
@@ -150,6 +151,7 @@ class Audit:
     ) -> None:
         self._lock = threading.Lock()
         self._open_error = ""
+        self._has_unsynced = False
         self._commands = Series(
             files, directory, "commands", file_bytes_max=file_bytes_max, files_max=files_max
         )
@@ -187,7 +189,7 @@ class Audit:
                         raise
                     problems.append(f"cannot record that command {final[-1].id} was interrupted: {error}")
                 accepted[key] = _known_command(final[-1])
-                if key in unreported:
+                if key in unreported or final[-1].incomplete:
                     unreported[key] = final[-1]
             self._commands.sync()
         return AuditContents(
@@ -205,14 +207,22 @@ class Audit:
     def accept(self, command: Command, now_ns: int, waits: str = "") -> None:
         """Durably record that a command is accepted. It must not be sent before this returns.
 
-        `waits` describes what a queued command is waiting for. Such a command must be accepted again, without
-        `waits`, before it is sent.
+        `waits` describes what a queued command is waiting for. Its record is durable only after
+        `sync_waiting`, and it must be accepted again, without `waits`, before it is sent.
         """
         if self._open_error:
             raise StorageError(self._open_error)
         line = _line(command, command.result(Outcome.ACCEPTED, waits), now_ns)
         with self._lock:
-            self._commands.append(line, sync=True)
+            self._commands.append(line, sync=not waits)
+            self._has_unsynced = bool(waits)
+
+    def sync_waiting(self) -> None:
+        """Make the records of queued commands durable. Those of a burst share one sync."""
+        with self._lock:
+            if self._has_unsynced:
+                self._commands.sync()
+                self._has_unsynced = False
 
     def finish(self, command: Command, result: CommandResult, now_ns: int) -> None:
         """Durably record the outcome of an accepted command."""
@@ -224,29 +234,12 @@ class Audit:
         with self._lock:
             self._rejections.append(_line(command, result, now_ns, step), sync=False)
 
-    def record_group(
-        self, commands: Sequence[Command], result: CommandResult, now_ns: int, *, is_accepted: bool
-    ) -> None:
+    def record_group(self, record: AuditRecord, *, is_accepted: bool) -> None:
         """Record the acceptance or the outcome of a command with several values; durably if `is_accepted`."""
         if is_accepted and self._open_error:
             raise StorageError(self._open_error)
-        values = [
-            ValueRecord(
-                tag=command.target, value=command.value, operation=_operation(command), outcome=result.outcome
-            )
-            for command in commands
-        ]
-        record = AuditRecord(
-            time="",
-            id=result.id,
-            issuer=commands[0].issuer,
-            target=_group_target(len(values)),
-            outcome=result.outcome,
-            values=tuple(values),
-        )
-        line = _json(_with_result(record, result, now_ns))
         with self._lock:
-            (self._commands if is_accepted else self._rejections).append(line, sync=is_accepted)
+            (self._commands if is_accepted else self._rejections).append(_json(record), sync=is_accepted)
 
     def select(self, command: Command, result: CommandResult, now_ns: int, step: str) -> None:
         """Durably record a step of a selection. Its id is not remembered for deduplication."""
@@ -300,6 +293,25 @@ def audit_record(command: Command, result: CommandResult, now_ns: int, step: str
     )
 
 
+def group_record(commands: Sequence[Command], result: CommandResult, now_ns: int) -> AuditRecord:
+    """Return the record of a command with several values."""
+    values = tuple(
+        ValueRecord(
+            tag=command.target, value=command.value, operation=_operation(command), outcome=result.outcome
+        )
+        for command in commands
+    )
+    record = AuditRecord(
+        time="",
+        id=result.id,
+        issuer=commands[0].issuer,
+        target=_group_target(len(values)),
+        outcome=result.outcome,
+        values=values,
+    )
+    return _with_result(record, result, now_ns)
+
+
 def _with_result(record: AuditRecord, result: CommandResult, now_ns: int) -> AuditRecord:
     values = tuple(
         msgspec.structs.replace(
@@ -313,6 +325,9 @@ def _with_result(record: AuditRecord, result: CommandResult, now_ns: int) -> Aud
         outcome=result.outcome,
         reason=result.reason,
         values=values or record.values,
+        # If all are in doubt, they shared one write, or another gateway had the command.
+        incomplete=result.outcome is Outcome.UNKNOWN
+        and any(value.outcome is not Outcome.UNKNOWN for value in values),
     )
 
 
@@ -390,7 +405,7 @@ def _parse_commands(
             problems = [*problems, f"skipped corrupt audit line {number} of the retained files: {error}"]
             continue
         key = (line.issuer, line.group or line.id)
-        if line.step == TRAVEL or key in unreported:
+        if line.step == TRAVEL or line.incomplete or key in unreported:
             unreported[key] = line
             if line.step == ALARM or line.outcome.is_confirmed:
                 del unreported[key]

@@ -33,11 +33,11 @@ from gateway.pipeline.commands.callers import Callers
 from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.commands.message_handler import MessageHandler
+from gateway.pipeline.commands.point_queue import IN_FLIGHT_MAX
 from gateway.pipeline.commands.rules import CommandRules
 from gateway.pipeline.commands.sharing import MessageSharing
 from gateway.pipeline.commands.submissions import (
     IN_FLIGHT,
-    IN_FLIGHT_MAX,
     Submissions,
     too_many,
 )
@@ -114,6 +114,7 @@ class CommandDispatcher(MonitoredPart):
         self._rules.apply(site, layouts)
         self.callers = Callers(site.callers, layouts, self.kind_of)
         self._gatekeeper.use_points(writables)
+        self._gatekeeper.pacing.links = {name: device.link for name, device in site.devices.items()}
         self._gatekeeper.gate.partner_writes.use_timeouts(lambda: write_timeouts_ns(site))
 
     def kind_of(self, point: Point) -> PointKind:
@@ -140,14 +141,18 @@ class CommandDispatcher(MonitoredPart):
         return ServiceHealth(warnings=self._gatekeeper.failures.warnings(), names_itself=True)
 
     def components(self) -> Iterable[Component]:
-        """Return a component while a command has recently failed after its acceptance."""
-        return self._gatekeeper.slow.components()
+        """Return a component while a command has recently failed halfway."""
+        return self._gatekeeper.unfinished.components()
+
+    def report_partner_recipe(self, device: str, *, member: int, identity: str) -> None:
+        """As `UnfinishedCommands.report_partner_recipe`."""
+        self._gatekeeper.unfinished.report_partner_recipe(device, member=member, identity=identity)
 
     def levels(self) -> tuple[QueueLevel, ...]:
         """Return the current sizes and limits of the command queues."""
         return (
             IN_FLIGHT.at(self._submissions.in_flight, IN_FLIGHT_MAX, self._submissions.overload_rejections),
-            *self._gatekeeper.levels(),
+            *self._gatekeeper.levels(self._submissions.overload_rejections),
         )
 
     def metrics(self) -> Iterable[MetricFamily]:
@@ -269,9 +274,7 @@ class CommandDispatcher(MonitoredPart):
             result = await self._gatekeeper.reject(parsed, issuer=issuer)
             self._submissions.record_last(parsed, result)
             return result
-        with self._submissions.track_in_flight(
-            is_exempt=self._submissions.is_exempt(parsed, issuer, arrival)
-        ) as resume_readers:
+        with self._submissions.track_in_flight() as resume_readers:
             if resume_readers is None:
                 return await self._gatekeeper.reject(too_many(parsed), issuer=issuer)
 

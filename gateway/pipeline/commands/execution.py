@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
@@ -82,15 +81,26 @@ class Execution:
         on_accepted: Callable[[], None] | None = None,
     ) -> CommandResult:
         """Audit a queued command, send it at its turn, and audit and return its result."""
-        command = queue_entry.command
         try:
             rejected = await self._accept(queue_entry, route, on_progress)
         except StorageError as error:
             rejected = audit_failure(str(error))  # part of the audit line may have reached the disk
+        command = queue_entry.command
         if rejected is not None:
             return await self.abandon(command, rejected.result(command), selected)
-        on_sent = partial(on_progress, command.result(Outcome.SENT))
-        result = await self._slow.follow(command, partial(self.send, [command], route, on_sent), on_accepted)
+
+        def on_sent() -> None:
+            self._admission.free_link(queue_entry)
+            on_progress(command.result(Outcome.SENT))
+
+        def send(on_moving: Callable[[], None]) -> Awaitable[Sequence[CommandResult]]:
+            def on_device_accepted() -> None:
+                self._admission.free_link(queue_entry)
+                on_moving()
+
+            return self.send([command], route, on_sent, on_device_accepted)
+
+        result = await self._slow.follow(command, send, on_accepted)
         await self._ledger.finish(command, result)
         return result
 
@@ -108,6 +118,7 @@ class Execution:
     async def _accept_all(self, entries: Sequence[QueueEntry], route: CommandTarget) -> CommandResult | None:
         """Audit commands that share one write. Return the result of the first that must not be sent."""
         for entry in entries:
+            entry.has_started = True
             try:
                 await self._ledger.accept(entry.command)
             except StorageError as error:
@@ -135,16 +146,21 @@ class Execution:
 
         A queued command is audited twice, so that after a crash the file shows whether it may have been sent.
         """
-        command = queue_entry.command
+        admission = self._admission
         if queue_entry.waits_for:
-            waits = f"waiting for the command {queue_entry.waits_for}"
-            await self._ledger.accept(command, waits)
-            on_progress(command.result(Outcome.ACCEPTED, waits))
-            if (rejected := await self._admission.wait(queue_entry, route)) is not None:
+            waits = f"waiting for {queue_entry.waits_for}"
+            await self._ledger.accept(queue_entry.command, waits)
+            on_progress(queue_entry.command.result(Outcome.ACCEPTED, waits))
+            if rejected := (
+                await admission.wait_for_point(queue_entry)
+                or await admission.wait_for_link(queue_entry)
+                or admission.recheck(queue_entry, route)
+            ):
                 return rejected
+        command, queue_entry.has_started = queue_entry.command, True
         await self._ledger.accept(command)
-        self._admission.record_acceptance(command)
-        if (late := queue_entry.outdated or self._admission.recheck_after_audit(command)) is not None:
+        admission.record_acceptance(command)
+        if (late := queue_entry.outdated or admission.recheck_after_audit(command)) is not None:
             return late
         if not queue_entry.waits_for:
             on_progress(command.result(Outcome.ACCEPTED))

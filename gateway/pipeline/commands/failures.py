@@ -63,6 +63,8 @@ class Failures:
         fallback = _UNCONFIRMED if result.outcome is Outcome.UNKNOWN else _OTHER
         cause = fallback if result.cause is None else result.cause.value
         self._by_cause[cause] += 1
+        if result.cause is RejectionCause.CROWDED:
+            self.warn("commands were rejected, because too many were waiting")
         key = (tag, command.issuer, cause)
         earlier = self._recent.pop(key, None)
         is_repeated = earlier is not None and now_ns - earlier.failed_ns < RECENT_NS

@@ -54,6 +54,7 @@ from gateway.pipeline.commands.ledger import Ledger
 from gateway.pipeline.commands.selections import SELECTIONS_MAX, Selections
 from gateway.pipeline.commands.sharing import IdSharing
 from gateway.pipeline.commands.slow_commands import SlowCommands
+from gateway.pipeline.commands.unfinished import UnfinishedCommands
 from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 
 _WITHDRAWN: Final = frozenset({RejectionCause.INHIBITED, RejectionCause.STANDBY})
@@ -95,10 +96,14 @@ class Gatekeeper:
         """Passes a command to its driver. The running gateway sets `WriteTracker.send`."""
         self.send_combined: CallCombining = lambda route, commands: route.execute_combined(commands)
         """Like `send`, for commands that share one write."""
+        self.unfinished: Final = UnfinishedCommands(
+            clock=clock, audit=audit, unreported=opened.unreported, run_in_thread=run_in_thread, launch=launch
+        )
         self._ledger: Final = Ledger(
             clock=clock,
             audit=audit,
             opened=opened,
+            unfinished=self.unfinished,
             run_in_thread=run_in_thread,
             on_result=lambda command, result: self.on_result(command, result),  # noqa: PLW0108  # set later
         )
@@ -118,9 +123,7 @@ class Gatekeeper:
             warn=self._ledger.failures.warn,
         )
         self._queues: Final = self._admission.queues
-        self.slow: Final = SlowCommands(
-            clock=clock, audit=audit, unreported=opened.unreported, run_in_thread=run_in_thread, launch=launch
-        )
+        self.slow: Final = SlowCommands(clock=clock, unfinished=self.unfinished, launch=launch)
         self._execution: Final = Execution(
             self._admission,
             self._ledger,
@@ -132,7 +135,7 @@ class Gatekeeper:
         self._last_bridge_rejections: dict[str, str] = {}  # bridge target → reason for its last rejection
         self.groups: Final = Groups(clock, self._admission, self._ledger, self._execution)
         self.command: Final = self._admission.command
-        self.is_queued: Final = self._queues.is_queued
+        self.pacing: Final = self._admission.pacing
         self.outcomes: Final = self._ledger.outcomes
         self.failures: Final = self._ledger.failures
 
@@ -150,9 +153,9 @@ class Gatekeeper:
         self._ledger.sharing = sharing
         return self._ledger.accepted()
 
-    def levels(self) -> tuple[QueueLevel, ...]:
-        """Return the sizes and limits of the id caches, queues and selections."""
-        return (*self._ledger.levels(), *self._queues.levels(), self._selections.level())
+    def levels(self, overloads: int = 0) -> tuple[QueueLevel, ...]:
+        """Return the levels of the id caches, queues and selections. See `PointQueues.levels`."""
+        return (*self._ledger.levels(), *self._queues.levels(overloads), self._selections.level())
 
     def use_points(self, points: Mapping[str, Writable]) -> None:
         """Replace the points, keyed by name.
@@ -213,10 +216,12 @@ class Gatekeeper:
         known = KnownCommand(key=key, request=request, result=command.result(Outcome.ACCEPTED))
         ledger.start(known)
         queue_entry = self._queues.enter(
-            admission.with_deadline(command, policy),
-            admission.points[command.target].queue,
-            has_response=arrival.has_response,
+            command, admission.points[command.target].queue, has_response=arrival.has_response
         )
+        # A switch must not move long after its sender has stopped waiting.
+        queue_entry.has_fixed_deadline = policy.ttl_ns is not None or not admission.is_repeatable(command)
+        if not queue_entry.waits_for:
+            admission.take_turn(queue_entry)
         selected = self._selections.consume(command)
         try:
             if (unclaimed := await ledger.claim(known, queue_entry.command, arrival)) is not None:
@@ -229,7 +234,7 @@ class Gatekeeper:
             known.result = interrupted_result(queue_entry)
             raise
         finally:
-            self._queues.leave(queue_entry)
+            admission.leave(queue_entry, known.result)
             ledger.complete(known)
             self.outcomes[known.result.outcome] += 1
         return known.result
@@ -284,11 +289,11 @@ class Gatekeeper:
             rejected = rejection(busy, RejectionCause.BUSY) if busy else None
         if rejected is not None:
             return await self._reject_automatic(command, rejected.result(command, is_transient=True))
-        queue_entry = self._queues.enter(command, queue, is_counted=False)
+        queue_entry = self._queues.enter(command, queue)
         try:
-            if (
-                queue_entry.waits_for
-                and (rejected := await self._admission.wait(queue_entry, route)) is not None
+            if queue_entry.waits_for and (
+                rejected := await self._admission.wait_for_point(queue_entry)
+                or self._admission.recheck(queue_entry, route)
             ):
                 is_transient = rejected.cause is not RejectionCause.OVERTAKEN
                 return await self._reject_automatic(

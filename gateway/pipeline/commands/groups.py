@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, TypeAlias
@@ -62,7 +63,8 @@ class Groups:
     """Executes groups at most once, like single commands.
 
     All values enter the queues of their points when the group is accepted. A later command therefore cannot
-    overtake a value and then be undone by it, and two groups cannot wait for each other.
+    overtake a value and then be undone by it, and two groups cannot wait for each other. Age counts only
+    until the first write, which follows all waits for points and for a partner.
     """
 
     def __init__(self, clock: Clock, admission: Admission, ledger: Ledger, execution: Execution) -> None:
@@ -175,12 +177,11 @@ class Groups:
     ) -> None:
         """Audit the group and write its values. Sets `known.result`, also if it is interrupted."""
         admission, commands = self._admission, [part.command for part in parts]
-        entries = [
-            admission.queues.enter(
-                admission.with_deadline(part.command, part.policy), Queue.EVERY, is_counted=part is parts[-1]
-            )
-            for part in parts
-        ]
+        entries = [admission.queues.enter(command, Queue.EVERY) for command in commands]
+        deadline_ns = min(
+            (part.command.deadline_monotonic_ns for part in parts if part.policy.ttl_ns is not None),
+            default=None,
+        )
         results = {0: commands[0].result(Outcome.REJECTED, NEVER_SENT)}
         try:
             if (unclaimed := await self._ledger.claim(known, entries[0].command, arrival)) is not None:
@@ -196,7 +197,7 @@ class Groups:
                 self._ledger.report(commands[0], results[0])
                 return
             on_progress(known.result)
-            if (failure := await self._check_devices(parts, route_of)) is not None:
+            if (failure := await self._prepare(entries, route_of, deadline_ns)) is not None:
                 index = [command.id for command in commands].index(failure.id)
                 results = {index: failure}
                 self._ledger.report(commands[index], failure)
@@ -204,41 +205,57 @@ class Groups:
             start = 0
             while start < len(entries):
                 run = range(start, start + _run_length(commands[start:], route_of))
-                if not await self._write(run, parts, entries, route_of, results):
+                self._set_deadlines(entries[run.start : run.stop], None if start else deadline_ns)
+                if not await self._write(run, entries, route_of, results):
                     break
                 start = run.stop
         finally:
             for entry in entries:
-                admission.queues.leave(entry)
+                admission.leave(entry)
             known.result = self._combine(commands, results)
 
-    async def _check_devices(
-        self, parts: Sequence[_Part], route_of: Callable[[str], CommandTarget]
+    def _set_deadlines(self, entries: Sequence[QueueEntry], deadline_ns: int | None) -> None:
+        """Give the values the fixed deadline of a `ttl`, or else `DEADLINE_NS` from now."""
+        renewed_ns = self._clock.monotonic_ns() + DEADLINE_NS
+        for entry in entries:
+            entry.has_fixed_deadline = deadline_ns is not None
+            entry.set_deadline(renewed_ns if deadline_ns is None else deadline_ns)
+
+    async def _prepare(
+        self, entries: Sequence[QueueEntry], route_of: Callable[[str], CommandTarget], deadline_ns: int | None
     ) -> CommandResult | None:
-        """Make the checks that read from devices. Return the result of a value that must not be sent."""
-        commands = [part.command for part in parts]
+        """Wait until nothing delays the values, and check them. Return the result of one that fails."""
+        admission = self._admission
+        self._set_deadlines(entries, deadline_ns)
+        for entry in {entry.command.target: entry for entry in reversed(entries)}.values():
+            if (rejected := await admission.wait_for_point(entry)) is not None:
+                return rejected.result(entry.command)
+        partner_writes = admission.gate.partner_writes
+        if wait_ns := max(partner_writes.wait_ns(entry.command.device) for entry in entries):
+            await asyncio.sleep(wait_ns / 1e9)
+        self._set_deadlines(entries[:1], deadline_ns)
+        if (rejected := await admission.wait_for_link(entries[0])) is not None:
+            return rejected.result(entries[0].command)
+        for entry in entries:
+            if rejected := admission.recheck(entry, route_of(entry.command.device)):
+                return rejected.result(entry.command)
+        self._set_deadlines(entries, deadline_ns)
+        commands = [entry.command for entry in entries]
         if self.check_overlaps is not None and (overlap := await self.check_overlaps(commands)):
             return overlap[1].result(commands[overlap[0]])
-        by_device: dict[str, list[_Part]] = {}
-        for part in parts[1:]:  # the first value's own checks precede all writes
-            by_device.setdefault(part.command.device, []).append(part)
+        by_device: dict[str, list[QueueEntry]] = {}
+        for entry in entries[1:]:  # the first value's own checks precede all writes
+            by_device.setdefault(entry.command.device, []).append(entry)
         for device, own in by_device.items():
             if implements(route := route_of(device), PrecheckingTarget):
-                deadline_ns = self._clock.monotonic_ns() + DEADLINE_NS
-                due = [
-                    msgspec.structs.replace(part.command, deadline_monotonic_ns=deadline_ns)
-                    if part.policy.ttl_ns is None
-                    else part.command
-                    for part in own
-                ]
-                if (failure := await _precheck(route, due)) is not None:
+                self._set_deadlines(own, deadline_ns)
+                if (failure := await _precheck(route, [entry.command for entry in own])) is not None:
                     return failure
         return None
 
     async def _write(
         self,
         run: range,
-        parts: Sequence[_Part],
         entries: Sequence[QueueEntry],
         route_of: Callable[[str], CommandTarget],
         results: dict[int, CommandResult],
@@ -248,21 +265,18 @@ class Groups:
         Return whether all were written.
         """
         results.pop(run.start, None)
-        deadline_ns = self._clock.monotonic_ns() + DEADLINE_NS
+        admission, first = self._admission, entries[run.start]
         try:
+            stalled = await admission.wait_for_link(first)
+            route = route_of(first.command.device)
             for index in run:
                 entry = entries[index]
-                if parts[index].policy.ttl_ns is None:
-                    entry.command = msgspec.structs.replace(entry.command, deadline_monotonic_ns=deadline_ns)
-                if (
-                    rejected := await self._admission.wait(entry, route_of(entry.command.device))
-                ) is not None:
+                if rejected := stalled or admission.recheck(entry, route):
                     results[index] = rejected.result(entry.command)
                     await self._ledger.finish(entry.command, results[index])
                     return False
                 entry.waits_for = ""
-            first = entries[run.start]
-            route = route_of(first.command.device)
+                entry.set_deadline(first.command.deadline_monotonic_ns)
             if len(run) == 1:
                 results[run.start] = await self._execution.run(first, route, lambda _progress: None)
             else:
@@ -272,7 +286,7 @@ class Groups:
             results.update({index: interrupted_result(entries[index]) for index in run})
             raise
         for index in run:
-            self._admission.queues.leave(entries[index])
+            admission.leave(entries[index], results[index])
         return all(results[index].outcome.is_confirmed for index in run)
 
     def _combine(self, commands: Sequence[Command], results: Mapping[int, CommandResult]) -> CommandResult:

@@ -26,11 +26,13 @@ from gateway.pipeline.commands.audit import (
     Key,
     KnownCommand,
     describe_request,
+    group_record,
 )
 from gateway.pipeline.commands.failures import Failures
 from gateway.pipeline.commands.group_result import first_failure
 from gateway.pipeline.commands.memory import ACCEPTED_IDS, ACCEPTED_MAX, REJECTED_IDS, REJECTED_MAX, Memory
 from gateway.pipeline.commands.sharing import IdSharing
+from gateway.pipeline.commands.unfinished import UnfinishedCommands
 
 log = logging.getLogger("gateway.flow.gatekeeper")
 
@@ -44,11 +46,13 @@ class Ledger:
         clock: Clock,
         audit: Audit,
         opened: AuditContents,
+        unfinished: UnfinishedCommands,
         run_in_thread: RunInThread,
         on_result: Callable[[Command, CommandResult], None],
     ) -> None:
         self._clock: Final = clock
         self._audit: Final = audit
+        self._unfinished: Final = unfinished
         self._run_in_thread = run_in_thread
         self._on_result: Final = on_result
         self._accepted: Final = Memory(opened.taken, ACCEPTED_MAX)
@@ -116,12 +120,13 @@ class Ledger:
     async def accept(self, command: Command, waits: str = "") -> None:
         """Audit the acceptance of a command, as in `Audit.accept`. Raises `StorageError`."""
         await self._run_in_thread(partial(self._audit.accept, command, self._clock.wall_ns(), waits))
+        if waits:
+            await self._run_in_thread(self._audit.sync_waiting)
 
     async def accept_group(self, commands: Sequence[Command], result: CommandResult) -> None:
         """Audit the acceptance of a command with several values. Raises `StorageError`."""
-        await self._run_in_thread(
-            partial(self._audit.record_group, commands, result, self._clock.wall_ns(), is_accepted=True)
-        )
+        record = group_record(commands, result, self._clock.wall_ns())
+        await self._run_in_thread(partial(self._audit.record_group, record, is_accepted=True))
 
     async def finish_group(
         self, commands: Sequence[Command], result: CommandResult, *, is_accepted: bool
@@ -130,11 +135,11 @@ class Ledger:
         self.outcomes.update(part.result.outcome for part in result.parts)
         if (index := first_failure(result.parts)) is not None:
             self.failures.record(commands[index], result)
-        now_ns = self._clock.wall_ns()
+        record = group_record(commands, result, self._clock.wall_ns())
+        if record.incomplete:
+            self._unfinished.report(record)
         try:
-            await self._run_in_thread(
-                partial(self._audit.record_group, commands, result, now_ns, is_accepted=is_accepted)
-            )
+            await self._run_in_thread(partial(self._audit.record_group, record, is_accepted=is_accepted))
         except StorageError as error:
             facts = _log_fields(commands[0], result, error)
             log.error("cannot write a command's outcome to the audit file", extra=facts)

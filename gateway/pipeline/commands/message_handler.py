@@ -16,9 +16,9 @@ from gateway.core.command import (
 from gateway.core.pair.duty import Output
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
+from gateway.pipeline.commands.point_queue import IN_FLIGHT_MAX
 from gateway.pipeline.commands.rules import CompiledRule
 from gateway.pipeline.commands.submissions import (
-    IN_FLIGHT_MAX,
     IN_FLIGHT_WITH_REJECTED_MAX,
     Submissions,
     too_many,
@@ -63,9 +63,7 @@ class MessageHandler:
         if rule is None or parsed is None:
             message.acknowledge()
             return
-        if self._submissions.in_flight >= IN_FLIGHT_MAX and not self._submissions.is_exempt(
-            parsed, f"uplink:{message.uplink}", rule.arrival(message, parsed)
-        ):
+        if self._submissions.in_flight >= IN_FLIGHT_MAX:
             self._submissions.overload_rejections += 1
             parsed = too_many(parsed)
         if self._submissions.in_flight >= IN_FLIGHT_WITH_REJECTED_MAX:

@@ -11,11 +11,17 @@ import msgspec
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.command import Command, Operation, Outcome, RejectionCause
 from gateway.pipeline.commands.checks import Queue, Rejection, rejection
+from gateway.pipeline.commands.pacing import Turn
 
-IN_PROGRESS_MAX: Final = 64  # points with a command in flight, excluding bridge commands
+# Limit (Commands): Commands that are waiting or in progress. A recipe counts as one.
+# Beyond: The command is rejected, and health warns.
+IN_FLIGHT_MAX: Final = 4096
 # Limit (Commands): Commands queued for one tag.
-# Beyond: The command is rejected. If its sender gets no response, that sender's oldest one is instead.
-WAITING_MAX: Final = 16  # commands queued for one point
+# Beyond: The command is rejected, and health warns.
+WAITING_MAX: Final = 512
+# Limit (Commands): Commands queued for one tag before a sender without a response replaces its own.
+# Beyond: That sender's oldest one is rejected.
+UNANSWERED_MAX: Final = 16
 
 RUNNING: Final = QueueLimit(
     noun="command_running",
@@ -27,7 +33,7 @@ RUNNING: Final = QueueLimit(
 WAITING: Final = QueueLimit(
     noun="command_waiting",
     unit="commands",
-    what="queued set-points, at most 16 for a tag",
+    what="set-points that wait for their tag, at most 512 for each",
     beyond="further ones are rejected",
     lost="refused",
 )
@@ -37,17 +43,18 @@ class QueueEntry(msgspec.Struct, eq=False):
     """A command's entry in the queue of its point."""
 
     command: Command
-    # resolves to None when the command may start, or to its rejection
+    # resolves to None when the command is the first of its point, or to its rejection
     begun: asyncio.Future[Rejection | None]
-    waits_for: str = ""  # id of the preceding command; "" if it started immediately
-    is_counted: bool = True  # counts against `IN_PROGRESS_MAX`
+    waits_for: str = ""  # "the command ID" or "earlier commands"; "" if it started immediately
     has_response: bool = True  # as in `Arrival`
+    has_fixed_deadline: bool = True  # otherwise it moves while the command's link makes progress
+    turn: Turn | None = None  # once it is the first of its point
     outdated: Rejection | None = None  # set if a reload has changed its meaning, or it was cancelled
+    has_started: bool = False  # its waits are over, so it may have been sent
 
-    @property
-    def has_started(self) -> bool:
-        """Whether the command has reached the head of the queue, and so may have been sent."""
-        return self.begun.done() and self.begun.result() is None
+    def set_deadline(self, deadline_ns: int) -> None:
+        """Replace the command's monotonic deadline."""
+        self.command = msgspec.structs.replace(self.command, deadline_monotonic_ns=deadline_ns)
 
 
 class PointQueues:
@@ -55,15 +62,14 @@ class PointQueues:
 
     def __init__(self) -> None:
         self._by_target: dict[str, list[QueueEntry]] = {}  # the first entry is in flight, the others wait
-        self._running_overflows = 0
         self._queue_overflows = 0
 
-    def levels(self) -> tuple[QueueLevel, QueueLevel]:
-        """Return the numbers of running and queued commands, with their limits."""
+    def levels(self, overloads: int) -> tuple[QueueLevel, QueueLevel]:
+        """Return the numbers of running and queued commands. `overloads` were rejected at `IN_FLIGHT_MAX`."""
         waiting = sum(len(entries) - 1 for entries in self._by_target.values())
         return (
-            RUNNING.at(self._in_flight(), IN_PROGRESS_MAX, self._running_overflows),
-            WAITING.at(waiting, IN_PROGRESS_MAX * WAITING_MAX, self._queue_overflows),
+            RUNNING.at(len(self._by_target), IN_FLIGHT_MAX, overloads),
+            WAITING.at(waiting, IN_FLIGHT_MAX, self._queue_overflows),
         )
 
     def check(self, command: Command, queue: Queue, *, has_response: bool = True) -> Rejection | None:
@@ -84,30 +90,15 @@ class PointQueues:
             return rejection(reason, RejectionCause.CROWDED)
         return None
 
-    def check_capacity(self, command: Command) -> Rejection | None:
-        """Return a rejection if too many other points have commands in flight."""
-        if command.target in self._by_target or self._in_flight() < IN_PROGRESS_MAX:
-            return None
-        self._running_overflows += 1
-        reason = f"{IN_PROGRESS_MAX} commands are already in progress, the limit is {IN_PROGRESS_MAX}"
-        return rejection(reason, RejectionCause.CROWDED)
-
-    def enter(
-        self, command: Command, queue: Queue, *, is_counted: bool = True, has_response: bool = True
-    ) -> QueueEntry:
+    def enter(self, command: Command, queue: Queue, *, has_response: bool = True) -> QueueEntry:
         """Enqueue a command that has passed `check`. The caller must always call `leave` afterwards."""
         entries = self._by_target.setdefault(command.target, [])
-        if queue is Queue.LATEST or len(entries) > WAITING_MAX:
+        if queue is Queue.LATEST or len(entries) > UNANSWERED_MAX:
             older = _replaceable(entries, command, queue, has_response=has_response)
             _supersede(entries, older if queue is Queue.LATEST else older[:1], command)
-        entry = QueueEntry(
-            command,
-            asyncio.get_running_loop().create_future(),
-            is_counted=is_counted,
-            has_response=has_response,
-        )
+        entry = QueueEntry(command, asyncio.get_running_loop().create_future(), has_response=has_response)
         if entries:
-            entry.waits_for = entries[-1].command.id
+            entry.waits_for = f"the command {entries[-1].command.id}"
         else:
             entry.begun.set_result(None)
         entries.append(entry)
@@ -160,10 +151,6 @@ class PointQueues:
                 entry.begun.set_result(rejected)
             del entries[1:]
 
-    def is_queued(self, target: str, issuer: str) -> bool:
-        """Return whether a command of this issuer is waiting for the target."""
-        return any(entry.command.issuer == issuer for entry in self._by_target.get(target, [])[1:])
-
     def leave(self, entry: QueueEntry) -> None:
         """Remove a command from its queue and let the next one start."""
         target = entry.command.target
@@ -179,9 +166,6 @@ class PointQueues:
     def busy_devices(self) -> set[str]:
         """Return the devices that have a command in flight."""
         return {entries[0].command.device for entries in self._by_target.values()}
-
-    def _in_flight(self) -> int:
-        return sum(entries[0].is_counted for entries in self._by_target.values())
 
 
 def _replaceable(

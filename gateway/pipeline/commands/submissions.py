@@ -20,6 +20,7 @@ from gateway.core.ports import CommandTarget
 from gateway.core.role import Role
 from gateway.pipeline.commands.execution import Progress
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
+from gateway.pipeline.commands.point_queue import IN_FLIGHT_MAX
 from gateway.pipeline.translate.commands.command import (
     ParsedCommand,
     RejectedCommand,
@@ -30,9 +31,8 @@ from gateway.pipeline.translate.commands.command_group import (
     target_of_message,
 )
 
-IN_FLIGHT_MAX: Final = 256  # commands being validated or executed; further ones are rejected
 # including rejections being audited; further commands are only counted
-IN_FLIGHT_WITH_REJECTED_MAX: Final = 1024
+IN_FLIGHT_WITH_REJECTED_MAX: Final = IN_FLIGHT_MAX + 1024
 _TOO_MANY: Final = 429
 
 IN_FLIGHT: Final = QueueLimit(
@@ -66,26 +66,15 @@ class Submissions:
         self.overload_rejections = 0  # commands rejected because too many were in flight
         self.unaudited = 0  # commands rejected during a flood without an audit record
 
-    def is_exempt(self, parsed: ParsedMessage, issuer: str, arrival: Arrival) -> bool:
-        """Return whether a command may exceed `IN_FLIGHT_MAX`, as it may be the last value of a slider.
-
-        The values that it supersedes are in flight until they have been audited.
-        """
-        return (
-            not arrival.has_response
-            and isinstance(parsed, ParsedCommand)
-            and self.in_flight < IN_FLIGHT_WITH_REJECTED_MAX
-            and self._gatekeeper.is_queued(target_of_message(parsed), issuer)
-        )
-
     @contextmanager
-    def track_in_flight(self, *, is_exempt: bool = False) -> Iterator[Callable[[], None] | None]:
+    def track_in_flight(self) -> Iterator[Callable[[], None] | None]:
         """Count a command as in flight and pause the readers. Yield None if the limit is reached.
 
         Call the yielded function once the command is accepted. It resumes the readers, because the command
         may then wait for a slow device.
         """
-        if self.in_flight >= IN_FLIGHT_MAX and not is_exempt:
+        if self.in_flight >= IN_FLIGHT_MAX:
+            self.overload_rejections += 1
             yield None
             return
         is_held = True

@@ -17,7 +17,8 @@ from gateway.uplink.mqtt.record_sender import OVERHEAD_BYTES
 from gateway.uplink.mqtt.rejections import RejectionHandler
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 
-REPLIES_MAX: Final = 1000  # maximum queued replies; the oldest is dropped but remains in the audit log
+# Queued replies: three for each command in progress. The oldest is dropped, but remains in the audit log.
+REPLIES_MAX: Final = 12_288
 # how long to wait for half of the broker's window to be free, to send in a batch
 GATHER_NS: Final = 5_000_000
 

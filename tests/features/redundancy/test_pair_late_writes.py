@@ -17,7 +17,7 @@ from gateway.features.redundancy.commands import receipts
 from gateway.features.redundancy.role.lease import ROLE_KEY
 from gateway.pipeline.bridges.bridges import Bridges
 from tests.features.redundancy.command_rig import CommandRig, command_site
-from tests.features.redundancy.rig import BROKER
+from tests.features.redundancy.rig import BROKER, PLC
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
@@ -148,6 +148,50 @@ def test_a_recipe_is_completed_at_a_switch_and_never_resumed_after_a_failure(tmp
             assert {reply["outcome"] for reply in rig.replies()} == {
                 "sent" if event == "switch" else "unknown"
             }
+            alarms = [component.reason for component in rig.commands(2).components()]
+            expected = "the recipe for plc may be incomplete (gateway 1 was writing it at the takeover)"
+            assert alarms == [expected] * (event != "switch")
+
+    run(main())
+
+
+@pytest.mark.parametrize("ttl_s", [5, 20])
+def test_a_recipe_waits_for_the_writes_of_the_partner_before_its_first_value(tmp_path, ttl_s):
+    site = command_site()
+    site["links"]["slow"] = {"driver": "modbus", "host": f"127.0.0.1:{PLC + 1}", "timeout": "12s"}
+    site["devices"]["far"] = {
+        "link": "slow",
+        "unit": 1,
+        "tags": {"setpoint": {"at": "hr:2", "type": "uint16", "write": {}}},
+    }
+    site["commands"][0] |= {"match": "*/setpoint", "rule": {"ttl": f"{ttl_s}s"}}
+    values = [{"device": device, "tag": "setpoint", "v": 7} for device in ("plc", "far")]
+
+    async def main():
+        async with CommandRig(tmp_path, site) as rig:
+            await asyncio.start_server(rig._serve_plc, port=PLC + 1)
+            await asyncio.sleep(10)
+            await rig[1].kill()
+            await rig.until_active(2)
+            await asyncio.sleep(2)
+            rig.publish("set", {"id": "batch", "t": rig[2].clock.wall_ns() // 10**6, "values": values})
+            await rig.until(rig.replies)
+            if ttl_s == 5:
+                assert (rig.replies()[0]["outcome"], rig.writes) == ("rejected", [])
+            else:
+                first, second = rig.writes
+                assert second.at_s - first.at_s < 0.5
+
+    run(main())
+
+
+def test_a_pair_writes_a_burst_in_order(tmp_path):
+    async def main():
+        async with CommandRig(tmp_path, command_site(publish=[])) as rig:
+            for value in range(300):
+                rig.send(value, f"id-{value}")
+            await rig.until(lambda: len(rig.replies()) == 300)
+            assert rig.written() == [(1, value) for value in range(300)]
 
     run(main())
 

@@ -15,8 +15,9 @@ from gateway.core.role import Role
 from gateway.pipeline.commands.checks import Rejection, rejection
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.execution import Progress
+from gateway.pipeline.commands.point_queue import IN_FLIGHT_MAX
 from gateway.pipeline.commands.rules import CompiledRule
-from gateway.pipeline.commands.submissions import IN_FLIGHT_MAX, IN_FLIGHT_WITH_REJECTED_MAX
+from gateway.pipeline.commands.submissions import IN_FLIGHT_WITH_REJECTED_MAX
 from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 from tests.support.virtual_time import run
 
@@ -72,7 +73,7 @@ def test_excess_commands_are_rejected_and_audited_and_a_flood_is_counted() -> No
     assert dispatcher.in_flight == 0
     assert len(gate.refused) == IN_FLIGHT_WITH_REJECTED_MAX - IN_FLIGHT_MAX
     assert {(rejected.target, rejected.id) for rejected in gate.refused} == {("d/t", "a")}
-    assert "256 commands" in gate.refused[0].reason
+    assert f"{IN_FLIGHT_MAX} commands" in gate.refused[0].reason
 
 
 def test_reading_continues_while_a_server_command_waits_for_a_slow_device() -> None:

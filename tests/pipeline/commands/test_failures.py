@@ -10,6 +10,7 @@ from tests.pipeline.commands.service_rig import Service, compiled_site, in_virtu
 from tests.support.declared_limits import reaches
 
 
+@reaches("gateway.pipeline.commands.point_queue.UNANSWERED_MAX")
 @pytest.mark.parametrize("write_s", [0.3, 0.55, 0.6, 0.7, 4])
 @pytest.mark.parametrize("source", ["json", "raw", "sparkplug"])
 @in_virtual_time

@@ -170,7 +170,10 @@ def test_command_age_is_checked(
 
 def test_command_age_shortens_its_deadline() -> None:
     site = GatekeeperRig()
-    site.do(site.command(issued_ns=WALL - 4 * SECOND), policy=TTL)
+    parsed = ParsedCommand(
+        device="p1", tag="sp", value=1.0, id="a", issued_ns=WALL - 4 * SECOND, ttl_ns=None, reply_topic=None
+    )
+    site.do(site.gatekeeper.command(parsed, issuer="uplink:cloud", policy=TTL), policy=TTL)
     assert site.route.seen[0].deadline_monotonic_ns == SECOND
 
 

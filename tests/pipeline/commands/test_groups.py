@@ -24,6 +24,10 @@ def outcomes(reply):
     return reply["outcome"], [value["outcome"] for value in reply["values"]]
 
 
+def alarm(service):
+    return "".join(component.reason for component in service.dispatcher.components())
+
+
 @in_virtual_time
 async def test_values_are_written_in_order_and_once():
     service = Service()
@@ -94,12 +98,51 @@ async def test_a_restart_reports_what_was_written_and_resumes_nothing():
     await service.finish()
 
 
-@pytest.mark.parametrize(("tag", "keys", "written"), [("sp", {}, 24), ("sp", {"ttl": 3}, 5), ("gas", {}, 3)])
+@pytest.mark.parametrize(("tag", "keys"), [("sp", {}), ("sp", {"ttl": 3}), ("gas", {})])
 @in_virtual_time
-async def test_a_ttl_holds_for_every_value_and_otherwise_time_starts_at_its_turn(tag, keys, written):
+async def test_age_never_stops_a_recipe_halfway(tag, keys):
     service = Service(write_s=0.7)
-    await service.request("recipe", recipe([(tag, n) for n in range(24)], t=service.now_ms, **keys))
-    assert len(service.writes) == written
+    reply = await service.request("recipe", recipe([(tag, n) for n in range(24)], t=service.now_ms, **keys))
+    assert (reply["outcome"], len(service.writes), alarm(service)) == ("sent", 24, "")
+
+
+@in_virtual_time
+async def test_a_recipe_expires_whole_while_it_waits_for_its_last_tag():
+    service = Service(write_s=4)
+    service.publish("json/oven/speed", 1)
+    service.publish("recipe", recipe(BAKE[:2], t=service.now_ms, ttl=3))
+    await service.finish()
+    [reply] = [reply for reply in service.replies if "values" in reply]
+    assert (reply["outcome"], service.writes, alarm(service)) == ("expired", [("speed", 1)], "")
+
+
+@pytest.mark.parametrize(("failing", "is_incomplete"), [("sp", False), ("speed", True), ("start", True)])
+@in_virtual_time
+async def test_an_alarm_names_a_recipe_that_was_written_in_part(failing, is_incomplete):
+    service = Service()
+    service.failing.add(failing)
+    reply = await service.request("recipe", recipe(BAKE))
+    assert alarm(service) == (f"the recipe for oven is incomplete ({reply['reason']})" * is_incomplete)
+
+
+@pytest.mark.parametrize("crashes_after_s", [0.7, 5])
+@in_virtual_time
+async def test_each_start_raises_the_alarm_until_it_has_lasted_a_minute(crashes_after_s):
+    service = Service()
+    service.failing.add("start")
+    service.publish("recipe", recipe(BAKE))
+    await asyncio.sleep(crashes_after_s)
+    disk = service.disk.after_crash(0)
+    await service.finish()
+    for lasts_s, is_raised in [(1, True), (60, True), (0, False)]:
+        restarted = Service(disk)
+        restarted.gatekeeper.unfinished.on_started()
+        assert alarm(restarted).startswith("the recipe for oven is incomplete") == is_raised
+        await asyncio.sleep(lasts_s)
+        restarted.gatekeeper.unfinished.each_second()
+        await asyncio.sleep(1)
+        assert restarted.writes == []
+        disk = disk.after_crash(0)
 
 
 @in_virtual_time

@@ -11,7 +11,6 @@ import msgspec
 
 from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Value
-from gateway.pipeline.commands.point_queue import IN_PROGRESS_MAX
 from gateway.pipeline.translate.commands.command import ParsedCommand
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, GatekeeperRig
 
@@ -67,7 +66,7 @@ def test_bridge_command_that_cannot_be_audited_is_not_executed() -> None:
     assert send_from_bridge(site).outcome is Outcome.VERIFIED
 
 
-def test_bridges_use_no_operator_slot_and_a_point_runs_one_command_at_a_time() -> None:
+def test_a_point_runs_one_command_at_a_time() -> None:
     async def script() -> None:
         site = GatekeeperRig()
         reached, gate = site.route.hold()
@@ -78,8 +77,6 @@ def test_bridges_use_no_operator_slot_and_a_point_runs_one_command_at_a_time() -
             site.gatekeeper.execute_automatic(parsed, site.route, issuer="bridge:a/b")
         )
         await reached.wait()
-        assert site.gatekeeper.levels()[2].depth == 0
-        assert site.gatekeeper.levels()[2].limit == IN_PROGRESS_MAX
         assert "busy" in (await site.execute(site.command())).reason
         second = await site.gatekeeper.execute_automatic(parsed, site.route, issuer="bridge:c/d")
         assert second.is_transient

@@ -157,8 +157,8 @@ command-not-synced:
   with: [commands, cloud]
   edits:
     - file: gateway/pipeline/commands/audit.py
-      old: "self._commands.append(line, sync=True)\n\n    def finish("
-      new: "self._commands.append(line, sync=False)\n\n    def finish("
+      old: "self._commands.append(line, sync=not waits)"
+      new: "self._commands.append(line, sync=False)"
 command-ids-not-restored:
   with: [commands, cloud]
   edits:

@@ -25,7 +25,7 @@ from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.commands.receipts import Interruptions, Receipts, digest_of
 from gateway.features.redundancy.ports import NotActiveError, Pair
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.commands.point_queue import WAITING_MAX
+from gateway.pipeline.commands.point_queue import UNANSWERED_MAX
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.translate.commands.command import ParsedCommand
 from gateway.pipeline.translate.commands.command_group import ParsedGroup
@@ -180,7 +180,7 @@ class MessageTurns:
             return self._held[:]
         batch: list[_Held] = []
         busy = self._dispatcher.busy_devices()
-        for held in self._held[:WAITING_MAX]:
+        for held in self._held[:UNANSWERED_MAX]:
             devices = self._devices_of(held.message)
             has_waited = held.term is None or self._now_ns() - held.arrived_ns > _PACE_S * NS_PER_S
             if any(map(self._dispatcher.offline_reason, devices)) or (has_waited and devices & busy):

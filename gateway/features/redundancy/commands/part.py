@@ -102,10 +102,13 @@ class PairCommands(PairPart):
             self._earlier = []
 
     async def before_active(self) -> None:
-        """Collect the ids that the store lacks, and put the shared overrides into effect."""
+        """Collect the ids that the store lacks, report abandoned recipes, and apply the shared overrides."""
         if self._pulses.ends():  # even after a planned switch, the partner may have been writing one
             self._pair.gate.partner_writes.expect()
         await self._forced.catch_up()
+        for key, recipe in self._ids.take_abandoned_recipes().items():
+            device = recipe.target.partition("/")[0]
+            self._dispatcher.report_partner_recipe(device, member=recipe.member, identity=key.decode())
         while True:
             try:
                 return await self._overrides.catch_up()
