@@ -63,7 +63,7 @@ class ClientConnection:
         """Return whether the connection is idle, receiving a request or responding."""
         if self.link_half_closed():
             return Phase.ANSWERING
-        return Phase.RECEIVING if self.session.is_receiving else Phase.IDLE
+        return Phase.IDLE if self.session.deadline_ns() is None else Phase.RECEIVING
 
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - required by the interface
         """Record that the client has disconnected. A write in progress is still completed."""
@@ -113,7 +113,7 @@ class ClientConnection:
         rejection = await self._check_token(request)
         if rejection is None:
             self._connection.mark_valid()
-        elif self.session.is_receiving:
+        elif self.session.deadline_ns() is not None:  # the request is still incomplete
             self.session.reject(rejection)
             self._connection.flush()
         self._connection.resume_reading()

@@ -22,6 +22,7 @@ COVERS = (
     "gateway/api/web/http_connection.py",
     "gateway/fleet/server/http_messages.py",
     "drivers/fhir/server/http_session.py",
+    "gateway/aio/http/buffered_session.py",
     "gateway/aio/http/client_session.py",
     "gateway/aio/http/server_session.py",
 )
