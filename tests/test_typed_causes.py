@@ -68,7 +68,6 @@ PLUG_IN = [
     "'too large' in rejection.lower()",
     "_MISSING.match(found)",
     'error[1].startswith("no \'")',
-    "text in facts.reason",
 ]
 # No cause is derived: a user's test case expects the text, or a message avoids repeating itself.
 ABOUT_THE_TEXT = [

@@ -29,7 +29,6 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
     notices: tuple[str, ...] = ()  # worth knowing, but no problem: no state, alarm or exit status changes
     expiring_certificates: tuple[str, ...] = ()  # those of `warnings` that raise the `certificate` alarm
     names_itself: bool = False  # the texts already name the part, so no prefix is added
-    is_from_plugin: bool = False  # set by the gateway; the texts then also match components by substring
 
 
 class MonitoredPart(Protocol):

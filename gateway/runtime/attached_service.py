@@ -217,8 +217,6 @@ class AttachedService(MonitoredPart):
         health = self.call_guarded(
             "health", lambda: self._check_type(service.health(), ServiceHealth), HEALTHY
         )
-        if self.kind.installed_feature:
-            health = msgspec.structs.replace(health, is_from_plugin=True)
         if not self._failures and not self._error:
             return health
         failures = [f"{operation} call failed: {reason}" for operation, reason in self._failures.items()]

@@ -349,22 +349,20 @@ def test_a_call_that_ignores_cancellation_still_times_out(
 
 
 @pytest.mark.parametrize(
-    ("feature", "fields", "text", "is_attributed"),
+    ("fields", "text", "is_attributed"),
     [
-        ("echo", {"reason": "timeout"}, "cannot reach pager: timeout", True),
-        ("echo", {"reason": "timeout; no credit"}, "no credit", True),
-        ("echo", {"reason": "timeout"}, "cannot save: timeout", False),
-        ("echo", {}, "cannot reach pager", False),
-        ("echo", {"reason": "timeout", "message": "no signal"}, "pager: timeout", False),
-        ("echo", {"reason": "timeout", "findings": ("no signal",)}, "pager: timeout", False),
-        ("", {"reason": "timeout"}, "cannot reach pager: timeout", False),
+        ({"reason": "timeout"}, "timeout", True),
+        ({"reason": "timeout", "message": "no signal"}, "no signal", True),
+        ({"reason": "timeout", "findings": ("no signal",)}, "no signal", True),
+        ({"reason": "timeout"}, "cannot reach pager: timeout", False),
+        ({}, "cannot reach pager", False),
     ],
 )
-def test_a_warning_of_a_plug_in_is_attributed_by_substring(feature, fields, text, is_attributed):
+def test_a_warning_belongs_to_the_component_that_has_the_same_text(fields, text, is_attributed):
     echo = Echo()
     pager = Component(kind=ComponentKind.RECIPIENT, name="pager", state=ComponentState.DOWN, **fields)
     echo.components, echo.reported_health = lambda: [pager], ServiceHealth(warnings=(text,))
-    kind = ServiceKind(name="echo", section=str, make=lambda _ports: echo, installed_feature=feature)
+    kind = ServiceKind(name="echo", section=str, make=lambda _ports: echo, installed_feature="echo")
     attached = AttachedService(kind, None)
     virtual_time.run(attached.start("first"))
     report = HealthModel(parts=lambda: [("echo", attached)], crashes=tuple, clock=SystemClock()).report()

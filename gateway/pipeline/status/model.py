@@ -151,7 +151,6 @@ class _PartSample:
         ]
         self.described: set[str] = set()  # components whose state a message already describes
         health = part.health()
-        self._is_plugin = health.is_from_plugin
         self.expiring = health.expiring_certificates
         self.only_expiring = ""  # the id of the service, if it reports no other problem
         self._prefix = "" if health.names_itself else f"{name}: "
@@ -174,9 +173,6 @@ class _PartSample:
     def _is_about(self, text: str, facts: Component) -> bool:
         if facts.state is ComponentState.OK and not facts.is_blocked:
             return False
-        if self._is_plugin and facts.reason and not (facts.message or facts.findings):
-            # Plug-ins for releases without `findings` rely on this.
-            return text in facts.reason or (facts.reason in text and facts.name in text)
         return text in facts.findings or (facts.message or facts.reason) in {text, self._prefix + text}
 
     def _attribute_to_service(self, name: str, texts: list[str], *, is_down: bool) -> None:
