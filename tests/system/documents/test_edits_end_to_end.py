@@ -160,9 +160,12 @@ def test_retry_replay_reload_and_kills_never_send_an_unedited_document(tmp_path,
 
 
 def test_documents_wait_for_a_table_in_an_unknown_encoding(tmp_path, make_gateway):
-    impatient = "import gateway.runtime.file_monitor as m; m.EVERY_NS = m.REPAIR_EVERY_NS = 0\n"
-    program = ("-c", impatient + "from gateway.cli.main import main; main()")
-    rig = DocumentEditRig(tmp_path, partial(make_gateway, program=program), alarms={"own": True})
+    impatient = (
+        "import gateway.features.alarms.evaluation.system_delays as d; d.HOLD_NS = 0\n"
+        "import gateway.runtime.file_monitor as m; m.EVERY_NS = m.REPAIR_EVERY_NS = 0\n"
+        "from gateway.cli.main import main; main()"
+    )
+    rig = DocumentEditRig(tmp_path, partial(make_gateway, program=("-c", impatient)), alarms={"own": True})
     gateway, table = rig.gateway, rig.gateway.config_dir / "t.csv"
     table.write_bytes("old,new\nOLD,NEW\nS,Süd\n".encode("cp1252"))
     checked = run_main("check", str(gateway.config_dir / "gateway.yaml"))
