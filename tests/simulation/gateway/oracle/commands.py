@@ -144,6 +144,16 @@ def a_failure_stops_the_rest(timeline: Timeline) -> Iterator[Violation]:
             yield Violation("command continues after a failure", str(response))
 
 
+def recipes_are_whole(timeline: Timeline) -> Iterator[Violation]:
+    """While the device's line works, no value of a recipe expires after another was written."""
+    sent_s = {note.data.id: note.at_s for note in reversed(timeline.trace.noted("command"))}
+    for at_s, response in messages(timeline, "ack"):
+        outcomes = {part["outcome"] for part in response.get("values", ())}
+        is_halved = "expired" in outcomes and not CONFIRMED.isdisjoint(outcomes)
+        if is_halved and is_working(timeline, ("actuator",), sent_s[response["id"]], at_s):
+            yield Violation("recipe expires halfway", str(response))
+
+
 def _missed_its_server(timeline: Timeline, order: Order) -> bool:
     """Return whether a command was on its way when a reload restarted its server, and was not written."""
     sent_s = order.sent_s[0]
@@ -215,6 +225,7 @@ LAWS = (
     inputs_are_not_written,
     confirmed_commands_arrived,
     a_failure_stops_the_rest,
+    recipes_are_whole,
     commands_succeed_or_fail_visibly,
     pulses_end,
 )

@@ -94,6 +94,7 @@ class Commands(Part):
     async def start(self) -> None:
         self._commands: list[Command] = []
         self._clock_offset_s: float | None = None
+        self._ttl_s: float | None = None
         self._sessions = {name: asyncio.Semaphore(4 if name == "modbus" else 1) for name in WRITERS}
 
     async def do_send(self, sender: str, *assignments: str) -> None:
@@ -108,6 +109,10 @@ class Commands(Part):
     async def do_clock(self, offset_s: str) -> None:
         """Set the senders' clock this far ahead. From now on, MQTT commands carry its time too."""
         self._clock_offset_s = float(offset_s)
+
+    async def do_ttl(self, ttl_s: str) -> None:
+        """Give later MQTT commands their time and this `ttl`."""
+        self._clock_offset_s, self._ttl_s = self._clock_offset_s or 0, float(ttl_s)
 
     async def do_resend(self, back: str) -> None:
         """Send an MQTT command again with its id. 1 is the latest."""
@@ -128,6 +133,7 @@ class Commands(Part):
             parts = [{"tag": tag, "v": value} for tag, value in command.values.items()]
             body = {"id": command.id, "device": "actuator"} | ({"values": parts} if parts[1:] else parts[0])
             body |= {} if self._clock_offset_s is None else {"t": time_ms}
+            body |= {} if self._ttl_s is None else {"ttl": self._ttl_s}
             topic, payload = "set", json.dumps(body).encode()
         else:
             metrics = [
