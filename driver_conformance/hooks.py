@@ -10,6 +10,7 @@ from driver_conformance.expectations import require
 from driver_conformance.site import running_site
 from gateway.config.resolve.loops import TopicLink
 from gateway.core.alarms import AlarmServer, FaultReportingDriver, FaultReportingLink
+from gateway.core.contracts.address_doubts import AddressCheckingDriver
 from gateway.core.contracts.document_transport import (
     AcknowledgedAtSource,
     CommittingDestination,
@@ -130,6 +131,7 @@ OPTIONAL_PROTOCOLS: Final[Mapping[type, tuple[type, ...]]] = {
     ),
     LinkDriver: (
         AdaptingDriver,
+        AddressCheckingDriver,
         BusyTarget,
         CombiningTarget,
         ConditionalDriver,

@@ -13,6 +13,7 @@ import logging
 import struct
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from snap7.async_client import AsyncClient
@@ -43,15 +44,17 @@ _CONNECT_S: Final = 5.0
 # SZL id of the current mode, which is in the low nibble of the record's fourth byte
 _MODE_LIST: Final = 0x0424
 _MODE_OFFSET: Final = 11
+_DATA_BLOCK: Final = 0x41  # the type in a request for block info
+_BLOCK_INFO: Final = struct.Struct(">B3x12xH26xH36x")  # return code, block number, length of the contents
 _HALTED: Final = {1: "STOP", 2: "STOP", 3: "STOP", 4: "STOP", 0xA: "HOLD", 0xD: "DEFECT"}
 
 
-class NoModeResponseError(Exception):
-    """The mode request broke the connection. A LOGO! disconnects when it receives this request."""
+class NoResponseError(Exception):
+    """An optional request broke the connection. A LOGO! disconnects when it is asked for its mode."""
 
     def __init__(self, reconnect_error: LinkError | None) -> None:
         """Initialise the error. `reconnect_error` is None if the client has reconnected."""
-        super().__init__("no response to the mode request")
+        super().__init__("no response to an optional request")
         self.reconnect_error: Final = reconnect_error
 
 
@@ -283,10 +286,9 @@ class S7Client(AsyncClient):
     async def read_szl(self, list_id: int, index: int) -> bytes:  # type: ignore[override]  # bytes, not a struct
         """Return the first part of a system status list, with its header of 8 bytes."""
         async with self._line:
-            return await self._read_list(list_id, index)
+            return self._list_of(await self._request(self.protocol.build_read_szl_request(list_id, index)))
 
-    async def _read_list(self, list_id: int, index: int) -> bytes:
-        response = await self._request(self.protocol.build_read_szl_request(list_id, index))
+    def _list_of(self, response: dict[str, Any]) -> bytes:
         self._check_return_code(response)
         return bytes(response["raw_data"][wire.ITEM_HEADER_BYTES :])
 
@@ -296,22 +298,39 @@ class S7Client(AsyncClient):
             raise item_error(code)
 
     async def halted_mode(self, *, reconnects: bool) -> str:
-        """Return STOP, HOLD or DEFECT, or an empty string while the CPU runs or starts.
+        """Return STOP, HOLD or DEFECT, or an empty string while the CPU runs or starts."""
+        build = partial(self.protocol.build_read_szl_request, _MODE_LIST, 0)
+        record = self._list_of(await self._optional_request(build, reconnects=reconnects))
+        if len(record) <= _MODE_OFFSET:
+            raise ControllerError("the CPU does not report its mode", Cause.SETTINGS)
+        return _HALTED.get(record[_MODE_OFFSET] & 0x0F, "")
 
-        With `reconnects`, a connection that this request breaks is replaced before other requests notice,
-        and `NoModeResponseError` is raised instead of `LinkError`.
+    async def block_length(self, db: int, *, reconnects: bool) -> int | None:
+        """Return the length of a data block, or None if the CPU does not report it."""
+        build = partial(self.protocol.build_get_block_info_request, _DATA_BLOCK, db)
+        try:
+            data = (await self._optional_request(build, reconnects=reconnects))["raw_data"]
+        except ControllerError:
+            return None
+        if len(data) != _BLOCK_INFO.size:
+            return None
+        code, number, length = _BLOCK_INFO.unpack(data)
+        return int(length) if (code, number) == (wire.SUCCESS, db) else None
+
+    async def _optional_request(self, build: Callable[[], bytes], *, reconnects: bool) -> dict[str, Any]:
+        """Send a request that not every controller supports.
+
+        With `reconnects`, a connection that it breaks is replaced before other requests notice, and
+        `NoResponseError` is raised instead of `LinkError`.
         """
         async with self._line:
             self._check_connection()
             try:
-                record = await self._read_list(_MODE_LIST, 0)
+                return await self._request(build())
             except LinkError as error:
                 if not reconnects:
                     raise
-                raise NoModeResponseError(await self._reconnect()) from error
-        if len(record) <= _MODE_OFFSET:
-            raise ControllerError("the CPU does not report its mode", Cause.SETTINGS)
-        return _HALTED.get(record[_MODE_OFFSET] & 0x0F, "")
+                raise NoResponseError(await self._reconnect()) from error
 
     async def _reconnect(self) -> LinkError | None:
         """Replace the connection. Return the error if that fails."""

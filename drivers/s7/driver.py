@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Final, TypeVar
 
 from drivers.s7.address import variable_at
+from drivers.s7.block_lengths import BlockLengths
 from drivers.s7.client import S7Client, connect
 from drivers.s7.errors import Cause, ControllerError
 from drivers.s7.frames import describe_frame
@@ -18,12 +19,16 @@ from drivers.s7.scanning import QUALITY_BY_CAUSE, Scan
 from drivers.s7.variable import Variable
 from gateway.core import quality as q
 from gateway.core.clock import Clock
+from gateway.core.contracts.address_doubts import AddressDoubt
+from gateway.core.contracts.resume import ResumePositions
+from gateway.core.driver import LinkReport
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameDirection, FrameLog
-from gateway.core.point import Value
+from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.kit.expectations import ExpectedWords, UnreadableError
 from gateway.kit.link_keys import backoff_of
+from gateway.kit.reading import OnReading
 from gateway.kit.variable_controller import VariableController
 from gateway.kit.writes.commands import command_limits
 from gateway.kit.writes.write_outcome import OnSending, WriteError
@@ -46,14 +51,34 @@ class S7Driver(VariableController[S7Client, Scan, Variable]):
         self.frames: Final = FrameLog(describe_frame)
         self._link: Final = link
         self._mode: Final = ModeWatch(clock, period_ns=MODE_NS)
+        self._parts: Final = parts
+        self._lengths: BlockLengths | None = None  # it needs a place to store them
+
+    def use_positions(self, positions: ResumePositions) -> None:
+        """Check the lengths of data blocks, and store them as positions. Implements `ResumingDriver`."""
+        self._lengths = BlockLengths(self._parts, positions, self.clock, self.scan_again)
+
+    def address_doubts(self) -> Iterable[AddressDoubt]:
+        """Return the tags of the data blocks that have changed. Implements `AddressCheckingDriver`."""
+        return () if self._lengths is None else self._lengths.doubts()
+
+    def report(self, now_ns: int) -> LinkReport:
+        """Return the link's status, which is degraded while a data block is in doubt."""
+        warnings = [
+            f"{doubt.reason}: correct their addresses, or confirm them with `gateway release {doubt.tags[0]}`"
+            for doubt in self.address_doubts()
+        ]
+        return super().report(now_ns).with_losses(*warnings)
 
     def connect(self) -> AbstractAsyncContextManager[S7Client]:
         """Return a context manager that opens a connection."""
         return connect(self._link, self.counts, self._record, self.line)
 
     def on_connected(self) -> None:
-        """Request the mode again, because this may be another CPU."""
+        """Request the mode and the lengths again, because this may be another CPU or program."""
         self._mode.on_connect()
+        if self._lengths is not None:
+            self._lengths.on_connect()
 
     def on_dropped(self, error: LinkError) -> None:
         """Log the error among the frames, and check whether the mode request has caused it."""
@@ -84,6 +109,23 @@ class S7Driver(VariableController[S7Client, Scan, Variable]):
         return Scan(
             variables, client, clock=self.clock, retry_ns=REJECTED_RETRY_NS, on_read=self._mode.read_succeeded
         )
+
+    async def _read(self, layout: Layout, columns: tuple[int, ...] | None, take: OnReading) -> None:
+        if (lengths := self._lengths) is None:
+            return await super()._read(layout, columns, take)
+        await self._check_lengths(self.client, lengths, lengths.due(layout, columns))
+        return await super()._read(layout, columns, lambda reading: take(lengths.marked(layout, reading)))
+
+    async def _check_lengths(self, client: S7Client, lengths: BlockLengths, blocks: Sequence[int]) -> None:
+        """Request the lengths, but only from a CPU that reports its mode: others may disconnect."""
+        try:
+            if blocks and not self._mode.is_reported:
+                await self._update_mode(client)
+            for db in blocks if self._mode.is_reported else ():
+                await lengths.check(client, db)
+        except LinkError as error:
+            self._drop(client, error)
+            raise
 
     async def read_words(self, client: S7Client, entry: ExpectedWords) -> bytes:
         """Read an entry of `expect`. A data block that is missing or too short has another layout."""
@@ -127,6 +169,16 @@ class S7Driver(VariableController[S7Client, Scan, Variable]):
         return result
 
     # Writing
+
+    async def layout_error(self, client: S7Client, target: Target, checked: set[Hashable]) -> str:
+        """Check `expect`, or else the length of the target's data block."""
+        if (lengths := self._lengths) is not None:
+            blocks = [db for db in lengths.blocks_of(target.layout, [target.column]) if db not in checked]
+            await self._check_lengths(client, lengths, blocks)
+            checked.update(blocks)
+            if reason := lengths.reason(target.layout, target.column):
+                return reason
+        return await super().layout_error(client, target, checked)
 
     def check_value(self, target: Target, value: Value) -> str:
         """Return why `value` cannot be written to the target, or an empty string if it can."""

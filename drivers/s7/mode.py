@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from drivers.s7.client import NoModeResponseError, S7Client
+from drivers.s7.client import NoResponseError, S7Client
 from drivers.s7.errors import ControllerError
 from gateway.core.clock import NS_PER_S, Clock
 
@@ -54,7 +54,7 @@ class ModeWatch:
             self._was_refused = True
             if self._failures >= FAILURES and not self.is_reported:
                 self._due_ns = now_ns + REFUSED_WAIT_NS
-        except NoModeResponseError as error:
+        except NoResponseError as error:
             self._count_failure()
             self._count_drop()
             if error.reconnect_error is not None:

@@ -26,11 +26,13 @@ class S7Plugin(DriverPlugin):
     optional_protocols: ClassVar[Mapping[str, tuple[str, ...]]] = {
         "drivers.s7.assemble:LinkParts": ("ReportingLink", "ScanningLink", "SharedLineLink"),
         "drivers.s7.driver:S7Driver": (
+            "AddressCheckingDriver",
             "BusyTarget",
             "NamedReader",
             "OnDemandDriver",
             "PrecheckingTarget",
             "PulsingDriver",
+            "ResumingDriver",
             "RoundingTarget",
             "ScanRepeater",
             "TagReader",

@@ -55,16 +55,25 @@ writing:
 
 program downloads:
   with expect, moved variables are neither good nor written, and the end of a pulse is held: {status: done, proof: [tests/drivers/s7/test_s7_downloads.py, tests/drivers/s7/test_s7_snap7.py]}
-  moved variables are noticed without expect:
+  a data block with a new length is uncertain and takes no command until it is confirmed: {status: done, proof: [tests/drivers/s7/test_s7_block_lengths.py, tests/drivers/s7/test_s7_snap7.py]}
+  a CPU that refuses the request for a length, or disconnects instead: {status: done, how: "with a simulated controller", proof: [tests/drivers/s7/test_s7_block_lengths.py]}
+  a pair shares the confirmation of a length: {status: done, how: "the shared entries of one gateway are given to another, without a cluster", proof: [tests/drivers/s7/test_s7_block_lengths.py]}
+  moved variables are noticed without expect or a new length:
     status: exempt
     risk: write
     common: "S7 downloads"
-    when: "If a download moves variables, tags show other variables as good, and commands and acknowledgements overwrite them."
-    remedy: "Disable the device, download, edit the tags, and enable it. [`expect`](../../drivers/s7/README.md#program-downloads) guards against unannounced downloads."
+    when: "If a download moves variables but keeps the length of their data block, or the CPU reports no lengths (expect that of an S7-1200 or -1500), tags show other variables as good, and commands and acknowledgements overwrite them."
+    remedy: "Disable the device, download, edit the tags, and enable it. [`expect`](../../drivers/s7/README.md#a-version-word) guards against unannounced downloads."
     why: "S7 communication addresses memory, not names, and has no conditional write"
     proof:
       - tests/pipeline/delivery/served/test_unanswered_edits.py::test_a_download_in_the_order_of_the_manual
       - tests/system/test_production_line.py::test_every_part_is_recorded_and_no_other_variable_changes
+  no value is good between a download and the next check of the length:
+    status: exempt
+    risk: wrong
+    when: "After a download that changes the length of a data block, its values stay good until the next check: for about a second, or longer with many blocks or a slow line. Writes are always checked first."
+    remedy: "Use [`expect`](../../drivers/s7/README.md#a-version-word), which is checked before and after each reading."
+    why: "a check around every reading would multiply the requests of a fast scan"
 
 tools:
   import of tag tables and data block sources: {status: done, proof: [tests/drivers/s7/tools/test_tia_import.py]}

@@ -35,6 +35,7 @@ class SiteSection(msgspec.Struct, kw_only=True):
     uplinks: set[str] = set()  # uplinks that the section uses, which therefore need no publish rule
     events: list[EventRule] = []
     retained: list[tuple[str, str]] = []  # uplink and topic of the messages that the feature retains
+    handshakes: list[str] = []  # tags that the feature writes by itself, which a rollback does not inhibit
     insecure_settings: list[Problem] = []  # `gateway check` warns about them
     start_settings: object = None  # settings that a reload does not apply: changing them needs a restart
     elects_leader: bool = False  # whether `commands` rules may use `when: leading`

@@ -5,7 +5,7 @@ from __future__ import annotations
 import abc
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from functools import partial
 from typing import Final, Generic, TypeVar
 
@@ -47,7 +47,7 @@ class VariableOutput(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _LayoutError(Exception):
-    """`expect` forbids a write, or the controller lacks its variable."""
+    """The variable of a write may have moved, or the controller lacks it."""
 
 
 class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Generic[ClientT, ScanT, V]):
@@ -158,7 +158,7 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
 
     async def precheck(self, commands: Sequence[Command]) -> CommandResult | None:
         """Check `expect`, and that the variables exist; see `PrecheckingTarget`."""
-        checked: set[ExpectedWords] = set()
+        checked: set[Hashable] = set()
         for command in commands:
             if (target := self._variable_plan.targets.get((command.device, command.tag))) is not None:
                 try:
@@ -168,14 +168,20 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
                     return command.result(Outcome.REJECTED, str(error))
         return None
 
+    async def layout_error(self, client: ClientT, target: VariableTarget[V], checked: set[Hashable]) -> str:
+        """Check now whether a target may have moved, and return why, or "". Skips and extends `checked`."""
+        expected = self._variable_plan.expected_for(target.layout, target.column)
+        entries = [entry for entry in expected if entry not in checked]
+        checked.update(entries)
+        failure = await self._expectations.first_failure(partial(self.read_words, client), entries)
+        return failure.reason if failure else ""
+
     async def _precheck(
-        self, target: VariableTarget[V], checked: set[ExpectedWords], client: ClientT, _sending: OnSending
+        self, target: VariableTarget[V], checked: set[Hashable], client: ClientT, _sending: OnSending
     ) -> None:
         plan = self._variable_plan
-        entries = [entry for entry in plan.expected_for(target.layout, target.column) if entry not in checked]
-        if failure := await self._expectations.first_failure(partial(self.read_words, client), entries):
-            raise _LayoutError(failure.reason)
-        checked.update(entries)
+        if reason := await self.layout_error(client, target, checked):
+            raise _LayoutError(reason)
         if self.last_bytes(target.layout, target.column) is None:  # its last read has failed, or is still due
             readings: list[Reading] = []
             scan = self.make_scan(client, [plan.variables[target.layout][target.column]])
@@ -200,10 +206,9 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
     async def write(
         self, client: ClientT, target: VariableTarget[V], value: Value, sending: OnSending
     ) -> None:
-        """Write a value, unless `expect` fails just before."""
-        expected = self._variable_plan.expected_for(target.layout, target.column)
-        if failure := await self._expectations.first_failure(partial(self.read_words, client), expected):
-            raise _LayoutError(failure.reason)
+        """Write a value, unless `layout_error` finds one just before."""
+        if reason := await self.layout_error(client, target, set()):
+            raise _LayoutError(reason)
         await self.write_variable(client, target.variable, value, sending)
 
     async def turn_on(

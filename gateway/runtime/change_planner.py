@@ -29,6 +29,7 @@ from gateway.pipeline.plan.changes.change_facts import describe
 from gateway.pipeline.plan.changes.changed_addresses import address_consequences
 from gateway.pipeline.plan.changes.changed_names import name_consequences, removal_of
 from gateway.pipeline.plan.changes.holds import Holds, read_holds
+from gateway.pipeline.plan.changes.returning_writes import returning_writes, write_consequences
 from gateway.pipeline.plan.changes.reused_names import answers_to, reuses_in
 from gateway.pipeline.plan.changes.topic_changes import topic_consequences
 from gateway.pipeline.plan.compiled import CompiledSite
@@ -64,6 +65,7 @@ class ChangePlanner(MonitoredPart):
         self._stored = b""  # the description, followed by the holds
         self._as_written = b""  # the description at the start, if `before_start` needed it
         self._holds = Holds()
+        self.returning_writes: list[str] = []  # the tags to inhibit, after `before_start` or `prepare`
         self._probation: Final = probation
         probation.on_end(self._forget_rollbacks)
 
@@ -94,17 +96,23 @@ class ChangePlanner(MonitoredPart):
     async def prepare(self, new: bytes, version: str, *, is_rollback: bool) -> tuple[Plan, Holds]:
         """Return the plan of a reload to the configuration `version`, and the holds for `set_active`."""
         await self.start()
-        plan, holds = await self._plan(self._active, new, self._holds, is_start=False)
-        is_trial = self._probation.is_active
-        return plan, self._holds.followed_by(holds, version, is_trial=is_trial, may_be_rollback=is_rollback)
+        before, is_trial = self._holds, self._probation.is_active
+        plan, holds, self.returning_writes = await self._plan(
+            self._active, new, before, is_start=False, is_rollback=is_rollback
+        )
+        return plan, before.followed_by(holds, version, is_trial=is_trial, may_be_rollback=is_rollback)
 
-    def before_start(self, compiled: CompiledSite, overrides: InterventionFile) -> Holds:
+    def before_start(
+        self, compiled: CompiledSite, overrides: InterventionFile, *, is_rollback: bool
+    ) -> Holds:
         """Return what the start must hold back. Blocks, but compares only if the files have changed."""
         version, is_trial = compiled.site.version, self._probation.is_active
         self._holds = Holds(site_version=version)
         with contextlib.suppress(StorageError, ValueError, msgspec.MsgspecError):  # `start` reports them
             stored, before = self._read()
-            restored, before = before.restored, msgspec.structs.replace(before, restored=b"")
+            restored, is_restored = before.restored, before.is_restored
+            before = msgspec.structs.replace(before, restored=b"", is_restored=False)
+            is_rollback |= bool(before.earlier) and not is_trial  # the last run ended on probation
             if before.site_version == version:
                 self._holds = before if is_trial else msgspec.structs.replace(before, earlier=())
                 self._as_written = describe(compiled) if before.origins.reused else b""
@@ -112,6 +120,8 @@ class ChangePlanner(MonitoredPart):
                 self._as_written, holds = describe(compiled), before
                 change = Change(unpack(stored), unpack(self._as_written), is_start=True)
                 with _reporting_failure(_HOLDS, []):
+                    if is_rollback or is_restored:
+                        self.returning_writes = returning_writes(change, before.detached)
                     holds = before.after(change, _substituted(_stored_overrides(overrides)))
                 self._holds = before.followed_by(holds, version, is_trial=is_trial, may_be_rollback=True)
             if restored:
@@ -130,13 +140,13 @@ class ChangePlanner(MonitoredPart):
             try:
                 self._stored, before = await self._worker.run(self._read)
                 if self._stored and not self._stored.startswith(active):
-                    plan, _ = await self._plan(self._stored, active, before, is_start=True)
+                    plan, _, _ = await self._plan(self._stored, active, before, is_start=True)
             except (StorageError, ValueError, msgspec.MsgspecError) as error:
                 facts = {"file": str(self._file.path), "reason": str(error)}
                 _log.warning("cannot compare the configuration with that of the previous run", extra=facts)
             logged = {item for entry in plan for item in entry.items}
             stopped = {name: item for name, item in self._holds.bridges.items() if item.text not in logged}
-            log_plan((*plan, *stopped_consequences(stopped)))
+            log_plan((*plan, *stopped_consequences(stopped), *write_consequences(self.returning_writes)))
             self.set_active(active, self._holds)
         await self._worker.run(current_environment().trim_heap)
 
@@ -158,12 +168,19 @@ class ChangePlanner(MonitoredPart):
             self._file.stage(contents)
             self._worker.run_soon(self._file.flush)
 
-    async def _plan(self, old: bytes, new: bytes, before: Holds, *, is_start: bool) -> tuple[Plan, Holds]:
+    async def _plan(
+        self, old: bytes, new: bytes, before: Holds, *, is_start: bool, is_rollback: bool = False
+    ) -> tuple[Plan, Holds, list[str]]:
+        """Return the plan, the holds after the change, and the tags to inhibit."""
         from gateway.runtime.change_owners import owners  # most runs see no change
 
-        holds, ambiguous = before, dict[str, str]()
+        holds, ambiguous, returning = before, dict[str, str](), list[str]()
         change, entries = await self._worker.run(partial(_compare, old, new, before, is_start=is_start))
         ports = self._ports()
+        if is_rollback:
+            with _reporting_failure("writes", entries):
+                returning = await self._worker.run(partial(returning_writes, change, before.detached))
+                entries += write_consequences(returning)
         with _reporting_failure(_HOLDS, entries):
             substituted = _substituted(item for item, _ in ports.host(Core).overrides.targets())
             holds = await self._worker.run(partial(before.after, change, substituted))
@@ -181,7 +198,7 @@ class ChangePlanner(MonitoredPart):
                 with _reporting_failure(feature.name, entries):
                     async with asyncio.timeout(FEATURE_TIMEOUT_S):
                         entries += await self._ask(feature, change)
-        return tuple(sorted(entries, key=lambda entry: _ORDER.index(entry.impact))), holds
+        return tuple(sorted(entries, key=lambda entry: _ORDER.index(entry.impact))), holds, returning
 
     async def _ask(self, feature: InstalledFeature, change: Change) -> list[Consequence]:
         declared, entries = feature.declared, []

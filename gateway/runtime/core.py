@@ -259,6 +259,7 @@ class Core:
             launch=launch,
             ownerless=store.ownerless,
             driver_of_link=self.links.driver_of_link,
+            address_doubts=self.links.address_doubts,
         )
         self.overrides.open()
         self.links.find_inhibits_with(self.overrides.inhibits_on)

@@ -44,7 +44,9 @@ class ProbationMonitor:
         self._confirmed_version = ""  # active when the probation began; empty if that was before the start
         self._reloads = 0
         self._is_polling = False
-        self.probation: Final = Probation(is_active=is_trial_start or self._read().is_pending)
+        trials = self._read()
+        self.starts_with_rollback: Final = trials.is_rolling_back
+        self.probation: Final = Probation(is_active=is_trial_start or trials.is_pending)
 
     @property
     def is_change_rolling_back(self) -> bool:

@@ -24,6 +24,7 @@ from gateway.core.service import ResumesAfterReload
 from gateway.disk.unsaved_files import current_unsaved_files
 from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
 from gateway.pipeline.plan.changes.changed_addresses import KEPT_PATHS
+from gateway.pipeline.plan.changes.returning_writes import WHY_INHIBITED
 from gateway.pipeline.plan.compiled import CompiledSite, have_same_uplinks, is_unchanged_on_disk
 from gateway.pipeline.plan.trial.config_dry_run import sections_needing_restart, start_settings
 from gateway.pipeline.status.status import Status
@@ -197,6 +198,8 @@ class Reloader:
             layout.show_as(display)
         self._store.set_config(site.version, compiled.journal_layouts)
         self._apply(compiled)  # … to the hub's new connections
+        # stored before the outline, so that a start after a power cut finds one or repeats the other
+        await self._core.overrides.inhibit(self._planner.returning_writes, WHY_INHIBITED)
         self._planner.set_active(description, holds)
         self._core.links.start(
             self._core.hub, next(iter(self._services.find(ReportedAlarms, running_only=False)), None)

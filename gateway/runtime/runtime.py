@@ -45,6 +45,7 @@ from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
+from gateway.pipeline.plan.changes.returning_writes import WHY_INHIBITED
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site, describe_change_on_disk
 from gateway.pipeline.status import state_in_memory
 from gateway.pipeline.status.health import ClockAndCertificates
@@ -213,7 +214,9 @@ class Gateway:
         """Compile a site, and hold back the parts for which a reload would have been rejected."""
         compiled = compile_site(site)
         overrides = InterventionFile(self._environment.filesystem, self._state)
-        holds = self._planner.before_start(compiled, overrides)
+        holds = self._planner.before_start(
+            compiled, overrides, is_rollback=self._probation.starts_with_rollback
+        )
         if holds.origins.reused:
             compiled = compile_site(with_provisional_uids(site, holds.origins.reused))
         for connection, stopped in compiled.stopped.items():
@@ -264,6 +267,7 @@ class Gateway:
         """Start the services and links. Raise `GatewayError` if a vital component fails to start."""
         if self._startup is not None and self._startup.trial is not None:
             self._changes.transaction.expect(self._startup.trial)
+        await self._core.overrides.inhibit(self._planner.returning_writes, WHY_INHIBITED)
         await self.services.start(self.compiled, outlives_links=True)
         self.links.find_alarms_with(partial(self._ports.service, ActiveFaults))
         self.links.start(self.hub, self._ports.service(ReportedAlarms))

@@ -77,11 +77,28 @@ class Cell(Machine):
         return {alarm["name"]: (alarm["state"], alarm["priority"]) for alarm in alarms if alarm["active"]}
 
 
-def play(folder, config, story):
+def handshake_site(ack_scan="fast", on="change"):
+    tags = {
+        "count": {"at": "DB1.DBW0", "type": "uint16", "scan": "fast"},
+        "ack": {"at": "DB1.DBW2", "type": "uint16", "scan": ack_scan, "write": {}},
+        "force": {"at": "DB1.DBW4", "type": "uint16", "scan": "slow"},
+    }
+    record = {"trigger": "press/count", "on": on, "match": "press/force", "acknowledge": "press/ack"}
+    return {
+        "scan": {"fast": "1s", "slow": "1h"},
+        "devices": {"press": {"link": "plc", "tags": tags}},
+        "records": [{"name": "cycle", **record}],
+        "uplinks": {"cloud": {"kind": "mqtt", "url": "mqtt://127.0.0.1:1883"}},
+        "publish": [{"match": "cycle/*", "uplink": "cloud", "topic": "{device}"}],
+    }
+
+
+def play(folder, config, story, plc=None):
     """Run `await story(cell)` once the gateway has read the controller."""
 
     async def main():
         cell = Cell(folder, config)
+        cell.plc = plc or cell.plc
         await asyncio.get_running_loop().create_server(lambda: _Connection(cell.plc), HOST, 1102)
         cell.configure(json.dumps(cell.site))
         await cell.start()

@@ -5,25 +5,9 @@ import json
 
 import pytest
 
-from tests.runtime.s7_cell import play
+from tests.runtime.s7_cell import handshake_site, play
 
 pytestmark = pytest.mark.slow
-
-
-def site(ack_scan="fast", on="change"):
-    tags = {
-        "count": {"at": "DB1.DBW0", "type": "uint16", "scan": "fast"},
-        "ack": {"at": "DB1.DBW2", "type": "uint16", "scan": ack_scan, "write": {}},
-        "force": {"at": "DB1.DBW4", "type": "uint16", "scan": "slow"},
-    }
-    record = {"trigger": "press/count", "on": on, "match": "press/force", "acknowledge": "press/ack"}
-    return {
-        "scan": {"fast": "1s", "slow": "1h"},
-        "devices": {"press": {"link": "plc", "tags": tags}},
-        "records": [{"name": "cycle", **record}],
-        "uplinks": {"cloud": {"kind": "mqtt", "url": "mqtt://127.0.0.1:1883"}},
-        "publish": [{"match": "cycle/*", "uplink": "cloud", "topic": "{device}"}],
-    }
 
 
 async def status(cell):
@@ -52,7 +36,7 @@ def test_a_download_that_moves_the_tags_causes_no_write_and_no_record(tmp_path, 
         assert cell.words[:4] == [901, 60, 2, 2 if on == "change" else 1]
         assert (cell.read("cycle/force"), await cell.alarms()) == ((20, "good"), {})
 
-    play(tmp_path, site(ack_scan, on), story)
+    play(tmp_path, handshake_site(ack_scan, on), story)
 
 
 @pytest.mark.parametrize("remedy", ["zero", "reload", "restart"])
@@ -76,7 +60,7 @@ def test_a_paused_handshake_resumes(tmp_path, remedy):
         record = await status(cell)
         assert (cell.words[:2], record["stored_total"], record["problem"]) == ([5, 5], 1, "")
 
-    play(tmp_path, site(), story)
+    play(tmp_path, handshake_site(), story)
 
 
 def test_an_operator_may_write_the_acknowledgement(tmp_path):
@@ -90,7 +74,7 @@ def test_an_operator_may_write_the_acknowledgement(tmp_path):
         await cell.load(2)
         assert (cell.words[:2], (await status(cell))["problem"]) == ([2, 2], "")
 
-    play(tmp_path, site(), story)
+    play(tmp_path, handshake_site(), story)
 
 
 @pytest.mark.parametrize("ack_scan", ["fast", "slow"])
@@ -104,12 +88,12 @@ def test_a_reinitialised_block_makes_no_record_but_a_counter_that_wraps_does(tmp
         record = await status(cell)
         assert (record["stored_total"], record["problem"], cell.words[:3]) == (3, "", [0, 0, 30])
 
-    play(tmp_path, site(ack_scan), story)
+    play(tmp_path, handshake_site(ack_scan), story)
 
 
 @pytest.mark.parametrize("trigger", ["press/count", "press/twice"])
 def test_the_record_of_a_disabled_device_is_neutral(tmp_path, trigger):
-    config = site(on="rise")
+    config = handshake_site(on="rise")
     config["devices"]["press"]["tags"]["twice"] = {"expr": "2 * count"}
     config["records"][0]["trigger"] = trigger
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 import click
 
 from drivers.s7.address import parse_address
-from drivers.s7.client import NoModeResponseError, S7Client, connect
+from drivers.s7.client import NoResponseError, S7Client, connect
 from drivers.s7.errors import Cause, ControllerError
 from drivers.s7.models import S7Link, S7Tag
 from drivers.s7.variable import Area, Variable
@@ -122,7 +122,7 @@ async def _identify(link: S7Link, client: S7Client) -> bool:
         mode = await client.halted_mode(reconnects=True) or "RUN"
         record = await client.read_szl(_MODULE_LIST, 0)
         order_number = record[_ORDER_NUMBER].decode("ascii", "replace").strip(" \0") or None
-    except (ControllerError, NoModeResponseError, LinkError) as error:
+    except (ControllerError, NoResponseError, LinkError) as error:
         echo(f"the CPU does not identify itself: {error}", err=True)
     rows = [
         ("connected", f"{link.host}, {link.cpu()}"),

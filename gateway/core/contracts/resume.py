@@ -10,6 +10,7 @@ from gateway.core.ports import Receipt
 
 POSITION_BYTES_MAX: Final = 256
 KEY_CHARACTERS_MAX: Final = 256
+SHARED_KEY: Final = "shared "  # a pair shares the keys that start with it, even on a shared link
 
 
 class ResumePositions(Protocol):

@@ -34,12 +34,12 @@ from gateway.features.backup.machine import FLEET_RECORDS, owner_ids, service_us
 from gateway.features.backup.membership import membership_problem, read_membership
 from gateway.features.backup.missing import still_missing
 from gateway.features.backup.replaced_configuration import ReplacedConfiguration, readable_files
+from gateway.features.backup.restored_outline import OUTLINE_MEMBER, attach_restored_outline
 from gateway.features.backup.returning_access import caller_warnings, feature_warnings
 from gateway.features.backup.root_writes import make_directories
 from gateway.features.backup.scope import RestorePlan, Scope, plan_restore
 from gateway.features.backup.staging import Staging
 from gateway.features.backup.start_check import StartCheck, check_start
-from gateway.features.backup.stopped_bridges import OUTLINE_MEMBER, attach_restored_outline
 from gateway.features.backup.swap import (
     Intent,
     Swap,
@@ -205,7 +205,7 @@ def restore(
                 staging.discard()
                 raise
             _switch(state, intent, staging)
-            if outline and OUTLINE_MEMBER in units:
+            if OUTLINE_MEMBER in units:
                 with user.acting():
                     warnings += attach_restored_outline(bytes(outline), state)
             missing = tuple(still_missing(layout, head, checked, placeholders))

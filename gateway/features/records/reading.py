@@ -66,6 +66,7 @@ def read_records(reading: SectionReader) -> RecordsSpec | None:
     if not reading.faults:  # otherwise a rule may be missing because it has errors
         for index, spec in specs.items():
             _check_rules(reading, index, spec, rules[spec.name])
+    reading.result.handshakes += [spec.acknowledge for spec in specs.values() if spec.acknowledge]
     return RecordsSpec(tuple(specs.values())) if specs else None
 
 

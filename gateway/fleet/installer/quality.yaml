@@ -63,11 +63,13 @@ rolling back a change:
     when: "A rollback cannot recover the values of tags that the change had removed, or had both renamed and taken out of a publish rule, nor the events of tags that it had taken from a server."
     remedy: "Remove tags in a change of its own. Keep a [history](../operate/history.md) of all tags."
   access that the change itself revoked: {status: done, proof: [tests/api/callers/test_rollback.py, tests/fleet/installer/test_convergence.py::test_rollback_keeps_callers_withdrawn_and_restores_other_secrets]}
-  a tag that the change made read-only stays read-only:
+  a write that a rollback or a restore brings back is inhibited and named: {status: done, proof: [tests/change/test_returning_writes.py]}
+  every write that returns is inhibited:
     status: exempt
     risk: write
-    when: "A rollback or a restore makes a tag writable again if `write` was removed from the tag or from its entry in `expose`. It does not name the tag."
-    remedy: "Remove `write` in a change of its own, and check that it was confirmed. An [inhibit](../operate/operation.md#manual-overrides) outlasts a rollback."
+    when: "A removed `write` [returns](../operate/changes.md#a-write-that-returns) without an inhibit if a bridge or a handshake writes to the tag, if you apply an earlier revision as a new change, after a restore on a machine that never ran the newer configuration, and with a rollback to 0.6.0."
+    remedy: "Remove `write` in a change of its own, check that it was confirmed, and make a new backup."
+    why: "an inhibit would stop the bridge or handshake, a new change asks for the write, and the other two cannot know of the removal"
   the revision history names a rollback that kept access withdrawn: {status: todo, kind: defect, why: "the resulting files are a new revision, which is listed as edited by hand"}
   access that the previous configuration needs:
     status: exempt

@@ -257,10 +257,11 @@ class Audit:
         with self._lock:
             self._bridges.append(_line(command, result, now_ns), sync=False)
 
-    def intervene(self, line: InterventionRecord) -> None:
-        """Durably record a manual override. It must not take effect before this returns."""
+    def intervene(self, *lines: InterventionRecord) -> None:
+        """Durably record manual overrides. They must not take effect before this returns."""
         with self._lock:
-            self._interventions.write(line, sync=True)
+            if lines:
+                self._interventions.write(*lines, sync=True)
 
     def close(self) -> None:
         """Close the audit files."""

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
 
 from gateway.core.clock import Clock
+from gateway.core.contracts.address_doubts import AddressDoubt
 from gateway.core.point import Point, Value
 from gateway.pipeline.commands.audit import InterventionRecord
 from gateway.pipeline.commands.interventions import (
@@ -83,6 +85,20 @@ def override_view(
         is_known=bool(targets.of(intervention).names),
         unconfirmed=unconfirmed or msgspec.UNSET,
     )
+
+
+def doubt_views(doubts: Iterable[AddressDoubt], by: str) -> Iterator[InterventionView]:
+    """List the tags whose addresses are in doubt as inhibited, because they are released in the same way."""
+    for doubt in doubts:
+        why, since = f"{doubt.reason}. A release confirms all of them.", format_time(doubt.since_ns)
+        for name in doubt.tags:
+            yield InterventionView(tag=name, kind=Kind.INHIBITED.value, by=by, why=why, since=since)
+
+
+def confirmation_record(request: OverrideRequest, doubt: AddressDoubt, now_ns: int) -> InterventionRecord:
+    """Return the record of a release that confirms addresses."""
+    time, why = rfc3339(now_ns) or str(now_ns), "; ".join(filter(None, (request.why, doubt.reason)))
+    return InterventionRecord(time=time, by=request.by, tag=request.tag, did="confirmed addresses", why=why)
 
 
 def override_response(

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
@@ -17,6 +17,7 @@ from gateway.aio.environment import current_environment
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.clock import Clock
+from gateway.core.contracts.address_doubts import AddressDoubt
 from gateway.core.errors import StorageError
 from gateway.core.point import Point
 from gateway.core.service import MonitoredPart, ServiceHealth
@@ -30,11 +31,14 @@ from gateway.pipeline.commands.interventions import (
     Intervention,
     InterventionFile,
     Interventions,
+    Kind,
 )
 from gateway.pipeline.commands.override_expiry import OverrideExpiry
 from gateway.pipeline.commands.override_requests import (
     OverrideRejectedError,
     audit_record,
+    confirmation_record,
+    doubt_views,
     override_response,
     override_view,
     requested_override,
@@ -68,7 +72,7 @@ ACTIVE_OVERRIDES: Final = QueueLimit(
     beyond="further ones are rejected",
     lost="refused",
 )
-GATEWAY: Final = "gateway"  # actor recorded in the audit when an override expires
+GATEWAY: Final = "gateway"  # the actor in the audit when an override expires, or a `write` returns
 _WAY_OUT: Final = "; run `gateway release --all`, then set the overrides that are still needed"
 _REDATE_RETRY_NS: Final = 60_000_000_000
 
@@ -87,7 +91,10 @@ class ManualOverrides(MonitoredPart):
         launch: Launch,
         ownerless: Ownerless | None = None,
         driver_of_link: Callable[[str], object] = lambda _link: None,
+        address_doubts: Callable[[], Iterable[AddressDoubt]] = tuple,
     ) -> None:
+        self._address_doubts: Final = address_doubts
+        self._arriving: dict[str, str] = {}  # by tag, the reason of an inhibit that waits for the lock
         self._outputs: Final = InhibitedOutputs(clock, driver_of_link)
         self.inhibits_on: Final = self._outputs.on_link
         self._ownerless = ownerless
@@ -181,7 +188,7 @@ class ManualOverrides(MonitoredPart):
         """Return why writes to a tag are blocked now, or "" if they are not."""
         if self.load_error:
             return f"cannot determine whether {target} is inhibited ({self.load_error}){self._way_out}"
-        return self._targets.rejection_reason(target)
+        return self._targets.rejection_reason(target) or self._arriving.get(target, "")
 
     def for_tag(self, tag: str) -> tuple[Intervention, ...]:
         """Return the active overrides that are listed for one tag."""
@@ -189,7 +196,11 @@ class ManualOverrides(MonitoredPart):
 
     def status(self) -> tuple[InterventionView, ...]:
         """Return the active overrides for the status."""
-        return self.active_interventions().interventions
+        return tuple(
+            self._view(override, name)
+            for override, target in self.targets()
+            for name in target.names or (override.tag,)
+        )
 
     def levels(self) -> tuple[QueueLevel, ...]:
         """Return the number of active overrides and its limit."""
@@ -255,16 +266,30 @@ class ManualOverrides(MonitoredPart):
                     "cannot store the corrected end times of overrides", extra={"reason": str(error)}
                 )
 
+    async def inhibit(self, names: Sequence[str], why: str) -> None:
+        """Inhibit tags until they are released. It holds at once, and even if the disk has failed."""
+        if not names or self.load_error:  # which blocks all commands
+            return
+        self._arriving = {name: f"{name} is inhibited: {why}" for name in names}
+        async with self._lock:
+            active, now_ns = self._active.all(), self._clock.wall_ns()
+            old = {item.tag: item for item in active if not item.overrides_value}
+            new = [
+                msgspec.structs.replace(old[tag], by=GATEWAY, why=why, until_ns=None, id="")
+                if tag in old
+                else Intervention(tag=tag, kind=Kind.INHIBITED, by=GATEWAY, why=why, since_ns=now_ns)
+                for tag in map(self._targets.identity, names)
+                if tag not in old or old[tag].until_ns is not None
+            ]
+            lines = [self._record(item, item.kind.value, GATEWAY, why) for item in new]
+            await self._enforce(Interventions([*active, *new]), lines)
+            self._arriving = {}
+
     # OperatorSource
 
     def active_interventions(self) -> InterventionList:
-        """Return all active overrides."""
-        views = [
-            self._view(override, name)
-            for override, target in self.targets()
-            for name in target.names or (override.tag,)
-        ]
-        return InterventionList(interventions=tuple(views))
+        """Return all active overrides, and the tags whose addresses are in doubt."""
+        return InterventionList(interventions=(*self.status(), *doubt_views(self._address_doubts(), GATEWAY)))
 
     def execute(
         self,
@@ -303,6 +328,9 @@ class ManualOverrides(MonitoredPart):
             raise
         else:
             views = [self._view(override, request.tag) for override in self.for_tag(request.tag)]
+            views += [
+                view for view in doubt_views(self._address_doubts(), GATEWAY) if view.tag == request.tag
+            ]
             done(override_response(request, views, is_pair=self.sharing is not None and self.sharing.is_pair))
 
     async def _add(self, request: OverrideRequest) -> None:
@@ -322,7 +350,7 @@ class ManualOverrides(MonitoredPart):
             if sharing.covers(new):
                 new = _with_new_id(new)
         interventions = self._active.with_added(new)
-        if len(interventions) > INTERVENTIONS_MAX:
+        if sum(item.by != GATEWAY for item in interventions.all()) > INTERVENTIONS_MAX:
             self._overflows += 1
             raise OverrideRejectedError(409, f"too many manual overrides: the limit is {INTERVENTIONS_MAX}")
         self._expiry.start(new)
@@ -336,6 +364,12 @@ class ManualOverrides(MonitoredPart):
     async def _release(self, request: OverrideRequest) -> None:
         sharing = self.sharing
         async with self._lock:
+            doubt = next((item for item in self._address_doubts() if request.tag in item.tags), None)
+            if doubt is not None and not self._targets.releasable_as(request.tag):
+                line = confirmation_record(request, doubt, self._clock.wall_ns())
+                await self._run_in_thread(partial(self._audit.intervene, line))
+                doubt.confirm()
+                return
             released = self._to_release(request)
             shared = [] if sharing is None else list(filter(sharing.covers, released))
             if len(shared) < len(released) or self.load_error:
@@ -445,7 +479,7 @@ class ManualOverrides(MonitoredPart):
             await self._merge()
 
     async def _merge(self) -> None:
-        """Apply shared changes, then record them. They must hold even if the disk has failed."""
+        """Put the shared changes into effect."""
         if self.sharing is None:
             return
         local = set(self._active.all())
@@ -457,13 +491,16 @@ class ManualOverrides(MonitoredPart):
             if override not in local:
                 self._expiry.adopt(override)
                 lines.append(self._record(override, override.kind.value, override.by, override.why))
-        self._apply(Interventions(merged), lines)
+        await self._enforce(Interventions(merged), lines)
+
+    async def _enforce(self, interventions: Interventions, lines: list[InterventionRecord]) -> None:
+        """Apply a change, then record it. It must hold even if the disk has failed."""
+        self._apply(interventions, lines)
         try:
-            for line in lines:
-                await self._run_in_thread(partial(self._audit.intervene, line))
+            await self._run_in_thread(partial(self._audit.intervene, *lines))
             await self._change(self._active, [])
         except StorageError as error:  # `expire` retries the file
-            _log.error("cannot record a change of the shared overrides", extra={"reason": str(error)})
+            _log.error("cannot record a change of the overrides", extra={"reason": str(error)})
 
 
 def _with_new_id(override: Intervention) -> Intervention:

@@ -132,7 +132,7 @@ records and rows:
   a record's handshake notices every download that moves its tags:
     status: exempt
     risk: write
-    when: "If a download moves the tags of a record, its handshake can overwrite another variable and store a false record. It pauses only if the acknowledgement is not a bit, and changes to a value other than 0 while the gateway runs. Any reload ends the pause, even an unrelated one."
+    when: "If a download moves the tags of a record, and no S7 reports a new length of their data block, its handshake can overwrite another variable and store a false record. It pauses only if the acknowledgement is not a bit, and changes to a value other than 0 while the gateway runs. Any reload ends the pause, even an unrelated one."
     remedy: "Disable the device before the download, and enable it after you have corrected the addresses. With Modbus and S7, also set `expect`."
     why: "the values alone cannot be told from those of a working handshake"
   a record's handshake with a device that sends only changes continues by itself after a restart:

@@ -17,6 +17,7 @@ from gateway.config.site import LinkSpec, Site
 from gateway.core.alarms import FaultReportingDriver, ReportedAlarms
 from gateway.core.clock import Clock
 from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.address_doubts import AddressCheckingDriver, AddressDoubt
 from gateway.core.contracts.pulses import PulsingDriver
 from gateway.core.contracts.resume import ResumingDriver
 from gateway.core.contracts.shared_writes import Inhibit, NeighbourWritingDriver
@@ -477,6 +478,12 @@ class Links(LinkMonitor):
     def sharing_drivers(self) -> list[SharingDriver]:
         """As `Devices.sharing_drivers`."""
         return [link.driver for link in self._running.values() if isinstance(link.driver, SharingDriver)]
+
+    def address_doubts(self) -> Iterable[AddressDoubt]:
+        """Yield the doubts of all running drivers."""
+        for link in self._running.values():
+            if isinstance(link.driver, AddressCheckingDriver):
+                yield from link.driver.address_doubts()
 
     def compiled_links(self) -> Iterable[object]:
         """Return the compiled form of each running link."""

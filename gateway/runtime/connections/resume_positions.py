@@ -17,7 +17,7 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.section_models.links import Device
 from gateway.config.site import LinkSpec, Site
 from gateway.core.batch import Batch
-from gateway.core.contracts.resume import KEY_CHARACTERS_MAX, POSITION_BYTES_MAX
+from gateway.core.contracts.resume import KEY_CHARACTERS_MAX, POSITION_BYTES_MAX, SHARED_KEY
 from gateway.core.pair.shared_state import Absence, Confirm, Entries, Replacement
 from gateway.core.point import Priority
 from gateway.core.ports import Receipt
@@ -34,7 +34,7 @@ _COMMIT_S: Final = 1.0  # how long sharing waits for the journal
 
 
 class PositionStore:
-    """The positions of all links. A `TableOwner` for those of the exclusive links."""
+    """The positions of all links. A `TableOwner` for those that a pair shares."""
 
     def __init__(self, store: Store, hub: Hub, site: Callable[[], Site]) -> None:
         self._store: Final = store
@@ -90,7 +90,7 @@ class PositionStore:
     # In a pair
 
     async def shared_entries(self) -> Entries:
-        """Return the committed positions of the exclusive links."""
+        """Return the committed positions that the pair shares."""
         return Entries({key: self._durable[key] for key in self._shared(self._durable)}, Absence.MISSING)
 
     async def merge_entries(self, changes: Mapping[str, Replacement]) -> Collection[str]:
@@ -150,7 +150,7 @@ class PositionStore:
             _log.debug("resume positions are not shared yet", extra={"reason": reason})
 
     def _shared(self, keys: Collection[str]) -> list[str]:
-        """Return the keys of exclusive links. On a shared link, each gateway has its own positions."""
+        """Return the keys of exclusive links, and those that start with `SHARED_KEY`."""
         if not keys:
             return []
         site = self._site()
@@ -158,9 +158,8 @@ class PositionStore:
         for device in site.devices.values():
             devices.setdefault(device.link, []).append(device.model)
         prefixes = tuple(
-            _prefix(link)
+            _prefix(link) + (SHARED_KEY if link.model.needed_output(devices[name]) is None else "")
             for name, link in site.links.items()
-            if link.model.needed_output(devices[name]) is not None
         )
         return [key for key in keys if key.startswith(prefixes)]
 

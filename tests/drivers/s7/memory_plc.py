@@ -23,11 +23,12 @@ class MemoryPlc:
     tpdu_exponent = 10
     delay_s = 0.001  # of each request
     items_max = 255  # further items of a request are ignored
+    reports_lengths = False  # as an S7-1200 or S7-1500
 
     def __init__(self, blocks):
         self.blocks = {number: bytearray(data) for number, data in blocks.items()}
         self.mode = RUN
-        self.reads = self.writes = self.mode_requests = self.connections = 0
+        self.reads = self.writes = self.mode_requests = self.info_requests = self.connections = 0
         self.errors = {4: [], 5: []}  # header errors of the next reads and writes; 0 for none
         self.is_mute = False
 
@@ -42,6 +43,12 @@ class MemoryPlc:
     def mode_error_response(self, reference):
         return self.user_data(reference, b"\x0a\0\0\0", error=0xD406)
 
+    def info_response(self, reference, number):
+        if not self.reports_lengths or number not in self.blocks:
+            return self.user_data(reference, b"\x0a\0\0\0", error=0xD209 if self.reports_lengths else 0x8104)
+        info = struct.pack(">12xH26xH36x", number, len(self.blocks[number]))
+        return self.user_data(reference, struct.pack(">BBH", 0xFF, 9, len(info)) + info)
+
     def user_data(self, reference, data, error=0):
         parameters = bytes.fromhex("00011208128401010000") + error.to_bytes(2)
         return struct.pack(">BB2xHHH", 0x32, 7, reference, len(parameters), len(data)) + parameters + data
@@ -51,6 +58,9 @@ class MemoryPlc:
         assert len(request) <= 240
         kind, reference, size = struct.unpack_from(">xB2xHH", request)
         parameters, data = request[10 : 10 + size], request[10 + size :]
+        if kind == 7 and parameters[5] == 0x43:
+            self.info_requests += 1
+            return None if self.is_mute else self.info_response(reference, int(data[6:11]))
         if kind == 7:
             self.mode_requests += 1
             return None if self.is_mute else self.mode_response(reference)

@@ -32,12 +32,18 @@ def parts_of(folder, tags, port=102, timeout="30s", scan="50ms", expect=None, **
     return LinkParts(site.links["plc"], site.devices_of("plc"), site.scans)
 
 
+class MemoryPositions(dict):
+    def put_all(self, batches, positions):
+        self.update(positions)
+
+
 class RunningDriver:
     def __init__(self, parts, clock=None):
         self.parts = parts
         self.shown = RecordingSink()
         self.clock = clock or SystemClock()
         self.driver = parts.make_driver(sink=self.shown, clock=self.clock)
+        self.driver.use_positions(MemoryPositions())
 
     async def shows(self, **expected):
         """Wait until the tags have the expected values.

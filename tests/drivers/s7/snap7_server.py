@@ -1,7 +1,7 @@
 """Snap7's C++ server on 127.0.0.1 and the given port. Runs with python-snap7 2, as a `LinePeer`.
 
 Commands: `set AREA OFFSET HEX`, `get AREA OFFSET SIZE`, `add AREA SIZE` and `mode NUMBER`. Areas are I, Q, M,
-DB10 and so on.
+DB10 and so on. `add` replaces an area that exists.
 """
 
 import ctypes
@@ -15,10 +15,12 @@ server, memory = Server(log=False), {}
 
 
 def add(area, size):
-    memory[area] = (ctypes.c_uint8 * size)()
     kind = {"I": SrvArea.PE, "Q": SrvArea.PA, "M": SrvArea.MK, "T": SrvArea.TM, "C": SrvArea.CT}.get(
         area, SrvArea.DB
     )
+    if area in memory:
+        server.unregister_area(kind, int(area[2:] or 0))
+    memory[area] = (ctypes.c_uint8 * size)()
     server.register_area(kind, int(area[2:] or 0), memory[area])
 
 

@@ -292,3 +292,19 @@ async def test_a_download_rejects_writes_and_holds_the_end_of_a_pulse(plc, tmp_p
         await ending
         await site.shows(done=7, horn=False)
         assert (plc.send_request("get DB20 0 6"), list(store.components())) == ("000701001267", [])
+
+
+@in_a_loop
+async def test_a_block_with_a_new_length_is_uncertain_and_takes_no_write(plc, tmp_path):
+    plc.send_request("add DB77 6")
+    tags = {"speed": {"at": "DB77.DBW2", "type": "Int", "write": {}}, "flag": {"at": "M63.7"}}
+    async with running(parts_of(tmp_path, tags, plc.port)) as site:
+        await site.shows(speed=0)
+        plc.send_request("add DB77 300")
+        assert (await site.write("speed", 7)).startswith("rejected DB77 has changed its length from 6 to 300")
+        await site.shows(speed=(0, "uncertain/config-fault"), flag=False)
+        assert plc.send_request("get DB77 2 2") == "0000"
+        [doubt] = site.driver.address_doubts()
+        doubt.confirm()
+        assert await site.write("speed", 7) == "sent"
+        await site.shows(speed=7)

@@ -21,6 +21,7 @@ from gateway.pipeline.plan.changes.history_facts import history_facts
 from gateway.pipeline.plan.changes.limit_changes import limit_facts
 from gateway.pipeline.plan.changes.load_changes import load_facts
 from gateway.pipeline.plan.changes.retained_changes import retaining_rules
+from gateway.pipeline.plan.changes.returning_writes import write_facts
 from gateway.pipeline.plan.changes.reused_names import without_uid
 from gateway.pipeline.plan.changes.served_facts import named_addresses
 from gateway.pipeline.plan.changes.topic_facts import topic_facts
@@ -64,6 +65,7 @@ def _external_facts(compiled: CompiledSite) -> Iterator[msgspec.Struct]:
 
 def _facts(compiled: CompiledSite) -> Iterator[msgspec.Struct | None]:
     """Yield what each owner of state needs besides the outline. Facts are stored, so they hold no secret."""
+    yield write_facts(compiled.site)
     yield served_table(compiled.site)
     yield named_addresses(compiled.site)
     yield delivery_facts(compiled.site)

@@ -26,6 +26,7 @@ class Holds(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     bridges: dict[str, StoppedBridge] = {}  # by target
     earlier: tuple[Holds, ...] = ()  # of the configurations to which a rollback can return, newest first
     restored: bytes = b""  # the outline file of a restored backup, until the next start
+    is_restored: bool = False  # likewise; a backup may lack the outline
     detached: tuple[str, ...] = ()  # the identities that have lost their device or tag, oldest first
 
     def after(self, change: Change, substituted: Collection[str]) -> Holds:

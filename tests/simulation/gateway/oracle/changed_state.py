@@ -75,7 +75,8 @@ def _may_be_inhibited(timeline: Timeline, editions: Editions, point: str, at_s: 
         for note in timeline.trace.noted("inhibit")
         if note.data[0] in related and note.at_s <= at_s
     ]
-    return any(actions[-1:] if related == {point} else actions)
+    is_by_gateway = not related.isdisjoint(editions.brought_back(at_s))
+    return is_by_gateway or any(actions[-1:] if related == {point} else actions)
 
 
 def totals_continue(timeline: Timeline) -> Iterator[Violation]:

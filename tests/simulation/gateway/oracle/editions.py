@@ -120,6 +120,15 @@ class Editions:
             for edition in later[:1]
         )
 
+    def brought_back(self, to_s: float = math.inf) -> set[str]:
+        """Return the field points that were removed, and came back with a rollback or a restore."""
+        return {
+            point
+            for old, new in pairwise(self.during(0, to_s))
+            if new.how in {"rollback", "start", "restore"}
+            for point in new.points.keys() - old.points.keys()
+        }
+
     def returns_elsewhere(self, point: str, from_s: float) -> bool:
         """Return whether a tag is removed, and then added at another address, which makes it another tag."""
         wires = [edition.wiring.get(point) for edition in self.during(from_s)]

@@ -58,7 +58,7 @@ def no_finding_remains(timeline: Timeline) -> Iterator[Violation]:
     receivers = {name for edition in editions.all for name in edition.names}
     owners = {(point, tag.identity) for edition in editions.all for point, tag in edition.points.items()}
     has_orphans = owners != {(point, tag.identity) for point, tag in last.points.items()}
-    inhibits = timeline.trace.noted("inhibit")
+    inhibits = timeline.trace.noted("inhibit") or editions.brought_back()
     for text in final_reports(timeline.trace):
         if not (
             (last.moved and "address" in text)

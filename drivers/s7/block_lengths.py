@@ -1,0 +1,208 @@
+"""Notices a program download by the lengths of the data blocks, if the CPU reports them.
+
+A length is stored under a digest of the variables that a device has in the block, and the first one is
+accepted. An edit of these tags therefore confirms them, a rename does not, and undoing the edit brings the
+doubt back. The last reported length is stored too, so that a doubt needs no new response after a restart.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import math
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from drivers.s7.client import NoResponseError, S7Client
+from drivers.s7.link_plan import LinkPlan
+from gateway.core import quality as q
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.contracts.address_doubts import AddressDoubt
+from gateway.core.contracts.resume import SHARED_KEY, ResumePositions
+from gateway.core.point import Layout
+from gateway.kit.reading import Reading
+
+_PERIOD_NS: Final = NS_PER_S * 9 // 10  # a scan of one second may be early
+_RECENT_NS: Final = NS_PER_S // 10  # a read-back relies on the check before its write
+_REFUSED_NS: Final = 600 * NS_PER_S
+_LINE_SHARE: Final = 20  # the checks of scans take at most 1/20 of the connection's time
+
+
+@dataclass
+class _BlockTags:
+    """The tags that one device has in one data block."""
+
+    device: str
+    db: int
+    columns: dict[Layout, set[int]] = field(default_factory=dict)
+    key: str = ""
+    reason: str = ""  # why they are in doubt
+    since_ns: int = 0
+
+
+class BlockLengths:
+    """The lengths of the data blocks that no entry of `expect` covers."""
+
+    def __init__(
+        self, plan: LinkPlan, positions: ResumePositions, clock: Clock, scan_again: Callable[[Layout], None]
+    ) -> None:
+        self._periods_ns: Final = plan.periods_ns
+        self._positions: Final = positions
+        self._clock: Final = clock
+        self._scan_again: Final = scan_again
+        self._by_db: Final[dict[int, list[_BlockTags]]] = {}
+        self._by_layout: Final[dict[Layout, list[_BlockTags]]] = {layout: [] for layout in plan.layouts}
+        for tags in _block_tags(plan):
+            self._by_db.setdefault(tags.db, []).append(tags)
+            for layout in tags.columns:
+                self._by_layout[layout].append(tags)
+        self._lengths: Final[dict[int, int]] = {}  # the last that the CPU has reported
+        self._checked_ns: Final[dict[int, int]] = {}  # on this connection
+        self._refused_until_ns: Final[dict[int, int]] = {}  # of the blocks without a stored length
+        self._first_request: Final = asyncio.Lock()
+        self._request_ns = 0  # of the fastest request on this connection; 0 before the first response
+        self._drops = 0  # consecutive requests that broke the connection
+        self._paused_until_ns: float = 0
+        for db in self._by_db:
+            if reported := positions.get(f"DB{db}"):
+                self._lengths[db] = int.from_bytes(reported)
+                self._compare(db)
+
+    def on_connect(self) -> None:
+        """Require a check of each block before it is read again."""
+        self._checked_ns.clear()
+        self._request_ns = 0
+
+    def due(self, layout: Layout, columns: Collection[int] | None) -> list[int]:
+        """Return the blocks that the caller must check before a scan, or before a read of `columns`."""
+        now_ns, checked, cost_ns = (
+            self._clock.monotonic_ns(),
+            self._checked_ns,
+            _LINE_SHARE * self._request_ns,
+        )
+        age_ns = max(_PERIOD_NS, cost_ns * len(self._by_db)) if columns is None else _RECENT_NS
+        blocks = [db for db in self.blocks_of(layout, columns) if now_ns - checked.get(db, -age_ns) >= age_ns]
+        if columns is not None or not all(db in checked for db in blocks):
+            return blocks
+        blocks = sorted(blocks, key=checked.__getitem__)[: self._periods_ns[layout] // (cost_ns or 1) or 1]
+        checked.update(dict.fromkeys(blocks, now_ns))  # other scans of these blocks need not ask too
+        return blocks
+
+    def blocks_of(self, layout: Layout, columns: Collection[int] | None) -> list[int]:
+        """Return the blocks of some or all columns, except those whose length the CPU refuses."""
+        now_ns = self._clock.monotonic_ns()
+        return [
+            tags.db
+            for tags in self._by_layout[layout]
+            if now_ns >= max(self._paused_until_ns, self._refused_until_ns.get(tags.db, 0))
+            if columns is None or not tags.columns[layout].isdisjoint(columns)
+        ]
+
+    async def check(self, client: S7Client, db: int) -> None:
+        """Request the length of a block. A refusal changes nothing. Raises `LinkError`."""
+        async with self._first_request:  # it may break the connection, so others wait for its response
+            if not self._request_ns:
+                await self._request(client, db)
+                return
+        await self._request(client, db)
+
+    async def _request(self, client: S7Client, db: int) -> None:
+        started_ns = self._clock.monotonic_ns()
+        if started_ns < max(self._paused_until_ns, self._refused_until_ns.get(db, 0)):
+            return
+        try:
+            length = await client.block_length(db, reconnects=not self._request_ns)
+        except NoResponseError as error:
+            self._drops += 1
+            has_reported = any(map(self._has_stored_length, self._by_db))
+            self._paused_until_ns = started_ns + NS_PER_S * 10**self._drops if has_reported else math.inf
+            if error.reconnect_error is not None:
+                raise error.reconnect_error from None
+            return
+        now_ns = self._clock.monotonic_ns()
+        self._request_ns, self._drops = min(self._request_ns or now_ns, now_ns - started_ns) or 1, 0
+        if length is not None:
+            self._take(db, length)
+        elif not self._has_stored_length(db):
+            self._refused_until_ns[db] = now_ns + _REFUSED_NS
+        self._checked_ns[db] = now_ns
+
+    def _take(self, db: int, length: int) -> None:
+        keys = [tags.key for tags in self._by_db[db] if self._stored_length(tags) is None]
+        if self._lengths.get(db) != length:
+            keys.append(f"DB{db}")
+            if db in self._lengths:  # the download may have changed other blocks
+                self._checked_ns.clear()
+        if keys:
+            self._positions.put_all((), dict.fromkeys(keys, length.to_bytes(2)))
+        self._lengths[db] = length
+        self._compare(db)
+
+    def reason(self, layout: Layout, column: int) -> str:
+        """Return why a tag's address is in doubt, or ""."""
+        return next((tags.reason for tags in self._by_layout[layout] if column in tags.columns[layout]), "")
+
+    def marked(self, layout: Layout, reading: Reading) -> Reading:
+        """Return a reading in which the values from changed blocks are uncertain."""
+        changed = [tags.columns[layout] for tags in self._by_layout[layout] if tags.reason]
+        if not (changed and reading.values):
+            return reading
+        cells = {
+            column: (value, q.worst(quality, q.UNCERTAIN | q.CONFIG_FAULT), time_ns)
+            for column, (value, quality, time_ns) in reading.cells()
+            if not q.is_bad(quality) and any(column in columns for columns in changed)
+        }
+        return reading.with_cells(cells)
+
+    def doubts(self) -> Iterator[AddressDoubt]:
+        """Yield the tags of each block that has changed."""
+        for tags in (tags for block in self._by_db.values() for tags in block if tags.reason):
+            names = [
+                layout.points[at].name for layout, columns in tags.columns.items() for at in sorted(columns)
+            ]
+            yield AddressDoubt(
+                names, tags.reason, tags.since_ns, partial(self._confirm, tags, self._lengths[tags.db])
+            )
+
+    def _confirm(self, tags: _BlockTags, length: int) -> None:
+        self._positions.put_all((), {SHARED_KEY + tags.key: length.to_bytes(2)})
+        self._compare(tags.db)
+
+    def _stored_length(self, tags: _BlockTags) -> bytes | None:
+        """Prefer the confirmed length. The first is not shared: a new partner's would count as confirmed."""
+        return self._positions.get(SHARED_KEY + tags.key) or self._positions.get(tags.key)
+
+    def _has_stored_length(self, db: int) -> bool:
+        return any(map(self._stored_length, self._by_db[db]))
+
+    def _compare(self, db: int) -> None:
+        length = self._lengths[db]
+        for tags in self._by_db[db]:
+            stored, reason = self._stored_length(tags), ""
+            if stored is not None and (known := int.from_bytes(stored)) != length:
+                change = f"from {known} to {length} bytes"
+                reason = f"DB{db} has changed its length {change}, so its tags may have moved"
+            if reason != tags.reason:
+                tags.reason, tags.since_ns = reason, self._clock.wall_ns()
+                for layout in tags.columns:
+                    self._scan_again(layout)
+
+
+def _block_tags(plan: LinkPlan) -> Iterator[_BlockTags]:
+    blocks: dict[tuple[str, int], _BlockTags] = {}
+    for layout, variables in plan.variables.items():
+        covered = frozenset[int]().union(*plan.expected.get(layout, {}).values())
+        for column, variable in enumerate(variables):
+            if variable.db and column not in covered:
+                if (key := (layout.device, variable.db)) not in blocks:
+                    blocks[key] = _BlockTags(*key)
+                blocks[key].columns.setdefault(layout, set()).add(column)
+    for tags in blocks.values():
+        members = (plan.variables[layout][at] for layout, columns in tags.columns.items() for at in columns)
+        extents = sorted(
+            {(variable.byte, variable.bit, variable.size, variable.type) for variable in members}
+        )
+        tags.key = f"DB{tags.db} {hashlib.sha256(repr(extents).encode()).hexdigest()[:16]}"  # a stored format
+        yield tags

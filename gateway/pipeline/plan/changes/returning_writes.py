@@ -1,0 +1,65 @@
+"""Finds the tags that become writable again through a rollback or a restore."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from typing import Final
+
+import msgspec
+
+from gateway.config.site import Site
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+
+WHY_INHIBITED: Final = "a rollback or restore has brought its `write` back"
+
+
+class WriteFacts(msgspec.Struct, frozen=True):
+    """What decides whether a change brings a `write` back, besides the outline."""
+
+    exempt: list[str]  # the targets of bridges and handshakes, which an inhibit would stop
+    served: dict[str, int]  # by tag, the number of its entries in `expose` that have `write`
+
+
+def write_facts(site: Site) -> WriteFacts:
+    """Describe who writes to the tags of a configuration."""
+    bridged = (point for rule in site.bridge for point in rule.points)
+    exempt = {target.name for point in bridged for target in (point.target, point.quality) if target}
+    exempt.update(*(section.handshakes for section in site.feature_sections.values()))
+    served = Counter(item.point.name for rule in site.expose for item in rule.points if item.model.write)
+    return WriteFacts(sorted(exempt), dict(served))
+
+
+def returning_writes(change: Change, detached: Collection[str]) -> list[str]:
+    """Return the tags to inhibit after a rollback or restore. `detached` is as in `Holds`."""
+    succession, old, new = change.succession, change.old(WriteFacts), change.new(WriteFacts)
+    if new is None:
+        return []
+    predecessors, removed = {now: name for name, now in succession.tags.items()}, set(detached)
+
+    def was_withdrawn(name: str) -> bool:
+        before = predecessors.get(name, "")
+        if (tag := succession.old.tag(before)) is None:
+            identity = succession.new.identity(name)
+            return identity in removed or identity.partition("/")[0] in removed
+        return not tag.is_writable or (
+            old is not None and old.served.get(before, 0) < new.served.get(name, 0)
+        )
+
+    devices = succession.new.devices.items()
+    writable = {
+        f"{name}/{tag}" for name, device in devices for tag, item in device.tags.items() if item.is_writable
+    }
+    return sorted(filter(was_withdrawn, writable.difference(new.exempt)))
+
+
+def write_consequences(names: Sequence[str]) -> list[Consequence]:
+    """Return the warning about the result of `returning_writes`, unless that is empty."""
+    entry = Consequence(
+        subject="writes",
+        impact=Impact.WARNING,
+        summary="These tags return inhibited, because a rollback or restore brings their `write` back.",
+        items=tuple(names),
+        remedy="To allow commands to one, run `gateway release TAG`, or click Release on its page.",
+    )
+    return [entry] if names else []
