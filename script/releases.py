@@ -17,9 +17,3 @@ class Release(StrEnum):
 
 
 PREVIOUS_RELEASE: Final = list(Release)[-1]
-
-
-def older_releases(*, since: Release) -> list[Release]:
-    """Return `since` and the releases after it, except the previous release."""
-    releases = list(Release)
-    return releases[releases.index(since) : -1]

@@ -56,12 +56,10 @@ OLDER_RELEASE = [
     "str(error).startswith(UNSUPPORTED)",
     "LOST_STATE_REASON in reason",
     "NUMBER_IN_USE in reason",
-    "UNKNOWN_REQUEST in error",
     "marker in error",
     "reason.startswith('nothing at ')",
     "reason.startswith((OTHER_CLUSTER, _OTHER_NAME))",
     "response.refusal.startswith(_unknown_action(request.action))",
-    "str(error) == _NOT_A_FORM",
 ]
 # A plug-in supplies the text, through a released interface that has no field for the cause.
 PLUG_IN = [

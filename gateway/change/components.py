@@ -44,7 +44,7 @@ class ComponentComparison:
         """Yield each component that is worse than before. Removed components are not reported."""
         for key, old in self._before.components.items():
             successors = self._successors(key, old)
-            is_console_missing = key == CONSOLE and not successors and self._now.reports_console
+            is_console_missing = key == CONSOLE and not successors
             if is_console_missing and old.state == "ok" and subject_of(key) not in waived:
                 yield Finding((subject_of(key),), "the console is not running")
             subjects = tuple(map(subject_of, successors))

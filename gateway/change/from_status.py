@@ -1,4 +1,4 @@
-"""Builds a snapshot from `/v1/status`. Only the needed fields are declared, so it works for every release."""
+"""Builds a snapshot from `/v1/status`. Only the needed fields are declared."""
 
 from __future__ import annotations
 

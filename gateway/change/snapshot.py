@@ -95,7 +95,6 @@ class GatewaySnapshot(msgspec.Struct, frozen=True, kw_only=True):
     uplinks: dict[str, UplinkSnapshot] = {}
     devices: dict[str, DeviceSnapshot] = {}
     components: dict[str, ComponentSnapshot] = {}  # by id, such as `destination/lab`
-    reports_console: bool = True  # False for a release whose status omits the console
     illness: str = ""  # why `/healthz` fails
     # describes the missing members; None if the gateway is not in a cluster
     cluster_trouble: str | None = None

@@ -109,9 +109,6 @@ def render(report: StatusReport) -> Iterator[RenderableType]:
         yield Text(f"  {attention.headline}", style=style)
     if attention.neutral_tags:
         yield Text(f"  tags that need no attention: {attention.neutral_summary}", style="dim")
-    if not report.components:  # older versions report only reasons and warnings
-        yield from map(Text, (*report.reasons, *report.warnings))
-        return
     quiet = [component for component in report.components if _is_quiet_service(component)]
     listed = [component for component in report.components if not _is_quiet_service(component)]
     yield Text()

@@ -32,7 +32,7 @@ EXIT_OUTCOME_UNKNOWN: Final = 4
 READ_TIMEOUT_S: Final = 30.0
 WRITE_TIMEOUT_S: Final = 40.0  # longer than the gateway waits for a command's result
 COMPLETION_TIMEOUT_S: Final = 1.0
-_EARLIER_RELEASE: Final = "the running gateway is of an earlier release that lacks this command: restart it"
+
 _OUTCOMES: Final = {
     "verified": (0, "written and read back"),
     "sent": (0, "written, not read back"),
@@ -98,8 +98,6 @@ def _fetch_values(url: str, tags: Sequence[str]) -> TagValues:
         try:
             return client.get(f"{VALUES_PATH}?{urlencode({'tag': tags}, doseq=True)}", TagValues)
         except GatewayStatusError as error:
-            if error.is_not_served:
-                raise GatewayError(_EARLIER_RELEASE) from None
             if error.code == HTTPStatus.BAD_REQUEST:
                 raise GatewayError(error.reason) from None
             raise
@@ -197,8 +195,6 @@ def _send(fields: dict[str, str], state: Path | None) -> WriteResult:
             raise SystemExit(EXIT_UNREACHABLE) from None
         reason = "the gateway stopped responding"
     except ControlRequestError as error:
-        if error.is_not_served:
-            raise GatewayError(_EARLIER_RELEASE) from None
         if error.code < HTTPStatus.INTERNAL_SERVER_ERROR:
             raise
         reason = str(error)

@@ -67,10 +67,7 @@ class Conditions:
         return node in self._reports and self._reports[node][1].lacks_files
 
     def error_of(self, node: NodeId, now_ns: int) -> str:
-        """Return why a connected member does not count as healthy, or an empty string.
-
-        Members on a release that sends no reports count as healthy while they are connected.
-        """
+        """Return why a connected member does not count as healthy, or an empty string."""
         if node == self._node or node not in self._reports:
             return ""
         received_ns, condition = self._reports[node]
@@ -133,9 +130,10 @@ class MemberHealth:
         all_members = quorum.all_members(audit.members)
         self._memory.was_voter |= self._node.node in audit.members.voters and audit.leader != NOBODY
         self.conditions.record_commit_index(audit.committed)
-        error = self.local_error(now_ns)
+        local_error, too_old = self.local_error(now_ns), self._peers.too_old()
         for node in self._peers.connected():
             removed_at = 0 if node in all_members else audit.committed
+            error = f"ignores this member: {too_old[node]}" if node in too_old else local_error
             self._peers.send_condition(node, Condition(audit.applied, error, removed_at, lacks_files))
 
     def announce(self) -> None:
@@ -172,11 +170,15 @@ class MemberHealth:
 
     def error_of(self, node: NodeId, now_ns: int) -> str:
         """Return why another connected member is not healthy, or an empty string if no problem is known."""
-        return self.conditions.error_of(node, now_ns) if node in self._peers.connected() else ""
+        if node not in self._peers.connected():
+            return ""
+        if self._memory.releases.is_too_old(node):
+            return "runs a release that is too old"
+        return self.conditions.error_of(node, now_ns)
 
     def healthy_members(self, now_ns: int) -> set[NodeId]:
         """Return the members that are currently healthy, as far as this member knows."""
-        healthy = {node for node in self._peers.connected() if not self.conditions.error_of(node, now_ns)}
+        healthy = {node for node in self._peers.connected() if not self.error_of(node, now_ns)}
         return healthy if self.local_error(now_ns) else healthy | {self._node.node}
 
     def spare(self, now_ns: int) -> int:

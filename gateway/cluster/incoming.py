@@ -214,7 +214,6 @@ class IncomingConnections:
         reason = self.memory.check_peer(hello)
         if not reason:
             self.lost_state.pop(sender, None)
-            self.memory.releases.on_hello(hello)
             return ""
         now_ns = self.clock.monotonic_ns()
         self.duplicates.on_rejected(sender, hello.runs[-1].id, host, now_ns)

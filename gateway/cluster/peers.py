@@ -103,7 +103,13 @@ class _Peer:
                 self._on_delivered()
             elif isinstance(event, Accepted):
                 self.rejection = ""
-                self._memory.releases.on_welcome(self.node, self.session.welcome)
+                releases = self._memory.releases
+                releases.on_welcome(self.node, self.session.welcome)
+                if releases.is_too_old(self.node):
+                    _log.error(
+                        "ignoring a member whose release is too old",
+                        extra={"member": self.node, "reason": releases.describe_too_old(self.node)},
+                    )
                 self.endpoint.mark_established()
                 self._on_handshake()
             elif isinstance(event, Rejected):
@@ -240,7 +246,7 @@ class Peers:
         self, to: NodeId, group: int, term: int, data: bytes, ended: Callable[[bool], None]
     ) -> None:
         identity, peer = self.identity, self._peers.get(to)
-        if peer is None:
+        if peer is None or self._memory.releases.is_too_old(to):
             ended(False)
             return
         hello = _hello(identity, to, group, term, len(data))
@@ -279,6 +285,15 @@ class Peers:
     def connected(self) -> set[NodeId]:
         """Return the members that have accepted this member's connection."""
         return {node for node, peer in self._peers.items() if peer.session.is_accepted}
+
+    def too_old(self) -> dict[NodeId, str]:
+        """Return the sentence about each connected member whose release is too old."""
+        releases = self._memory.releases
+        return {
+            node: releases.describe_too_old(node)
+            for node in sorted(self.connected())
+            if releases.is_too_old(node)
+        }
 
 
 def _hello(identity: Identity, to: NodeId, group: int = 0, term: int = 0, size: int = 0) -> Hello:

@@ -37,12 +37,12 @@ files beside the store:
   a removal waits for the files that only a running member has: {status: done, proof: [tests/cluster/files/test_damaged_files.py::test_a_removal_waits_for_a_file_that_only_the_member_has]}
   failures tolerated is right in a member's first second: {status: todo, kind: defect, why: "a member counts as having all files until it has first compared them with the store"}
   a member that has just started knows of the leader: {status: todo, kind: defect, why: "until the leader reconnects, for up to about 2 s, it rejects requests with `there is no leader`"}
-  failures tolerated counts the copies of files: {status: done, how: "it counts the members that have all files; those before 0.6.0 do not report missing ones", proof: [tests/cluster/files/test_damaged_files.py::test_failures_tolerated_counts_the_members_that_have_the_files]}
+  failures tolerated counts the copies of files: {status: done, how: "it counts the members that have all files", proof: [tests/cluster/files/test_damaged_files.py::test_failures_tolerated_counts_the_members_that_have_the_files]}
   with pbft: {status: exempt, why: "members that do not trust each other do not store files"}
 
 slow lines:
   all algorithms catch up at 256 kbit/s with 200 ms of delay, by log and by snapshot, sending at most 1.5 times the missing bytes: {status: done, how: "simulated, with the real sessions", proof: [tests/simulation/test_slow_lines.py]}
-  frames are bounded, and heartbeats overtake data: {status: done, how: "towards 0.4.0 and earlier, messages keep their order", proof: [tests/cluster/test_send_queue.py]}
+  frames are bounded, and heartbeats overtake data: {status: done, proof: [tests/cluster/test_send_queue.py]}
   a Paxos member that restarts across a change of ballot gets only what it lacks: {status: todo, kind: defect, why: "it does not store which slots are decided, so it gets all entries since its last snapshot again"}
   with pbft, a write that needs the vote of a member behind a slow line: {status: todo, kind: defect, why: "if its transfer takes longer than `election`, the view changes until the doubled timeout is long enough"}
 
@@ -81,7 +81,8 @@ in the gateway:
   the queue of a member's removed cache is set aside: {status: done, proof: [tests/cluster/cache/test_cache_gateways.py]}
   a delayed batch of a cache does not overwrite a later write: {status: done, proof: [tests/cluster/cache/test_earlier_writes.py]}
   a lagging watch continues after a snapshot and a restart: {status: todo, kind: defect, why: "snapshots hold no past changes, so the watch ends with an error"}
-  an inhibit is not confirmed while a voter's release would ignore it: {status: done, proof: [tests/cluster/test_leading_commands.py, tests/cluster/membership/test_releases.py]}
+  a member that is too old is named and ignored until its upgrade: {status: done, proof: [tests/cluster/membership/test_mixed_releases.py]}
+  a cache names a member with 0.3.0 to 0.5.0: {status: exempt, why: "a member announces its release only to other members, and these serve a cache with the same requests"}
   the status has each member's version and the store's size, and health names a duplicate: {status: done, proof: [tests/cluster/embedded/test_cluster_status.py]}
   other parts of the gateway are notified of the leader and of decisions: {status: done, proof: [tests/cluster/server/test_channels.py]}
   publish rules that apply only on the leader: {status: todo, kind: not-planned, why: "values that the other gateways read during a leader change would be late or missing"}
@@ -176,14 +177,14 @@ a redundant pair:
   totals of spans are uncertain while they may be outdated: {status: done, proof: [tests/features/redundancy/test_pair_figures.py]}
   the system alarms of a replaced gateway end at receivers: {status: done, proof: [tests/simulation/gateway/test_pair_life.py, tests/features/redundancy/test_pair_figures.py]}
   so do all its other alarms: {status: done, how: "through the list of active alarms", proof: [tests/features/alarms/test_receivers.py::test_the_list_ends_a_system_alarm_of_which_the_gateway_has_no_record]}
-  a pair of 0.3.0 is upgraded one member at a time: {status: done, proof: [tests/features/redundancy/test_pair_upgrade.py]}
-  a pair rolls an unconfirmed change back if its gateway dies: {status: done, how: "a partner with release 0.4.0 or earlier keeps it", proof: [tests/features/redundancy/test_pair_configuration.py::test_the_partner_rolls_back_if_the_active_gateway_dies_before_the_confirmation]}
+  a pair of the previous release is upgraded one member at a time: {status: done, proof: [tests/features/redundancy/test_pair_upgrade.py]}
+  a pair rolls an unconfirmed change back if its gateway dies: {status: done, proof: [tests/features/redundancy/test_pair_configuration.py::test_the_partner_rolls_back_if_the_active_gateway_dies_before_the_confirmation]}
   a failover soon after a return repeats no notification: {status: todo, kind: defect, why: "an alarm that became active again while the gateway was down can cause one reminder"}
   the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, kind: defect, why: "renewals, marks and heartbeats have a fixed cost; see docs/development/figures.md"}
-  a successor waits out a lease that a client has revoked: {status: done, how: "both gateways need a release after 0.4.0", proof: [tests/features/redundancy/test_pair_late_writes.py::test_a_successor_waits_out_a_lease_that_another_program_has_revoked]}
+  a successor waits out a lease that a client has revoked: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py::test_a_successor_waits_out_a_lease_that_another_program_has_revoked]}
   a gateway with storage becomes a pair: {status: done, how: "by a procedure in the manual; `convert` rejects it", proof: [tests/cluster/storage/objects/test_replacing_all_members.py, tests/features/redundancy/test_pair_storage.py]}
   receivers and totals across the conversion of a gateway with storage: {status: todo, kind: missing-test, why: "the test of that procedure checks keys, objects and a takeover, but has no uplink or total"}
-  the status tells members of 0.3.0 and 0.4.0 apart: {status: todo, kind: not-planned, why: "neither announces its version, so both appear as `0.3.0 or 0.4.0`"}
+  a partner that is too old is named, and only one gateway is active: {status: done, proof: [tests/features/redundancy/test_pair_upgrade.py]}
   command ids from before a conversion stay known: {status: done, proof: [tests/features/redundancy/test_pair_machines.py::test_a_converted_gateway_keeps_its_data_in_any_order_of_starts]}
   a standby ends many connection alarms in linear time: {status: todo, kind: defect, why: "each end samples the whole health model"}
   receivers get the readings of only one gateway:

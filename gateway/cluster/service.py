@@ -472,6 +472,8 @@ class ClusterMember:
 
         Raises `RemoteProtocolError`, which closes its connection.
         """
+        if self.memory.releases.is_too_old(sender):
+            messages = tuple(message for message in messages if message[0] == DIRECT_GROUP)
         for group, data in messages:
             if group == DIRECT_GROUP:
                 self.on_direct(sender, data)
@@ -502,7 +504,7 @@ class ClusterMember:
     def receive_snapshot(self, received: SnapshotReceived, on_stored: Callable[[], None]) -> None:
         """Pass a received snapshot to its group's member, which calls `on_stored` once it is durable."""
         member = self.node.members.get(received.group)
-        if member is not None and self._is_open:
+        if member is not None and self._is_open and not self.memory.releases.is_too_old(received.sender):
             now_ns = self._clock.monotonic_ns()
             member.receive_snapshot(received.sender, received.term, received.data, now_ns, on_stored)
 
@@ -560,6 +562,8 @@ class ClusterMember:
 
     def post(self, to: NodeId, group: GroupId, message: Any) -> None:
         """Encode a message and queue it for another member."""
+        if self.memory.releases.is_too_old(to):
+            return
         data = encode_message(self._groups[group].algorithm, message)
         self.peers.post(to, group, data, is_urgent=is_urgent(message, data))
         if not self._is_pumping:

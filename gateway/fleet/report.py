@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
 from msgspec.structs import replace
 
+from gateway.core.oldest_peer import is_too_old
 from gateway.fleet.condition import Condition, problem_types
 from gateway.fleet.diagnostics import FileRequest
 from gateway.fleet.manifest import Count, Kind, Name, Sha256
@@ -154,6 +156,13 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def valid_s(self) -> int | None:
         """The age at which the next report is clearly overdue; None if the interval is unknown."""
         return 2 * self.ask_s + 60 if self.ask_s else None
+
+
+def too_old_release(installed: Iterable[Installed]) -> str | None:
+    """Return the version of a gateway's release if it is too old."""
+    return next(
+        (part.version for part in installed if part.kind == "release" and is_too_old(part.version)), None
+    )
 
 
 def has_changed(last: Report | None, report: Report) -> bool:

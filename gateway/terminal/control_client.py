@@ -15,6 +15,7 @@ from gateway.aio.host.software_version import software_version
 from gateway.aio.http.blocking import REQUEST_ERRORS, describe
 from gateway.api.request import ErrorBody, is_unknown_path
 from gateway.core.errors import GatewayError
+from gateway.core.oldest_peer import is_too_old
 from gateway.terminal.http_client import SocketConnection, default_state_dir
 from gateway.terminal.locate import describe_search
 
@@ -22,6 +23,7 @@ RESPONSE_TIMEOUT_S: Final = 30.0  # a worn SD card can be slow
 _TARGET_BYTES_MAX: Final = 4096  # limit for the query in the request line; longer queries go in the body
 _STATUS_PATH: Final = "/v1/status"
 _FORM: Final = {"Content-Type": "application/x-www-form-urlencoded"}
+_VERSION_STATUSES: Final = frozenset({400, 404, 405, 500})
 
 
 class NoGatewayError(GatewayError):
@@ -81,22 +83,33 @@ def call(
         ) from error
     finally:
         connection.close()
+    if response.status == HTTPStatus.OK:
+        return response.body
+    hint = "" if target == _STATUS_PATH else _version_hint(state, response.status)
     if missing and response.status == HTTPStatus.NOT_FOUND:
-        raise GatewayError(missing)
-    if response.status != 200:
-        reason = msgspec.json.decode(response.body, type=ErrorBody).error
-        if response.status == HTTPStatus.INTERNAL_SERVER_ERROR and target != _STATUS_PATH:
-            reason += _version_hint(state)
-        raise ControlRequestError(response.status, reason)
-    return response.body
+        raise GatewayError(missing + hint)
+    raise ControlRequestError(
+        response.status, msgspec.json.decode(response.body, type=ErrorBody).error + hint
+    )
 
 
-def _version_hint(state: Path | None) -> str:
-    """Return advice if another version is running. It cannot load modules that an upgrade has replaced."""
+def running_version(state: Path | None) -> str:
+    """Return the version of the running gateway, or an empty string if it does not respond."""
     try:
-        running = msgspec.json.decode(call("GET", _STATUS_PATH, state, {}), type=_Status).version
-    except (GatewayError, msgspec.DecodeError):  # the caller reports the original error
+        return msgspec.json.decode(call("GET", _STATUS_PATH, state, {}), type=_Status).version
+    except (GatewayError, msgspec.DecodeError):
         return ""
-    if running == (installed := software_version()):
+
+
+def _version_hint(state: Path | None, status: int) -> str:
+    """Return advice if a request may have failed because the gateway was not restarted after an upgrade.
+
+    A release that is too old may lack the request, and any other cannot load the modules that were replaced.
+    """
+    if status not in _VERSION_STATUSES:
+        return ""
+    running, installed = running_version(state), software_version()
+    is_replaced = status == HTTPStatus.INTERNAL_SERVER_ERROR and running not in {"", installed}
+    if not (is_replaced or is_too_old(running)):
         return ""
     return f". Version {running} is running, but {installed} is installed: restart the gateway first"

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from gateway.aio.http.blocking import REQUEST_ERRORS, Reply, describe
-from gateway.api.request import ErrorBody, is_unknown_path
+from gateway.api.request import ErrorBody
 from gateway.core.errors import GatewayError, LinkError
 from gateway.pipeline.views.network_links import LineList
 from gateway.pipeline.views.source import Frames, Health, Points, Status
@@ -27,7 +27,6 @@ class GatewayStatusError(NotAGatewayError):
         super().__init__(f"{what}: HTTP status {code}, expected 200: {reason}")
         self.code: Final = code
         self.reason: Final = reason
-        self.is_not_served: Final = is_unknown_path(reason)
 
 
 class GatewayClient:

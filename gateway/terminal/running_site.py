@@ -51,11 +51,10 @@ def running_file(state: Path) -> Path:
 
     if reason := connection_error(state):
         raise GatewayError(reason)
-    too_old = "too old to report its configuration"
-    body = call("GET", SNAPSHOT_PATH, state, {}, missing=too_old)
+    body = call("GET", SNAPSHOT_PATH, state, {})
     uri = msgspec.json.decode(body, type=GatewaySnapshot).main_file
     if not uri:
-        raise GatewayError(too_old)
+        raise GatewayError("it does not report its configuration file")
     return resolve_directory(Path(os.fsdecode(unquote_to_bytes(uri.removeprefix("file://")))))
 
 

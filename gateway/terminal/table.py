@@ -168,7 +168,7 @@ class TableView:
         links = [f"{link.name} {link.state}" for link in status.links]
         links += [f"{server.name} {server.state} clients {server.connections}" for server in status.servers]
         uplinks = [f"{uplink.name} {uplink.state} backlog {uplink.backlog}" for uplink in status.uplinks]
-        neutral = status.attention.neutral_summary if status.attention else ""
+        neutral = status.attention.neutral_summary
         tags = f"{status.points.good}/{status.points.total} tags good"
         state = ", ".join(filter(None, [tags, neutral, *links, *uplinks]))
         fresh = [point for point in self._points if self._printed.get(point.name) != point.changed]
@@ -481,7 +481,7 @@ class TableView:
 
 def _attention_lines(status: Status) -> list[Text]:
     """Return a line with the causes of the site's verdict, if it has any."""
-    if not status.attention or not status.attention.causes:
+    if not status.attention.causes:
         return []
     style = "bold red" if status.attention.verdict == "fault" else "cyan"
     return [Text(f" {status.attention.headline}", style=style, no_wrap=True, overflow="ellipsis")]
@@ -491,8 +491,6 @@ def _tag_counts(status: Status) -> list[tuple[int, str, str]]:
     """Return the number, label and style of each group of tags in the header."""
     counts, attention = status.points, status.attention
     good = counts.good, "good", "green"
-    if not attention:  # an older gateway
-        return [good, (counts.uncertain, "uncertain", "yellow"), (counts.bad, "bad", "bold red")]
     neutral = [(tags, describe_reason(reason), "dim") for reason, tags in attention.neutral_tags.items()]
     others = counts.total - counts.good - attention.faulty_tags - sum(attention.neutral_tags.values())
     uncertain = min(others, counts.uncertain), "uncertain", "yellow"  # but usable

@@ -1,4 +1,4 @@
-"""A fleet member of an earlier release updates to this version and back: `script/test all appliance`."""
+"""A fleet member of the previous release updates to this version and back: `script/test all appliance`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from gateway.fleet.releases.building import describe_release
-from script.releases import PREVIOUS_RELEASE, Release
+from script.releases import PREVIOUS_RELEASE
 from tests.appliance.appliance import WAIT_S, CheckTable
 from tests.appliance.machine import until
 from tests.appliance.member import UNITS
@@ -24,7 +24,7 @@ def add_package(site: ApplianceMember, package: Path) -> str:
     return version
 
 
-def update_to(site: ApplianceMember, version: str, *, has_features: bool) -> str:
+def update_to(site: ApplianceMember, version: str) -> str:
     site.outcome(site.publish(version, watch_s=10), "kept")
     site.runs(version)
     for unit in ("edge-gateway-console", *UNITS[:2]):
@@ -33,8 +33,6 @@ def update_to(site: ApplianceMember, version: str, *, has_features: bool) -> str
             f"{unit} follows",
             within_s=WAIT_S,
         )
-    current = site.machine.root / "opt/edge-gateway/current"
-    assert any(current.glob("lib/*/site-packages/gateway/features")) is has_features
     return f"{version} is kept, and all units run it"
 
 
@@ -44,9 +42,9 @@ def main(package: str, commit: str) -> int:
         old, new = add_package(site, old_package), add_package(site, Path(package))
         for label, step in {
             f"the package of {commit}": site.install,
-            "pairing": lambda: site.pairs(status_names_fleet=commit != Release.V0_2_0_FIRST),
-            "update": lambda: update_to(site, new, has_features=True),
-            "back": lambda: update_to(site, old, has_features=commit != Release.V0_2_0_FIRST),
+            "pairing": site.pairs,
+            "update": lambda: update_to(site, new),
+            "back": lambda: update_to(site, old),
             "all of this lost nothing": Updates(site).loses_nothing,
         }.items():
             table.check(label, step)
@@ -58,4 +56,4 @@ def main(package: str, commit: str) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(max(main(sys.argv[1], commit) for commit in (PREVIOUS_RELEASE, Release.V0_2_0_FIRST)))
+    sys.exit(main(sys.argv[1], PREVIOUS_RELEASE))

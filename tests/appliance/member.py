@@ -61,7 +61,7 @@ class FleetMember(Appliance):
         assert update["phase"] == expected, update
         return str(update.get("reason", ""))
 
-    def pairs(self, *, status_names_fleet: bool = True) -> str:
+    def pairs(self) -> str:
         run, show = self.machine.run, self.machine.show
         assert [show("ActiveState", unit) for unit in UNITS] == ["inactive"] * 3, (
             "it runs without its section"
@@ -76,7 +76,7 @@ class FleetMember(Appliance):
             within_s=WAIT_S,
         )
         status = run("gateway", "service", "status", check=False)
-        assert not status_names_fleet or re.search(r"fleet +running: .*fleet server", status), status
+        assert re.search(r"fleet +running: .*fleet server", status), status
         output_file = self.machine.root / "srv/pair"
         output_file.touch()  # systemd-run may return before the unit has created it
         run("systemd-run", "--unit=pair", "-pStandardOutput=append:/srv/pair", "-pStandardError=inherit",

@@ -18,7 +18,6 @@ from gateway.change.snapshot import (
 )
 from gateway.core.health.client_log import RECENT_NS, ClientLog
 from gateway.core.health.components import ListenerAccess
-from gateway.fleet.host.earlier_release import EarlierStatus, earlier_snapshot
 from gateway.fleet.probes import FLEET_PROXY, FLEET_SERVER
 
 SCADA = "10.0.0.5"
@@ -213,27 +212,6 @@ def test_baseline_of_an_earlier_release_is_evaluated_by_its_fields() -> None:
     trial = ChangeEvaluation(baseline, healthy_s=0, unhealthy_max_s=90, now_s=0)
     assert trial.evaluate(1, snapshot(bad="a/x")).reason.startswith("0 tags are good, down from 1")
     assert trial.evaluate(2, snapshot({LAB: component("down")}, good="a/x")).outcome is Outcome.KEEP
-
-
-def test_documents_of_an_earlier_release_are_evaluated_by_its_status() -> None:
-    def earlier(**queue: Any) -> GatewaySnapshot:
-        lab = {"name": "lab", "driver": "a", "delivered_total": 5, **queue}
-        status = {"started": "", "config_version": "", "changes_per_s": 0, "uplinks": [], "cluster": None}
-        status |= {
-            "health": {"reasons": []},
-            "services": {"documents": {"destinations": [lab]}, "other": [1]},
-        }
-        return earlier_snapshot(msgspec.convert(status, EarlierStatus), pid=1, tags={})
-
-    before, after = earlier(reason="", waiting=0), earlier(reason="connection refused", waiting=2)
-    assert verdict_for(before, after).reason == "destination lab is failing: connection refused"
-
-
-def test_a_release_that_does_not_report_its_console_is_kept() -> None:
-    status = {"started": "", "config_version": "", "changes_per_s": 0, "uplinks": [], "cluster": None}
-    status |= {"health": {"reasons": []}}
-    after = earlier_snapshot(msgspec.convert(status, EarlierStatus), pid=1, tags={})
-    assert verdict_for(snapshot({CONSOLE: component()}), after).outcome is Outcome.KEEP
 
 
 @pytest.mark.parametrize(

@@ -1,9 +1,5 @@
 """Between an upgrade and the restart, the new commands meet a gateway of an earlier release."""
 
-import shutil
-import sysconfig
-from pathlib import Path
-
 import pytest
 
 from gateway.disk import state_directory
@@ -30,9 +26,6 @@ def gateway(commit, tmp_path, monkeypatch):
     }
     process = Gateway(tmp_path / "site", config)
     release = unpack_release(tmp_path / "release", commit)
-    (installed,) = Path(sysconfig.get_path("purelib")).glob("edge_gateway-*.dist-info")
-    metadata = shutil.copytree(installed, release / "edge_gateway-0.3.0.dist-info")
-    (metadata / "METADATA").write_text("Name: edge-gateway\nVersion: 0.3.0\n")
     process.launch(*release_prefix(release))
     try:
         process.await_log("gateway runs")
@@ -48,16 +41,17 @@ def check_and_rename(gateway):
     )
 
 
-@pytest.mark.parametrize("commit", [Release.V0_2_0_FIRST, Release.V0_2_0_SECOND])
+@pytest.mark.parametrize("commit", [Release.V0_2_0_SECOND])
 def test_commands_say_what_to_do_if_the_gateway_is_too_old(gateway):
     check, rename = check_and_rename(gateway)
     assert (check.returncode, rename.returncode) == (1, 78)
-    assert "an earlier version is running" in check.stderr
+    assert "Version 0.2.0 is running" in check.stderr
+    assert "restart the gateway first" in check.stderr
     assert "--config" in rename.stderr
 
 
-@pytest.mark.parametrize("commit", [Release.V0_3_0, PREVIOUS_RELEASE])
-def test_commands_work_with_a_gateway_that_has_plans(gateway):
+@pytest.mark.parametrize("commit", [PREVIOUS_RELEASE])
+def test_commands_work_with_a_gateway_of_the_previous_release(gateway):
     check, rename = check_and_rename(gateway)
     assert (check.returncode, rename.returncode) == (0, 0), (check, rename)
     assert check.stdout.endswith("Plan: no tag and no stored state is affected.\n")
@@ -69,7 +63,7 @@ def test_command_asks_for_a_restart_after_the_files_were_replaced(gateway, tmp_p
     package = tmp_path / "release" / "gateway"
     package.rename(tmp_path / "uninstalled")
     package.symlink_to(ROOT / "gateway")
-    (tmp_path / "release" / "edge_gateway-0.3.0.dist-info").rename(tmp_path / "metadata")
+    (tmp_path / "release" / "edge_gateway.egg-info").rename(tmp_path / "metadata")
     check = run("check", str(gateway.config_dir), "--against-running", "--state", str(gateway.state))
     assert check.returncode == 1
     assert "Version 0.3.0 is running" in check.stderr

@@ -19,7 +19,6 @@ from gateway.cluster.keyvalue.write_requests import (
 from gateway.cluster.service import CLIENTS_GROUP
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Transaction
-from gateway.cluster.wire.releases import RELEASE_0_2
 from gateway.core.command import Outcome
 from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.features.redundancy.rig import PLC
@@ -139,19 +138,5 @@ def test_a_command_needs_the_agents_timely_confirmation_that_the_site_leads(tmp_
                 await asyncio.sleep(15)
                 agent.cancel()
             assert rig.written() == [(1, 3)]
-
-    run(main())
-
-
-def test_an_inhibit_applies_at_once_but_is_unconfirmed_while_a_voter_would_ignore_it(tmp_path):
-    async def main():
-        async with ClusterRig(tmp_path) as rig:
-            assert await rig.outcome(1, "first") == "sent"
-            releases = rig.ports(1).service(EmbeddedMember)._service.memory.releases.by_member
-            current, releases[2] = releases[2], RELEASE_0_2
-            assert "member 2 (version 0.2.0), which may still write" in await rig.override(1)
-            assert (await rig.write(1, 2)).outcome is Outcome.REJECTED
-            releases[2] = current
-            assert await rig.override(1, "do=inhibit&why=again") is None
 
     run(main())

@@ -75,7 +75,7 @@ def test_a_full_queue_accepts_heartbeats() -> None:
     assert [sender.post(1, b"x"), sender.post(1, b"x", is_urgent=True)] == [False, True]
 
 
-def test_an_earlier_release_gets_bounded_frames_of_whole_messages_in_order() -> None:
+def test_a_peer_that_echoes_no_marks_gets_bounded_frames_of_whole_messages_in_order() -> None:
     sender = Sender(Hello(VERSION, "plant", 2, 1))
     sender.receive(encode_frame(Welcome()), 0)
     messages = [bytes([number]) * (MIB // 2) for number in range(40)]

@@ -43,7 +43,7 @@ def fleet_with_problems():
     names = [f"pump-{number:02}" for number in range(1, 37)]
     fleet = CoordinatedFleet(names, rollout(1, kind="configuration", name="site", version="7"))
     installed = (
-        Installed(kind="release", name="gateway", version="0.2.0"),
+        Installed(kind="release", name="gateway", version="0.7.0"),
         Installed(kind="configuration", name="site", version="7", rollout=1, since_ms=START_MS),
     )
 
@@ -78,13 +78,13 @@ def busy_fleet(failure=FEWER_TAGS):
     fleet = CoordinatedFleet(
         names,
         rollout(1, stages=("5", "10%", "all"), failures_max=1),
-        rollout(2, kind="release", name="gateway", version="0.2.0", stages=("5", "all")),
+        rollout(2, kind="release", name="gateway", version="0.7.0", stages=("5", "all")),
     )
 
     def report(gateway, maps, release="ready", reason=""):
         version, since_ms = ("1.4", START_MS) if maps == "kept" else ("1.3", START_MS - 40 * 86_400_000)
         installed = (
-            Installed(kind="release", name="gateway", version="0.1.0"),
+            Installed(kind="release", name="gateway", version="0.6.0"),
             Installed(kind="maps", name="meters", version=version, since_ms=since_ms),
         )
         updates = (
@@ -115,7 +115,7 @@ def busy_agent():
     """Return the actions of an agent with three updates: one pending, one downloading and one rejected."""
     offers = (
         OfferView(rollout=1, kind="maps", name="meters", version="1.4"),
-        OfferView(rollout=2, kind="release", name="gateway", version="0.3.0"),
+        OfferView(rollout=2, kind="release", name="gateway", version="0.8.0"),
         OfferView(rollout=3, kind="configuration", name="riverside", version="7"),
     )
     error = "maps/acme.yaml:12:7: found the type 'flaot32', expected float32"
@@ -123,7 +123,7 @@ def busy_agent():
         gateway="gw1",
         group="hospitals",
         installed=(
-            Installed(kind="release", name="gateway", version="0.2.0"),
+            Installed(kind="release", name="gateway", version="0.7.0"),
             Installed(kind="maps", name="meters", version="1.3", since_ms=START_MS - 40 * 86_400_000),
         ),
         updates=(

@@ -1,4 +1,4 @@
-"""Each part of a fleet works with the other parts of the earlier releases."""
+"""Each part of a fleet works with the other parts of the previous release, and names an older one."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from gateway.fleet.cli.status import request_server
+from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Orders, Permit, Report, SavedCopy, Update, Wait
 from gateway.fleet.server.views import FleetView
-from script.releases import PREVIOUS_RELEASE, Release, older_releases
+from script.releases import PREVIOUS_RELEASE, Release
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
 from tests.fleet.process_rig import Rig
-from tests.support.release import release_prefix, unpack_release
+from tests.support.release import STEP, release_prefix, unpack_release
 from tests.support.timeouts import scaled_timeout
 from tests.system.conftest import background, make_gateway  # noqa: F401 - fixtures
 from tests.system.waiting import ROOT, until
@@ -52,18 +53,93 @@ sys.stdout.buffer.write(msgspec.json.encode(asyncio.run(main())))
 """
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        PREVIOUS_RELEASE,
-        *(
-            pytest.param(older, marks=pytest.mark.long)
-            for older in older_releases(since=Release.V0_2_0_FIRST)
-        ),
-    ],
-)
-def release(request, tmp_path_factory):
-    return unpack_release(tmp_path_factory.mktemp("release") / "source", request.param)
+# Checks a configuration with another interpreter, as the installer does before it switches to a release.
+EARLIER_CHECK = """
+import sys
+from pathlib import Path
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.gateway_user import GatewayUser
+from gateway.fleet.installer.checker import Checker, raise_on_errors
+from gateway.fleet.installer.credentials import CredentialFolder
+from gateway.fleet.locations import Locations
+
+state, config, python = map(Path, sys.argv[1:])
+locations, user = Locations.from_state_dir(state, config), GatewayUser.from_state_dir(state)
+checker = Checker(locations, user, CredentialFolder(RealFileSystem(), config, user))
+raise_on_errors(checker.check(python), "the configuration")
+"""
+SITE = {"version": 1, "gateway": {"name": "pump"}, "http": {"listen": "127.0.0.1:0"}}
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    return unpack_release(tmp_path_factory.mktemp("release") / "source", PREVIOUS_RELEASE)
+
+
+@pytest.fixture(scope="module")
+def too_old(tmp_path_factory):
+    return unpack_release(tmp_path_factory.mktemp("too-old") / "source", Release.V0_5_0)
+
+
+def paired_gateway(make_gateway, repository, server, agent):  # noqa: F811
+    """Return a running gateway that has joined the fleet of its own server."""
+    repository.run("init", "repo")
+    address = f"127.0.0.1:{free_port()}"
+    fleet = {"ask": "2s", "server": {"listen": address, "repository": str(repository.folder / "repo")}}
+    gateway = make_gateway(SITE | {"fleet": fleet})
+    gateway.start()
+    _, log = server.start("serve", at=gateway)
+    until(lambda: "listens" in log.read_text(), "the fleet server", within_s=120)
+    pairing, log = agent.start("pair", f"https://{address}", at=gateway)
+    code = until(lambda: re.search(r"\b(\w{4}-)+\w{4}\b", log.read_text()), "a code", within_s=120)[0]
+    server.run("admit", code, "--group=plants", at=gateway)
+    assert pairing.wait(scaled_timeout(60)) == 0
+    return gateway
+
+
+def test_the_server_names_a_gateway_that_is_too_old_until_its_upgrade(tmp_path, make_gateway, too_old):  # noqa: F811
+    with ExitStack() as stack:
+        current, old = Rig(tmp_path, stack), Rig(tmp_path, stack, too_old)
+        gateway = paired_gateway(make_gateway, current, current, old)
+
+        def is_named():
+            view = request_server(gateway.state, "status", FleetView)
+            texts = gateway.status()["health"]["warnings"], view.gateways[0].attention
+            return [any("runs 0.5.0" in text and STEP in text for text in each) for each in texts]
+
+        agent, _ = old.start("agent", at=gateway)
+        until(lambda: all(is_named()), "the warning", within_s=60)
+        assert STEP in (gateway.folder / "serve.log").read_text()
+        agent.terminate()
+        agent.wait()
+        current.start("agent", at=gateway)
+        until(lambda: not any(is_named()), "the end of the warning", within_s=60)
+
+
+def test_an_installer_that_is_too_old_is_refused_by_the_check_of_this_release(make_gateway, too_old):  # noqa: F811
+    gateway, prefix = make_gateway(SITE), release_prefix(too_old)
+
+    def errors(python):
+        command = [*prefix, sys.executable, "-c", EARLIER_CHECK, gateway.state, gateway.config_dir, python]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        return done.stderr if done.returncode else ""
+
+    refusal = "this gateway runs 0.5.0, but an update through the fleet needs 0.6.0: roll out 0.6.0 first"
+    gateway.start(*prefix)
+    assert refusal in errors(sys.executable)
+    gateway.stop()
+
+    # Where the fleet manages the releases, the gateway need not run.
+    programs = Locations.from_state_dir(gateway.state).programs
+    (programs / "releases/old").mkdir(parents=True)
+    (programs / "releases/new").symlink_to(sys.prefix)
+    for link in ("current", "last-good"):
+        (programs / link).symlink_to("releases/old")
+    listing, python = programs / "releases/old/release.json", programs / "releases/new/bin/python"
+    listing.write_text('{"version": "0.5.0", "base": ""}')
+    assert refusal in errors(python)
+    listing.write_text('{"version": "0.6.0", "base": ""}')
+    assert errors(python) == ""
 
 
 def test_records_reports_and_orders_pass_through_an_earlier_server(release):
@@ -101,19 +177,7 @@ def test_update_and_rollback_with_parts_of_an_earlier_release(tmp_path, make_gat
             Rig(tmp_path, stack, release if part in earlier else ROOT)
             for part in ("repository", "server", "agent", "installer")
         )
-        repository.run("init", "repo")
-        address = f"127.0.0.1:{free_port()}"
-        fleet = {"ask": "2s", "server": {"listen": address, "repository": str(tmp_path / "repo")}}
-        gateway = make_gateway(
-            {"version": 1, "gateway": {"name": "pump"}, "http": {"listen": "127.0.0.1:0"}, "fleet": fleet}
-        )
-        gateway.start()
-        _, log = server.start("serve", at=gateway)
-        until(lambda: "listens" in log.read_text(), "the fleet server", within_s=120)
-        pairing, log = agent.start("pair", f"https://{address}", at=gateway)
-        code = until(lambda: re.search(r"\b(\w{4}-)+\w{4}\b", log.read_text()), "a code", within_s=120)[0]
-        server.run("admit", code, "--group=plants", at=gateway)
-        assert pairing.wait(scaled_timeout(60)) == 0
+        gateway = paired_gateway(make_gateway, repository, server, agent)
         agent.start("agent", at=gateway)
         installer.install_on_request(gateway)
 

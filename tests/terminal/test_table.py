@@ -11,6 +11,7 @@ import pytest
 from rich.console import Console
 
 from gateway.core.formatting import count, duration, rate, size
+from gateway.core.health.attention import Attention
 from gateway.features.alarms.payloads import AlarmCounts
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.views.interventions import InterventionView
@@ -37,7 +38,7 @@ def lines_of(text: str) -> list[str]:
 
 
 PICTURE_80_BY_26 = """\
- demo  plant · up 42 s · 17 tags 14 good 1 uncertain 2 bad
+ demo  plant · up 42 s · 17 tags 14 good 1 uncertain 2 faulty
 
  tag               value       unit  quality         age
  boiler/burner          45.1   %     good          0.2 s
@@ -65,7 +66,8 @@ PICTURE_80_BY_26 = """\
 
 
 def test_full_table_matches_the_snapshot() -> None:
-    assert lines_of(draw(populated_view(), height=26)) == PICTURE_80_BY_26.split("\n")
+    view = populated_view(status=plant_status(attention=Attention(total_tags=17, faulty_tags=2)))
+    assert lines_of(draw(view, height=26)) == PICTURE_80_BY_26.split("\n")
 
 
 SIZES = list(itertools.product([20, 40, 80, 120, 200], [5, 10, 24, 40]))

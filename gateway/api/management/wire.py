@@ -256,8 +256,8 @@ class StorageSettings(msgspec.Struct, frozen=True, array_like=True, tag=10):
     nats: NatsSettings | None = None  # stores the keys instead of the cluster
     sites: SitesSettings | None = None
     is_on_probation: bool = False  # these settings may be rolled back, so they must not delete data
-    clock_grace_end_ns: int = NOT_STARTED  # during an upgrade, the gateway may be too old to send it
-    members: tuple[int, ...] = ()  # the cluster's current members; empty from an older gateway
+    clock_grace_end_ns: int = NOT_STARTED
+    members: tuple[int, ...] = ()  # the cluster's current members
 
     @property
     def engine(self) -> str:

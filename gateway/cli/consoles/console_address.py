@@ -82,7 +82,7 @@ def administrators(state: Path) -> list[str]:
 def new_setup_code(state: Path, *, keeps_earlier: bool = False) -> str:
     """Generate and audit a setup code. Raises `GatewayError`."""
     from gateway.api.setup_codes import SETUP_CODE_PATH, NewSetupCode
-    from gateway.terminal.control_client import ControlRequestError, NoGatewayError, call
+    from gateway.terminal.control_client import NoGatewayError, call
 
     with audited(state, "make-code", "first administrator"):
         try:
@@ -90,9 +90,6 @@ def new_setup_code(state: Path, *, keeps_earlier: bool = False) -> str:
             return msgspec.json.decode(body, type=NewSetupCode).code
         except NoGatewayError:  # the code is for a gateway that starts later
             pass
-        except ControlRequestError as error:
-            if not error.is_not_served:  # an earlier release is still running
-                raise
         return SetupCode(state).generate(keeps_earlier=keeps_earlier)
 
 

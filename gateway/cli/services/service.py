@@ -161,7 +161,7 @@ def _final_message(*, is_dry: bool, text: str) -> str:
 def reload_gateway(state: Path, pid: int) -> None:
     """Reload the gateway and wait for the result. Raises `ConfigError` with the errors, or `GatewayError`.
 
-    A gateway of an earlier release, or one without a control socket, gets SIGHUP and reports no result.
+    A gateway without a control socket gets SIGHUP and reports no result.
     """
     from gateway.aio.control_socket import SOCKET
     from gateway.api.reload import RELOAD_PATH
@@ -176,8 +176,6 @@ def reload_gateway(state: Path, pid: int) -> None:
             response = connection.fetch("POST", RELOAD_PATH)
         except REQUEST_ERRORS as error:
             raise GatewayError(f"the result of the reload is unknown: {error}") from error
-    if response.status in {404, 405}:
-        return _send_sighup(pid, "the running release does not report it")
     if response.status != 200:
         raise GatewayError(f"the reload failed: {response.body.decode(errors='replace')}")
     if notice := require_applied(response.body):

@@ -10,6 +10,7 @@ from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.remote.link import CONNECT_TIMEOUT_S, Link, NoAnswer
 from gateway.cluster.wire.frames import Reply
 from gateway.core.clock import Clock
+from gateway.core.oldest_peer import describe_too_old
 
 T = TypeVar("T")
 RETRY_FOR_S: Final = 5.0  # a request is retried for this long after its first failure
@@ -44,6 +45,9 @@ class StoreConnection:
         started_ns = self._clock.monotonic_ns()
         link = await self._connect(node, self._connect_timeout_s)
         if isinstance(link, Link):
+            if not link.session.serves_caches:
+                link.pump.drop("the member's release is too old")
+                return describe_too_old("it", "0.2.0 or earlier")
             took_ns = self._clock.monotonic_ns() - started_ns
             link.extra_timeout_ns = 3 * took_ns
             self._connect_timeout_s = min(CONNECT_TIMEOUT_S + 3 * took_ns / 1e9, CONNECT_TIMEOUT_S_MAX)

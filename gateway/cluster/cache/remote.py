@@ -9,7 +9,6 @@ from typing import Final, TypeVar
 import msgspec
 
 from gateway.cluster.cache.connection import StoreConnection, require_outcome
-from gateway.cluster.cache.older_member import OlderMember, read_range
 from gateway.cluster.client import RangeResult
 from gateway.cluster.keyvalue.rejections import ErrorCause, build_error
 from gateway.cluster.remote.link import Link, NoAnswer
@@ -71,7 +70,6 @@ class RemoteStore:
         self.upload: Final = PieceSize()
         self.download: Final = PieceSize()
         self._clock: Final = clock
-        self._older_member: Final = OlderMember()
         self._interrupted: Final[dict[tuple[bytes, bytes], _Download]] = {}
         self._synced_link: Link | None = None
         # A session is not used on a later connection: after a restore, its number may be another client's.
@@ -90,11 +88,8 @@ class RemoteStore:
 
         async def attempt(link: Link) -> tuple[Synced, int]:
             sent_ns = self._clock.monotonic_ns()
-            if link.session.serves_caches:
-                sized = msgspec.structs.replace(request, bytes_max=self.download.bytes)
-                response = await self._ask(link, sized, Synced)
-            else:
-                response = await self._older_member.sync(link, request)
+            sized = msgspec.structs.replace(request, bytes_max=self.download.bytes)
+            response = await self._ask(link, sized, Synced)
             self._synced_link = link if response.position else None
             return response, min(sent_ns + response.waited_ns, self._clock.monotonic_ns())
 
@@ -107,8 +102,6 @@ class RemoteStore:
         async def attempt(link: Link) -> tuple[RangeResult, int]:
             while True:
                 sent_ns = self._clock.monotonic_ns()
-                if not link.session.serves_caches:
-                    return await read_range(link, first, end), sent_ns
                 request = ReadPiece(first, end, self.download.bytes, download.digest, len(download.data))
                 piece = await self._ask(link, request, Piece)
                 download.digest, download.data = piece.digest, download.data[: piece.offset] + piece.data
@@ -138,7 +131,7 @@ class RemoteStore:
         async def attempt(link: Link) -> Outcome:
             nonlocal session, sent_ns
             body: Operation | PutUploaded = operation
-            if isinstance(body, Put) and len(body.value) > self.upload.bytes and link.session.serves_caches:
+            if isinstance(body, Put) and len(body.value) > self.upload.bytes:
                 body = PutUploaded(body.key, await self._upload(link, body.value))
             is_first_attempt = not session
             session = session or await self._session_of(link)

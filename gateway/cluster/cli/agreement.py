@@ -189,11 +189,6 @@ def _leadership_lines(view: LeadsView) -> Iterator[str]:
         rows = [(lead.match, lead.site, _state(lead)) for lead in view.leads]
         yield from table([("KEYS", "LEADER", "STATE"), *rows])
     yield from map(_set_aside_line, view.set_aside)
-    for key, value in () if view.set_aside else view.beside.items():  # from a gateway of the previous release
-        yield (
-            f"! {key}: this site had {value!r} when it was last the leader, and the next leader never "
-            "received it"
-        )
     if unlisted := view.set_aside_count - len(view.set_aside):
         yield f"! and {unlisted} more"
     if view.set_aside:
@@ -245,7 +240,7 @@ def _state(lead: LeaderView) -> str:
     if lead.is_own:
         return "this site is the leader"
     if lead.is_paused:
-        return f"paused: {lead.site} runs an older release or has a different rule"
+        return f"paused: {lead.site} has a different rule"
     if lead.silent_s > NO_CONTACT_S:
         return f"no contact with {lead.site} for {lead.silent_s:.0f} s"
     if lead.missing:

@@ -135,8 +135,7 @@ def report(state: Path | None, *, as_json: bool) -> tuple[Sequence[str], bool]:
     compared = verify(verification.VerifyOptions(content=False), state)
     uneven = list(_uneven_counts(site_reports, compared))
     is_different = compared.verdict is verification.Verdict.DIFFERENT or bool(uneven)
-    has_failed = any(not site.is_outdated for site in compared.unverified)
-    is_proven = not (violations or site_reports.silent or is_different or has_failed)
+    is_proven = not (violations or site_reports.silent or is_different or compared.unverified)
     if as_json:
         fields = {**msgspec.json.decode(response), "comparison": compared}
         return [msgspec.json.encode(fields).decode()], is_proven

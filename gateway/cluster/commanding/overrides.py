@@ -125,9 +125,6 @@ class SharedOverrides:
             return f"this gateway reaches no majority, so a partner {effect}"
         if item is None or not self._has_synced:
             return f"a majority does not have it yet, so a partner {effect}"
-        # In a pair, only the partner could write, and every release that forms a pair shares inhibits.
-        if not self.is_pair and (names := self._store.voters_without_overrides()):
-            return f"it is unknown to {names}, which {effect}: set it there too"
         if (current := executor.current) not in {None, executor.member} and self._enforced(
             current
         ) < item.changed:

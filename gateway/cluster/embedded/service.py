@@ -351,11 +351,6 @@ class EmbeddedMember(Service[ClusterSection]):
         except GatewayError:  # the status reports why
             return ()
 
-    def without_site_authority(self) -> str:
-        """Return the names of the members whose release lacks the site's CA, or an empty string."""
-        numbers = self.membership()
-        return self._member().releases.without_site_authority(numbers) if numbers else ""
-
     def _object_holders(self) -> list[int]:
         """Return the members whose storage platform has published its address."""
         if self._service is None or self._service.health.is_removed:

@@ -11,7 +11,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from gateway.aio.tasks.waiting import set_result_unless_done
-from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import Kind, Record
 from gateway.cluster.keyvalue.reserved_keys import RESERVED
 from gateway.cluster.keyvalue.store import Lease, Store
@@ -68,14 +67,6 @@ class SharedStore:
     def revision(self) -> int:
         """The revision of the local copy. Renewing a lease does not advance it."""
         return self._copy.revision
-
-    def voters_without_overrides(self) -> str:
-        """Return the names of the voters whose release ignores shared inhibits, or an empty string."""
-        service = self._service()
-        member = None if service is None else service.node.members.get(CLIENTS_GROUP)
-        if member is None:
-            return ""
-        return member.releases.without_overrides(quorum.all_voters(member.strategy.audit().members))
 
     @property
     def is_member_running(self) -> bool:

@@ -72,9 +72,12 @@ def member_health(section: ClusterSection, service: ClusterMember | None, view: 
     """Return the member's health. `service` is None if the member could not be created."""
     reason, warning = _reason_of(view), _warning_of(section, view)
     files: list[str] = []
+    too_old: list[str] = []
     if service is not None:
+        too_old = list(service.peers.too_old().values())
         files = list(service.files.warnings()) or [_fetch_warning(section, service, view)]
     warnings = (
+        *too_old,
         warning,
         *unlisted_warnings(view.unlisted),
         _size_warning(view),

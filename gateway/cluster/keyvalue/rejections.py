@@ -15,7 +15,6 @@ KEPT: Final = b"kept until "  # start of the text of the guard that enforces `ke
 NOT_HERE: Final = " may not be stored at "  # separates the key from the site in an error message
 AGENT_WRITES: Final = "only the agent of this site writes it"  # start of the text of a rule's guard
 OTHER_RULES: Final = "expected the same rules at all sites"
-UNKNOWN_REQUEST: Final = "does not know the question"
 UNKNOWN_SESSION: Final = "the session is not known: open a new one"
 UNKNOWN_LEASE: Final = "there is no lease"  # followed by its number
 PRECONDITION_CHANGED: Final = "a key that this needs has changed"
@@ -26,7 +25,6 @@ class ErrorCause(enum.Enum):
 
     NEEDS_AGENT = enum.auto()  # the write is allowed, but the site agent must execute it
     DENIED = enum.auto()  # by the site rules, so retrying does not help
-    UNKNOWN_REQUEST = enum.auto()  # the other site runs an older release
     UNKNOWN_SESSION = enum.auto()
     UNKNOWN_LEASE = enum.auto()
     PRECONDITION_CHANGED = enum.auto()
@@ -40,8 +38,6 @@ class ErrorCause(enum.Enum):
             return cls.NEEDS_AGENT
         if any(marker in error for marker in (LOCKED + KEPT.decode(), NOT_HERE, OTHER_RULES)):
             return cls.DENIED
-        if UNKNOWN_REQUEST in error:
-            return cls.UNKNOWN_REQUEST
         return _STORE_ERRORS.get(error.rstrip(" -0123456789"), cls.OTHER)
 
 

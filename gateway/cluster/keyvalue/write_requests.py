@@ -43,7 +43,7 @@ class WriteResponse(msgspec.Struct, frozen=True, array_like=True):
     revision: int = 0  # 0 means the revision of the key that holds this response
     refusal: RejectionKind = RejectionKind.TEMPORARY  # the kind of error
     awaited: tuple[bytes, ...] = ()  # keys that are written locally but not yet confirmed by another site
-    # a new agent returned the request for resubmission; older releases report the error instead
+    # a new agent returned the request for resubmission
     is_returned: bool = False
     passed: ForwardedWrite | None = None  # where the returned request was forwarded, if it was
 

@@ -19,7 +19,7 @@ class _Member(Protocol):
 
 
 class Membership(Protocol):
-    """The fields of `ClusterView` that every release has."""
+    """The fields of `ClusterView` that tell who is absent."""
 
     @property
     def name(self) -> str: ...

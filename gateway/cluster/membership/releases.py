@@ -8,8 +8,9 @@ from typing import Final
 
 from gateway.aio.host.software_version import software_version
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.wire.frames import Hello, Welcome
-from gateway.cluster.wire.releases import RELEASE_0_1, RELEASE_0_2, RELEASE_0_4, UNKNOWN_RELEASE, Release
+from gateway.cluster.wire.frames import Welcome
+from gateway.cluster.wire.releases import UNKNOWN_RELEASE, Release
+from gateway.core.oldest_peer import UNNAMED_RELEASE, describe_too_old, is_too_old
 from gateway.disk.written_formats import version_to_write
 
 _software_version: Final = cache(software_version)
@@ -30,21 +31,21 @@ class MemberReleases:
         """Return the release of another member."""
         return self.by_member.get(node, UNKNOWN_RELEASE)
 
-    def on_hello(self, hello: Hello) -> None:
-        """Handle an accepted connection from a member. Only its hello distinguishes 0.1.0 from 0.2.0."""
-        if not hello.newest:
-            self.by_member[hello.sender] = RELEASE_0_1
-        elif self.of(hello.sender) == RELEASE_0_1:
-            self.by_member[hello.sender] = RELEASE_0_2
-
     def on_welcome(self, node: NodeId, welcome: Welcome) -> None:
         """Handle a member's acceptance of a connection."""
-        if welcome.release is not None:
-            self.by_member[node] = welcome.release
-        elif welcome.serves_caches is not None:
-            self.by_member[node] = RELEASE_0_4
-        elif self.of(node) != RELEASE_0_1:
-            self.by_member[node] = RELEASE_0_2
+        self.by_member[node] = welcome.release or Release(UNNAMED_RELEASE, UNKNOWN_RELEASE.store)
+
+    def is_too_old(self, node: NodeId) -> bool:
+        """Return whether a member's release is no longer supported.
+
+        Such a member stays in the cluster, but no message of the consensus passes in either direction, as in
+        a partition. Its connections stay open, so that the next handshake shows its upgrade.
+        """
+        return is_too_old(self.of(node).version)
+
+    def describe_too_old(self, node: NodeId) -> str:
+        """Return the sentence about a member that is too old."""
+        return describe_too_old(f"member {node}", self.of(node).version)
 
     def store_error(self, version: int, nodes: Iterable[NodeId]) -> str:
         """Return which members lack this version of the format `store`, or an empty string."""
@@ -55,15 +56,6 @@ class MemberReleases:
             f"this operation is not supported by {self._describe(lacking)}: "
             "complete the update there, or remove the member"
         )
-
-    def without_overrides(self, nodes: Iterable[NodeId]) -> str:
-        """Return the names of the members that ignore shared inhibits, or an empty string."""
-        return self._describe([node for node in sorted(nodes) if not self.of(node).shares_overrides])
-
-    def without_site_authority(self, nodes: Iterable[NodeId]) -> str:
-        """Return the names of the members that are known to lack the site's CA, or an empty string."""
-        earlier = {RELEASE_0_1, RELEASE_0_2, RELEASE_0_4}
-        return self._describe([node for node in sorted(nodes) if self.of(node) in earlier])
 
     def _describe(self, nodes: Iterable[NodeId]) -> str:
         return " and ".join(f"member {node} (version {self.of(node).version or 'unknown'})" for node in nodes)

@@ -244,13 +244,13 @@ what sites agree on:
     remedy: "Check the sums after a restore, or start the site with an empty store, which the others fill."
     why: "if a backup holds an unrecorded write, and the write that replaces it is in flight while another process starts an origin, a restore counts it again in a `sum` or lists a conflict"
   the list of sites shows each site's version: {status: done, proof: [tests/cluster/storage/sites/test_site_processes.py::test_manual_failover_and_give_back]}
-  a restored site gets back a stuck or out-of-order change while the sender runs an older release: {status: done, how: "each new agent compares all keys with a sender of 0.2.0 or earlier; tested with the messages of that release, not its code", proof: [tests/cluster/storage/sites/changes/test_restored_streams.py]}
+  a site that is too old is named and rejected, and no change is lost: {status: done, proof: [tests/cluster/storage/sites/test_upgrade.py]}
   writers without origin markers after a restore:
     status: todo
     kind: defect
     risk: lost
-    when: "After a restore and before replication starts, some writes can lose to another site's value without a conflict: those made directly to etcd or through a member with an older release or without `sites`, and deletions in a full store."
-    remedy: "Give all members the same release and `sites`, and start the gateways before any program that writes."
+    when: "After a restore and before replication starts, some writes can lose to another site's value without a conflict: those made directly to etcd or through a member without `sites`, and deletions in a full store."
+    remedy: "Give all members the same `sites`, and start the gateways before any program that writes."
   every write during a restore of etcd or NATS under running gateways:
     status: todo
     kind: defect
@@ -333,7 +333,6 @@ proof that copies agree:
   a site's certificate is renewed without closing client connections: {status: todo, kind: defect, why: "the storage platform on that gateway restarts"}
   verify checks every member's copy of a chunk, and older versions of objects: {status: todo, kind: defect, why: "it reads one good copy of the newest version at each site"}
   every upload at a site that `at` forbids is rejected before its content is stored: {status: done, proof: [tests/clients/test_slow_uploads.py, tests/cluster/cache/test_file_copies.py, tests/cluster/storage/sites/changes/test_forbidden_content.py]}
-  health reports a member that an earlier release's snapshot never reaches: {status: todo, kind: defect, why: "health only warns that the storage platform does not respond"}
   health reports an object immediately when its last good chunk is corrupted: {status: done, proof: [tests/cluster/storage/objects/test_members.py::test_health_names_an_object_whose_last_copy_is_found_damaged]}
   a damaged chunk that could not be replaced stays known after a restart: {status: done, proof: [tests/simulation/test_replaced_members.py::test_a_damaged_copy_that_could_not_be_replaced_is_not_counted_after_a_restart, tests/cluster/storage/objects/test_members.py::test_damage_is_known_after_a_restart_until_the_chunk_is_intact]}
   health and `leads` report that writes are rejected because no second site is available: {status: todo, kind: defect, why: "only the error of the rejected write reports this"}

@@ -44,7 +44,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
     group: int = 0
     term: int = 0
     size: int = 0
-    runs: tuple[Run, ...] = ()  # the sender's runs, newest last; empty from a release without them
+    runs: tuple[Run, ...] = ()  # the sender's runs, newest last
     records: int = 0  # number of durable records in the sender's log
     seen: Seen | None = None  # what the sender last saw of the receiver
     newest: int = 0  # the sender supports the versions from `version` up to this one; 0: only `version`
@@ -59,8 +59,7 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
     refusal: str = ""
     leader: int = 0  # for clients: the leader, if known; sending requests there saves a hop
-    # the member supports `CacheRequest`; true only if the client knows of it, and None up to release 0.2.0
-    serves_caches: bool | None = None
+    serves_caches: bool | None = None  # for clients that know of it: the member supports `CacheRequest`
     echoes_marks: bool = False  # for members: the receiver supports `Mark` and `Piece`
     release: Release | None = None  # for members: what the receiver runs; None up to release 0.4.0
 
@@ -168,7 +167,7 @@ class KeyValue(msgspec.Struct, frozen=True, array_like=True):
     key: bytes
     value: bytes
     revision: int
-    created: int = 0  # revision at which the key was created; 0 from a release that does not send it
+    created: int = 0  # revision at which the key was created; 0 in a brief response
     lease: int = 0
 
 

@@ -40,7 +40,7 @@ def with_marks(reply: Reply, marks: Sequence[HistoryMark]) -> Reply:
 
 
 def marks_of(reply: Reply) -> tuple[HistoryMark, ...]:
-    """Return the marks of a response. Earlier releases send none. Raises `RemoteProtocolError`."""
+    """Return the marks of a response. Raises `RemoteProtocolError`."""
     try:
         return _decode(reply.found[0].value) if reply.found else ()
     except DECODE_ERRORS as error:

@@ -1,4 +1,4 @@
-"""The release of a member and what it supports, as it announces them or as its handshake reveals them.
+"""The release of a member and what it supports, as it announces them.
 
 `min_format_version` in `commands` is the table of which operation needs which version of the format `store`.
 """
@@ -15,12 +15,7 @@ class Release(msgspec.Struct, frozen=True, array_like=True):
 
     version: str  # for display only
     store: int  # the newest version of the format `store` that it accepts in the log
-    shares_overrides: bool = True  # whether it enforces the inhibits that other members have set
 
 
-# These releases announce nothing, but each added a field to the handshake.
-RELEASE_0_1: Final = Release("0.1.0", 1, shares_overrides=False)  # it lacks `Hello.newest`
-RELEASE_0_2: Final = Release("0.2.0", 2, shares_overrides=False)  # it lacks `Welcome.serves_caches`
-RELEASE_0_4: Final = Release("0.3.0 or 0.4.0", 2)  # it lacks `Welcome.release`
-# A member that was never reached must not block what worked without announcements.
-UNKNOWN_RELEASE: Final = Release("", RELEASE_0_4.store)
+# A member that was never reached accepts what the oldest supported release does.
+UNKNOWN_RELEASE: Final = Release("", 2)

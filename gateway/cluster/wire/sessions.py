@@ -156,7 +156,7 @@ class Sender(BaseSession):
         self.is_accepted = False
         self.welcome = Welcome()  # the peer's last response to the hello
         self.queue = SendQueue()
-        self._window: SendWindow | None = None  # None if the peer's release does not echo marks
+        self._window: SendWindow | None = None  # None for a peer that is too old to echo marks
         self._hello_ns = 0
         self.dropped = 0  # number of dropped messages
 
@@ -232,8 +232,7 @@ class SnapshotSender(BaseSession):
         self._hello: Final = hello
         self._data: Final = data
         self._at = 0
-        self._is_accepted = False
-        self._window: SendWindow | None = None  # as in `Sender`
+        self._window: SendWindow | None = None  # None until the peer has accepted
         self._hello_ns = now_ns
         self._until_ns = now_ns + TIMEOUT_NS
 
@@ -246,18 +245,15 @@ class SnapshotSender(BaseSession):
         if self._out:
             self._hello_ns = now_ns
         window, end = self._window, self._at + PART_BYTES
-        while self._may_send() and self._at < end:
-            size = PART_BYTES if window is None else min(PART_BYTES, window.step_bytes)
-            part = self._data[self._at : self._at + size]
+        while window is not None and self._may_send() and self._at < end:
+            part = self._data[self._at : self._at + min(PART_BYTES, window.step_bytes)]
             self._at += len(part)
             self._until_ns = now_ns + TIMEOUT_NS
-            frame = encode_frame(Part(part))
-            self._out.append(frame if window is None else window.count(frame, now_ns))
+            self._out.append(window.count(encode_frame(Part(part)), now_ns))
         return super().to_send(now_ns)
 
     def _may_send(self) -> bool:
-        has_space = self._window is None or self._window.free_bytes > 0
-        return self._is_accepted and self._at < len(self._data) and has_space
+        return self._window is not None and self._window.free_bytes > 0 and self._at < len(self._data)
 
     def on_send_progress(self, now_ns: int) -> None:
         """Restart the timeout, because the peer is still receiving. See `Pump`."""
@@ -271,9 +267,8 @@ class SnapshotSender(BaseSession):
         """Process received bytes and return the resulting events. See `Session.receive`."""
         events: list[Event] = []
         for frame in self._reader.read(data):
-            if isinstance(frame, Welcome) and not self._is_accepted:
-                self._is_accepted = not frame.refusal
-                self._window = SendWindow(now_ns - self._hello_ns) if frame.echoes_marks else None
+            if isinstance(frame, Welcome) and self._window is None:
+                self._window = None if frame.refusal else SendWindow(now_ns - self._hello_ns)
                 events.append(Rejected(frame.refusal) if frame.refusal else Accepted(frame.leader))
             elif isinstance(frame, Mark) and self._window is not None:
                 self._window.on_echo(frame, now_ns)

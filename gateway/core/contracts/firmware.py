@@ -14,7 +14,7 @@ GO_AHEAD_S: Final = 10.0  # how long a go-ahead is valid
 class FirmwareStep(enum.StrEnum):
     """The state of a board's latest update."""
 
-    UNREPORTED = ""  # the driver is no `OrderedFirmwareDriver`, or the gateway runs an earlier release
+    UNREPORTED = ""  # the driver is no `OrderedFirmwareDriver`
     IDLE = "idle"
     UPLOADING = "uploading"
     STAGED = "staged"  # the image is on the board, but a restart would not start it
@@ -45,7 +45,7 @@ class FirmwareWait(enum.StrEnum):
 class FirmwareOrder(msgspec.Struct, frozen=True, kw_only=True):
     """The fleet's order to install an image. The board is restarted only after a go-ahead."""
 
-    id: str  # differs for each attempt; empty from an earlier installer, which gives no go-ahead
+    id: str  # differs for each attempt; empty for an update without the fleet, which needs no go-ahead
     version: str
     image_hash: str = ""  # in hex; if empty, the version selects the image
     watch_s: float = 0  # the minimum length of the probation

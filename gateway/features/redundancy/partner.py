@@ -24,7 +24,10 @@ BODY_BYTES_MAX: Final = 4 << 20
 # Limit (Cluster): Requests of its partner that a gateway handles at once.
 # Beyond: The request fails.
 HANDLED_MAX: Final = 256
-UNSUPPORTED: Final = "the partner does not support the request"  # earlier releases send this text too
+UNSUPPORTED: Final = "the partner does not support the request"  # the partner compares this text
+# The only subject that is exchanged with a partner whose release is too old. Without it, each gateway would
+# take the other for dead, and could be forced to be active beside it.
+HEARTBEAT: Final = "role/heartbeat"
 
 
 class PartnerError(GatewayError):
@@ -67,6 +70,7 @@ class Partner:
     def __init__(self, member: int, *, send: Callable[[bytes], bool], launch: Launch) -> None:
         self.member = member  # changes when the partner is replaced
         self.on_contact: Callable[[], None] = lambda: None
+        self.is_too_old: Callable[[], bool] = lambda: False
         self._send: Final = send
         self._launch: Final = launch
         self._ids: Final = count(int.from_bytes(current_environment().random_bytes(7)))
@@ -111,6 +115,8 @@ class Partner:
             return
         self.on_contact()
         message = decode_message(data)
+        if self._is_withheld(message):
+            return
         if message.kind is Kind.NOTIFICATION:
             self._deliver(message)
         elif message.kind is not Kind.REQUEST:
@@ -146,4 +152,7 @@ class Partner:
     def _post(self, message: Message) -> bool:
         if (size := len(message.body)) > BODY_BYTES_MAX:
             raise PartnerError(f"{message.subject}: found {size} bytes, expected at most {BODY_BYTES_MAX}")
-        return self._send(msgspec.msgpack.encode(message))
+        return not self._is_withheld(message) and self._send(msgspec.msgpack.encode(message))
+
+    def _is_withheld(self, message: Message) -> bool:
+        return message.subject != HEARTBEAT and self.is_too_old()

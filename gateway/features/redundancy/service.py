@@ -99,6 +99,7 @@ class PairService(Service[PairSpec]):
         self._failing: set[tuple[ComponentKind, str]] = set()  # at the last sample
         gate, store = ports.host(OutputGate), SharedStore(self._cluster_member, ports.clock)
         partner = Partner(spec.partner, send=self._send, launch=ports.supervisor.launch)
+        partner.is_too_old = self._is_partner_too_old
         self._reachability: Final = Reachability(ports.site, every_s=spec.switch_after_ns / NS_PER_S)
         self._runner: Final = RoleRunner(
             spec,
@@ -145,6 +146,10 @@ class PairService(Service[PairSpec]):
 
     def _send(self, data: bytes) -> bool:
         return (member := self._cluster_member()) is not None and member.send_direct(self._spec.partner, data)
+
+    def _is_partner_too_old(self) -> bool:
+        member = self._cluster_member()
+        return member is not None and member.memory.releases.is_too_old(self._spec.partner)
 
     async def start(self, section: PairSpec) -> None:
         """Start the role and the parts."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -189,10 +188,9 @@ def apply_configuration(
             lines = _write_for_next_start(configuration(config), state, staged, timeout_s)
             progress = None
         except ControlRequestError as error:
-            if error.code not in {READ_ONLY, HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED}:
+            if error.code != READ_ONLY:
                 raise
-            reason = str(error) if error.code == READ_ONLY else "it runs an earlier release"
-            lines = _write_without_rollback(configuration(config), state, staged, reason)
+            lines = _write_without_rollback(configuration(config), state, staged, str(error))
             progress = None
     yield from lines if progress is None else _poll_progress(progress, state)
 

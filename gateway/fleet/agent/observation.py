@@ -84,7 +84,7 @@ class Status(msgspec.Struct, frozen=True):
     uptime_s: float = 0.0
     points: _Points = _Points()
     health: _Health | None = None
-    warnings_by_source: dict[str, tuple[str, ...]] | None = None  # None before 0.3.0
+    warnings_by_source: dict[str, tuple[str, ...]] = {}
     journal: _Journal = _Journal()
     site: str = ""
     uplinks: tuple[Uplink, ...] = ()
@@ -148,7 +148,7 @@ class Observer:
 
     def read_boards(self) -> Boards:
         """Take a sample of only the boards, which is much cheaper."""
-        return read_boards(self._locations, self._installer() or InstallerStatus())
+        return read_boards(self._locations)
 
     def _installer(self) -> InstallerStatus | None:
         try:
@@ -159,7 +159,7 @@ class Observer:
     def _loaded_configuration(self) -> LoadedConfiguration | None:
         try:
             return get(self._locations, CONFIGURATION_PATH, LoadedConfiguration)
-        except GET_ERRORS as error:  # an older gateway does not have the route
+        except GET_ERRORS as error:
             _log.debug("cannot read the gateway's list of configuration files", extra={"reason": str(error)})
             return None
 
@@ -210,10 +210,7 @@ def _condition_of(status: Status, rejected: RejectedMessages | None) -> Conditio
         return condition
     reasons = status.health.reasons
     # The gateway repeats the agent's warnings, which are already in the report.
-    if status.warnings_by_source is None:
-        repeated = tuple([text for text in status.health.warnings if text.startswith("fleet: ")])
-    else:
-        repeated = status.warnings_by_source.get("fleet", ())
+    repeated = status.warnings_by_source.get("fleet", ())
     warnings = [warning for warning in status.health.warnings if warning not in repeated]
     return replace(
         condition,

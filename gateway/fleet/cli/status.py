@@ -331,18 +331,18 @@ def _gateway_row(gateway: GatewayView, now_ms: int) -> tuple[str, ...]:
 
 def _gateway_details(gateway: GatewayView) -> Iterator[str]:
     """Yield the reasons why a gateway needs attention, its installed versions and its pending updates."""
-    # an older server sends only `trouble`
-    reasons = gateway.attention or ((gateway.trouble,) if gateway.trouble else ())
-    yield from (f"  ! {_one_line(reason)}" for reason in reasons)
+    yield from (f"  ! {_one_line(reason)}" for reason in gateway.attention)
     for part in gateway.installed:
         since = f", since {local_minute(part.since_ms)}" if part.since_ms else ""
         yield f"    {part.kind} {part.name} {part.version}{since}" + ", drifted" * part.is_drifted
     for board in gateway.boards:
         image = f", image {board.image[:12]}" if board.image else ""
         yield "    " + _one_line(f"board {board.device} runs {board.version or 'an unknown version'}{image}")
-    yield from (f"    {_one_line(copy.text)}" for copy in gateway.saved_copies if copy.text not in reasons)
+    yield from (
+        f"    {_one_line(copy.text)}" for copy in gateway.saved_copies if copy.text not in gateway.attention
+    )
     for update in gateway.updates:
-        if update.summary not in reasons:
+        if update.summary not in gateway.attention:
             yield f"    {_one_line(update.summary)}"
 
 

@@ -23,7 +23,6 @@ from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
 from gateway.core.contracts.firmware import FirmwareOrder, FirmwareState
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError
-from gateway.fleet.host.earlier_release import EarlierStatus, earlier_snapshot
 from gateway.fleet.local_socket import LocalRequest
 from gateway.fleet.locations import Locations
 from gateway.fleet.update_api import CANCEL_PATH, FIRMWARE_PATH, GO_AHEAD_PATH, RESTART_PATH
@@ -45,16 +44,7 @@ class GatewayRequestError(FleetError):
 
 
 class RouteNotFoundError(GatewayRequestError):
-    """The gateway responded with 404, for example because it runs an earlier release."""
-
-
-class _Point(msgspec.Struct):
-    name: str
-    quality: str
-
-
-class _Points(msgspec.Struct):
-    points: list[_Point]
+    """The gateway responded with 404, for example because it has no such board."""
 
 
 class RunningGateway:
@@ -69,14 +59,8 @@ class RunningGateway:
         self._pid = 0  # the process that sent the last response
 
     def snapshot(self, probing: Probing = Probing.NONE) -> GatewaySnapshot:
-        """Return a snapshot of the gateway. A snapshot of an earlier release has no probes and no clients."""
-        try:
-            snapshot = self._request("GET", f"{SNAPSHOT_PATH}?probe={probing}", GatewaySnapshot)
-        except RouteNotFoundError:
-            points = self._request("GET", "/v1/points", _Points).points
-            status = self._request("GET", "/v1/status", EarlierStatus)
-            tags = {point.name: point.quality.startswith("good") for point in points}
-            return earlier_snapshot(status, pid=self._pid, tags=tags)
+        """Return a snapshot of the gateway."""
+        snapshot = self._request("GET", f"{SNAPSHOT_PATH}?probe={probing}", GatewaySnapshot)
         return msgspec.structs.replace(snapshot, pid=self._pid)  # the pid that the kernel reports
 
     def agent_pid(self) -> int | None:
@@ -117,7 +101,7 @@ class RunningGateway:
     def reload(self) -> None:
         """Make the gateway reload its configuration, or restart it if it does not respond."""
         try:
-            self._request("GET", "/v1/status", EarlierStatus)
+            self._request("GET", "/v1/status", dict)
             os.kill(self._pid, signal.SIGHUP)
         except (GatewayRequestError, ProcessLookupError):
             self.restart()

@@ -21,6 +21,7 @@ from gateway.cluster.config import ClusterSection
 from gateway.cluster.settings.cache import CacheSection
 from gateway.core.changes.change_plan import Plan, unchecked
 from gateway.core.errors import GatewayError
+from gateway.core.oldest_peer import OLDEST_PEER, is_too_old
 from gateway.fleet.config import FleetSpec
 
 if TYPE_CHECKING:
@@ -80,6 +81,12 @@ def run_check(request: CheckRequest) -> CheckResult:
 
     for module in _UPDATE_MODULES:
         importlib.import_module(module)
+    if is_too_old(version := _installed_version(Path(request.state))):
+        error = (
+            f"this gateway runs {version}, but an update through the fleet needs {OLDEST_PEER}: roll out "
+            f"{OLDEST_PEER} first, or install this release's package or wheel on the gateway"
+        )
+        return CheckResult(release=software_version(), errors=(error,))
     installed = kinds(state=Path(request.state))
     report = check(Path(request.configuration), installed)
     errors, missing = list(report.errors), report.missing
@@ -115,6 +122,21 @@ def run_check(request: CheckRequest) -> CheckResult:
         boards=boards,
         plan=plan,
     )
+
+
+def _installed_version(state: Path) -> str:
+    """Return the version of the installer that runs this check, which its request does not name.
+
+    That is the last good release if the fleet manages the releases, and otherwise the running gateway's.
+    """
+    from gateway.fleet.locations import Locations
+    from gateway.fleet.releases.releases import Releases
+    from gateway.terminal.control_client import running_version
+
+    releases = Releases(Locations.from_state_dir(state))
+    if releases.release_of(os.getpid()) is not None and (last_good := releases.state().last_good):
+        return releases.describe(last_good).version
+    return running_version(state)
 
 
 def _plan(compiled: CompiledSite, state: Path) -> Plan:

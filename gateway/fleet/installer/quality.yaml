@@ -23,7 +23,8 @@ trial:
   a wrong AE title, URL path or token of an idle destination: {status: todo, kind: defect, why: "the check only opens a connection to the destination"}
   a client that is rejected at the protocol level: {status: todo, kind: defect, why: "a changed unit number or user is detected only if the client's connections close without a valid request"}
   clients of the HTTP service, the console and the storage platform: {status: todo, kind: defect, why: "these listeners do not report their clients"}
-  the console after a roll-out of the previous release: {status: exempt, why: "that release does not report the state of its console"}
+  a release before 0.6.0 is not installed: {status: done, proof: [tests/fleet/installer/test_kinds.py::test_release_that_is_too_old_is_refused]}
+  an installer before 0.6.0 is refused before it changes the gateway: {status: done, how: "unless the gateway is down and the fleet has never managed its releases", proof: [tests/fleet/test_earlier_releases.py]}
 
 kinds:
   configurations, maps, releases and drivers: {status: done, proof: [tests/fleet/installer/test_kinds.py, tests/fleet/installer/test_real_gateway.py]}
@@ -34,7 +35,7 @@ kinds:
   updating other boards while one waits: {status: todo, kind: not-planned, why: "boards are updated in a fixed order"}
   reporting and rolling back firmware that was withdrawn between two boards: {status: done, proof: [tests/fleet/installer/test_several_boards.py]}
   a board's `trial` that is longer than `--silent` plus `--watch`: {status: done, proof: [tests/fleet/installer/test_several_boards.py]}
-  such a `trial` with a server of an earlier release, or repeated after a restart: {status: todo, kind: defect, why: "the server counts the additional time as lack of progress; use a longer `--silent`"}
+  such a `trial` that is repeated after a restart: {status: todo, kind: defect, why: "the server counts the additional time as lack of progress; use a longer `--silent`"}
   waiting for a map, driver or configuration that is not published yet: {status: done, proof: [tests/fleet/installer/test_convergence.py]}
   waiting for an unpublished release that adds a key: {status: exempt, why: "an unknown key looks like a mistake; the update waits if it states the release that it needs"}
 

@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.change.snapshot import GatewaySnapshot
+from gateway.core.oldest_peer import OLDEST_PEER, is_too_old
 from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.host.record import Side, Switch, Version
 from gateway.fleet.host.running_gateway import GatewayRequestError
@@ -126,6 +127,11 @@ class ReleaseUpdate(UpdateHandler):
 
     def _plan_switch(self, base: str, drivers: Sequence[str], present: BeforeSwitch) -> Switch:
         release, draft = self._build(base, drivers), present.draft
+        if is_too_old(version := self._releases.describe(release).version):
+            raise UpdateRejectedError(
+                f"found release {version}, but the fleet installs only {OLDEST_PEER} or later: "
+                "install its package on the gateway instead"
+            )
         python = self._releases.python_of(release)
         checked = self._machine.checker.check(python, draft.files, credentials=draft.credentials)
         raise_on_errors(

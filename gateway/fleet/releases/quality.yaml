@@ -27,7 +27,6 @@ formats:
   a release on probation logs only operations that the last good release supports: {status: done, proof: [tests/cluster/keyvalue/test_rejections.py::test_release_on_probation_logs_nothing_that_the_previous_one_cannot_read]}
   members on two different releases accept each other: {status: done, proof: [tests/fleet/releases/test_formats.py::test_members_accept_each_other_if_they_share_a_protocol_version]}
   newer operations wait until all members support them: {status: done, proof: [tests/cluster/membership/test_releases.py]}
-  members without the format table alongside newer members: {status: done, how: "the handshake reveals 0.1.0, and a leader of a release after 0.4.0 rejects what it would misread", proof: [tests/cluster/membership/test_releases.py]}
   versions of small state files and of the protocol between sites: {status: todo, kind: not-planned, why: "they are not in the table of formats; fields are only ever added"}
 
 sealed images:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from gateway.core.clock import Clock
 from gateway.core.formatting import first_few
+from gateway.core.oldest_peer import describe_too_old
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.local_socket import Action, LocalRequest
@@ -161,14 +162,28 @@ class Coordinator:
             self._add_audit_record(SERVER, clone)
         acknowledged = self._record_saved_copies(report, last)
         contact = Contact(report=report, heard_ms=now.wall_ms, by_stick=by_stick, acknowledged=acknowledged)
+        was_too_old = gateway in state.registry.too_old
         if state.registry.set_contact(contact, now):
             self._unsaved[f"reports/{gateway}"] = msgspec.json.encode(contact)
+        if not was_too_old and (version := state.registry.too_old.get(gateway)):
+            # It still gets orders, because a roll-out is how it reaches a supported release.
+            _log.warning(
+                "a gateway's release is too old", extra={"reason": describe_too_old(gateway, version)}
+            )
         if report.group == member.group or self._apply_group_move(member, report.group):
             state.record_report(report, now, by_stick=by_stick)
             if not by_stick:
                 orders = state.orders(report, now)
         await self._save()
         return orders
+
+    def warnings(self) -> tuple[str, ...]:
+        """Return a warning if gateways run a release that is too old."""
+        if not (too_old := self._state.registry.too_old):
+            return ()
+        first = min(too_old)
+        more = f" ({len(too_old)} gateways are too old)" if len(too_old) > 1 else ""
+        return (describe_too_old(first, too_old[first]) + more,)
 
     def _record_saved_copies(self, report: Report, last: Contact | None) -> tuple[str, ...]:
         """Audit a report's new saved copies, and return the ids of those that are acknowledged."""

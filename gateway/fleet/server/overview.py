@@ -10,10 +10,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from gateway.core.formatting import duration, format_count
+from gateway.core.oldest_peer import describe_too_old
 from gateway.fleet.identity import Member
 from gateway.fleet.reasons import Cause
 from gateway.fleet.recipients import EXTEND_ADVICE, awaits_configuration
-from gateway.fleet.report import FAILURES, Report, Update
+from gateway.fleet.report import FAILURES, Report, Update, too_old_release
 from gateway.fleet.server.clones import describe
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.progress import ClockReading, RolloutProgress, stage_size
@@ -311,6 +312,8 @@ def attention_reasons(gateway: GatewayView, now_ms: int, *, is_overdue: bool) ->
             if last_report_ms is None
             else f"no report for {duration((now_ms - last_report_ms) / 1000)}"
         )
+    if (version := too_old_release(gateway.installed)) is not None:
+        yield describe_too_old("it", version)
     if gateway.clones:
         yield describe(gateway.clones)
     if gateway.condition is not None:

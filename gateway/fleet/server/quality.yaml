@@ -12,7 +12,8 @@ serving:
   Last-Modified, and several ranges in one request: {status: exempt, why: "two publications can have the same timestamp in seconds; agents request only one range"}
   a limit on handshakes per second: {status: todo, kind: defect, why: "the number of connections is limited, but not their rate, so unauthenticated peers can keep the server's CPU core busy"}
   pending requests for logs and support files survive a restart: {status: todo, kind: defect, why: "they are kept in memory; the command reports the loss and must be repeated"}
-  older agents that join during a stopped roll-out: {status: todo, kind: defect, why: "they are assigned no version while the roll-out is stopped"}
+  a gateway that is too old is named: {status: done, proof: [tests/fleet/test_earlier_releases.py]}
+  an agent names a server that is too old: {status: exempt, why: "no response of the server has its release"}
   drift during a pause holds back the next stage: {status: todo, kind: defect, why: "the gateway needs attention, but its passed probation still counts for the stage"}
   server metrics: {status: todo, kind: not-planned, why: "not implemented; the health report and `gateway fleet status` show the server's problems"}
 

@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
-from gateway.fleet.report import Report, SavedCopy, persistent_part
+from gateway.fleet.report import Report, SavedCopy, persistent_part, too_old_release
 from gateway.fleet.server.progress import ClockReading
 
 GATEWAYS_MAX: Final = 10_000
@@ -42,6 +42,7 @@ class Registry:
         # monotonic time of each gateway's last report since the server started
         self.last_report_s: Final[dict[str, float]] = {}
         self.group_sizes: Final[Counter[str]] = Counter()  # excluding gateways that are shut out
+        self.too_old: Final[dict[str, str]] = {}  # the version of each gateway whose release is too old
         self._saved_ms: Final[dict[str, int]] = {}
         # by site: gateway → `shares_at`
         self._sites: Final[defaultdict[str, dict[str, str]]] = defaultdict(dict)
@@ -105,6 +106,8 @@ class Registry:
         return sorted(self._clusters.get(report.cluster.name, set()) - {report.gateway})
 
     def _add_to_indexes(self, report: Report) -> None:
+        if (version := too_old_release(report.installed)) is not None:
+            self.too_old[report.gateway] = version
         if report.site and report.shares_at:
             self._sites[report.site][report.gateway] = report.shares_at
         if report.cluster is not None:
@@ -113,6 +116,7 @@ class Registry:
     def _remove_from_indexes(self, gateway: str) -> None:
         if (contact := self.contacts.get(gateway)) is None:
             return
+        self.too_old.pop(gateway, None)
         site, cluster = contact.report.site, contact.report.cluster
         self._sites[site].pop(gateway, None)
         if not self._sites[site]:

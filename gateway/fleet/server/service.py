@@ -223,6 +223,7 @@ class FleetServer:
                 *self._errors.values(),
                 *self._full.warnings.values(),
                 *self._announcements.errors(),
+                *self._coordinator.warnings(),
             ),
         )
 

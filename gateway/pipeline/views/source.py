@@ -409,7 +409,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     interventions: tuple[InterventionView, ...] = ()  # active operator interventions on tags
     notices: tuple[Notice, ...] = ()  # the last few, newest last
     health: Health = Health(ok=True)
-    attention: Attention | msgspec.UnsetType = msgspec.UNSET  # absent up to 0.3.0
+    attention: Attention = Attention()
     warnings_by_source: dict[str, tuple[str, ...]] = {}  # the health warnings that each service reports
     components: tuple[ComponentStatus, ...] = ()
     services: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET  # status reported by other services, by name

@@ -26,26 +26,21 @@ class HeldResults:
     def __init__(self, is_standby: Callable[[], bool]) -> None:
         self.batches: Final[dict[Layout, list[Batch]]] = {}
         self.partner_ns: Final[dict[Layout, int]] = {}  # the start of the partner's last finished span
-        self.is_partner_sharing = True
         self.on_result: Callable[[], None] = lambda: None  # called for held and for published results
         self._is_standby: Final = is_standby
         self._current: dict[Layout, dict[int, _Current]] = {}
 
-    @property
-    def _is_holding(self) -> bool:
-        return self.is_partner_sharing and self._is_standby()
-
     def screen(self, batch: Batch) -> Iterator[Batch]:
         """Yield the part of a local result that is published now."""
         self.on_result()
-        if self._is_holding:
+        if self._is_standby():
             self.batches.setdefault(batch.layout, []).append(batch)
         else:
             yield from self._publish(batch)
 
     def release(self, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the results that the partner has not replaced in time, or all after a takeover."""
-        until_ns = monotonic_ns - HOLD_NS if self._is_holding else NEVER_NS
+        until_ns = monotonic_ns - HOLD_NS if self._is_standby() else NEVER_NS
         due = []
         for layout, batches in list(self.batches.items()):
             due += [batch for batch in batches if batch.monotonic_ns <= until_ns]

@@ -66,7 +66,6 @@ class CacheSimulation:
     def __init__(self, seed):
         self.chance = random.Random(seed)
         self.member = SimulatedMember()
-        self.member.is_older = seed % 4 == 3
         self.member.put(guard_key(b"own/0"), b"kept until 2040")
         self.line, self.laws = Line(self.member), Laws(self.member, self.KEYS)
         self.backup = self.member.store.encode()
@@ -91,7 +90,6 @@ class CacheSimulation:
                 elif is_back:  # leave a queue for the next configuration
                     for number in range(5):
                         await self._write(cache, b"own/%d" % number)
-            self.member.is_older &= self.chance.random() < 0.6
 
     def _check_outcomes(self, cache):
         """Each accepted write is stored, or is set aside because the store rejects it."""

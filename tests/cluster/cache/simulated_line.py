@@ -29,7 +29,6 @@ class SimulatedMember:
     """A member without consensus. `on_reply` is called before each response."""
 
     def __init__(self, store=None):
-        self.is_older = False  # the member does not announce the requests for caches
         self.on_reply = lambda: None
         self.wires = []
         self.restart(Store() if store is None else store)
@@ -122,10 +121,7 @@ class Line:
         wire.protocol.connection_made(wire)
 
     async def connect(self, _node, timeout_s):
-        link = await handshake(Link("plant", LoopClock()), self._accept, timeout_s)
-        if self.member.is_older and isinstance(link, Link):
-            link.session.serves_caches = False
-        return link
+        return await handshake(Link("plant", LoopClock()), self._accept, timeout_s)
 
     @asynccontextmanager
     async def cache(self, folder, cluster="plant", **settings):

@@ -15,10 +15,10 @@ from gateway.cluster.keyvalue.guards import guard_key
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.disk.format_marks import mark_of
 from gateway.terminal.control_client import call
-from script.releases import PREVIOUS_RELEASE, Release, older_releases
+from script.releases import PREVIOUS_RELEASE, Release
 from tests.cluster.member_rig import TcpProxy, cache_gateway
 from tests.cluster.members import Members
-from tests.support.release import release_prefix, unpack_release
+from tests.support.release import STEP, release_prefix, unpack_release
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
@@ -82,25 +82,37 @@ def test_rejected_changes_are_listed_retried_and_discarded(gateways):
     assert "the store is unreachable" in command(station, "get", "report/*", "--json")
 
 
-@pytest.mark.parametrize(
-    ("commit", "is_cache_first"),
-    [
-        (PREVIOUS_RELEASE, False),
-        (Release.V0_2_0_SECOND, True),
-        pytest.param(PREVIOUS_RELEASE, True, marks=pytest.mark.long),
-        pytest.param(Release.V0_2_0_SECOND, False, marks=pytest.mark.long),
-        *(
-            pytest.param(release, is_cache_first, marks=pytest.mark.long)
-            for release in older_releases(since=Release.V0_3_0)
-            for is_cache_first in (False, True)
-        ),
-    ],
-)
-def test_cache_and_store_upgrade_one_at_a_time_and_the_cache_rolls_back(
-    gateways, tmp_path, commit, is_cache_first
-):
+def test_a_cache_keeps_its_copy_and_queue_until_a_member_that_is_too_old_is_upgraded(gateways, tmp_path):
     members, line, station = gateways
-    member, released = members.gateways[1], release_prefix(unpack_release(tmp_path / "release", commit))
+    member = members.gateways[1]
+    released = release_prefix(unpack_release(tmp_path / "release", Release.V0_2_0_SECOND))
+    member.stop()
+    member.start(*released)
+    station.start(*released)
+    apply(members, Put(b"recipe/bread", b"before"))
+    until(lambda: command(station, "get", "recipe/bread") == "before", "the value")
+    line.cut()
+    assert "queued" in command(station, "put", "level", "queued")
+    station.stop()
+    line.restore()
+    station.start()
+    until(lambda: STEP in " ".join(station.status()["health"]["warnings"]), "the warning", within_s=60)
+    station.await_log(STEP)
+    assert command(station, "get", "recipe/bread") == "before"
+    member.stop()
+    member.start()
+    await_cache(station, is_reached=True, waiting=0)
+    assert command(member, "get", "level") == "queued"
+    assert STEP not in json.dumps(station.status()["health"])
+
+
+@pytest.mark.parametrize("is_cache_first", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_cache_and_store_upgrade_one_at_a_time_and_the_cache_rolls_back(gateways, tmp_path, is_cache_first):
+    members, line, station = gateways
+    member, released = (
+        members.gateways[1],
+        release_prefix(unpack_release(tmp_path / "release", PREVIOUS_RELEASE)),
+    )
     member.stop()
     member.start(*released)
     station.start(*released)

@@ -199,10 +199,8 @@ async def test_rejected_changes_are_set_aside_and_delay_no_others(member, line, 
         assert (member.value(b"long"), cache.queue.set_aside, cache.queue.size_bytes) == (b"new", {}, 0)
 
 
-@pytest.mark.parametrize("is_older", [False, True])
 @in_virtual_time
-async def test_restored_image_is_detected_although_it_repeats_the_revisions(member, line, tmp_path, is_older):
-    member.is_older = is_older
+async def test_restored_image_is_detected_although_it_repeats_the_revisions(member, line, tmp_path):
     member.put(b"recipe/bread", b"280 C")
     member.put(b"recipe/lost", b"1")
     async with line.cache(tmp_path, pinned=(b"recipe/",)) as cache:

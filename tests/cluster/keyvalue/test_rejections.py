@@ -235,7 +235,6 @@ RELEASED_ERRORS = {
     "k is locked: kept until 2040": ErrorCause.DENIED,
     "k may not be stored at south: the rule * allows it only at north": ErrorCause.DENIED,
     "south rejected the write: found k: expected the same rules at all sites": ErrorCause.DENIED,
-    "west does not know the question StartScan": ErrorCause.UNKNOWN_REQUEST,
     "the session is not known: open a new one": ErrorCause.UNKNOWN_SESSION,
     "there is no lease 90": ErrorCause.UNKNOWN_LEASE,
     "a key that this needs has changed": ErrorCause.PRECONDITION_CHANGED,

@@ -13,8 +13,8 @@ from gateway.cluster.membership.releases import MemberReleases
 from gateway.cluster.membership.state_loss import StateLossCheck
 from gateway.cluster.server.requests import Rejection, RequestResult
 from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Revoke, Transaction
-from gateway.cluster.wire.frames import FrameReader, Hello, Welcome
-from gateway.cluster.wire.releases import RELEASE_0_1, RELEASE_0_4, Release
+from gateway.cluster.wire.frames import FrameReader
+from gateway.cluster.wire.releases import Release
 from gateway.core.formats import FORMATS
 from gateway.disk.filesystem import RealFileSystem
 from tests.cluster.in_process_cluster import GROUP, InProcessCluster
@@ -27,42 +27,30 @@ def frame(*fields: object) -> object:
     return FrameReader().read(len(body).to_bytes(4) + body)[0]
 
 
-# The fields that each release sends, from its `wire/frames.py`.
-HELLO_0_1 = (1, 1, "plant", 2, 1, 0, 0, 0)
-HELLO_0_2 = (*HELLO_0_1, [], 0, None, 1)
-HANDSHAKES = {
-    "0.1.0": (HELLO_0_1, (2, "", 0)),
-    "0.2.0": (HELLO_0_2, (2, "", 0)),
-    "0.3.0 or 0.4.0": ((*HELLO_0_2, "", 0, False), (2, "", 0, False)),
-    "9.0.0": ((*HELLO_0_2, "", 0, False), (2, "", 0, False, True, ["9.0.0", 7, True, "a later field"])),
-}
+# The `Welcome` of each release, from its `wire/frames.py`, with the version shown and whether it is too old.
+WELCOMES = [
+    ((2, "", 0), "0.4.0 or earlier", True),
+    ((2, "", 0, False), "0.4.0 or earlier", True),
+    ((2, "", 0, False, True, ["0.5.0", 2, True]), "0.5.0", True),
+    ((2, "", 0, False, True, ["0.6.0", 2, True]), "0.6.0", False),
+    ((2, "", 0, False, True, ["0.10.0.dev0", 7, True, "a later field"]), "0.10.0.dev0", False),
+    ((2, "", 0, False, True, ["source", 2]), "source", False),
+]
 
 
-@pytest.mark.parametrize("is_hello_first", [True, False])
-def test_the_handshake_reveals_the_release_after_each_update_and_rollback(is_hello_first: bool) -> None:
-    for before in HANDSHAKES:
-        for after in HANDSHAKES:
-            releases = MemberReleases()
-            for version in (before, after):
-                hello, welcome = (frame(*fields) for fields in HANDSHAKES[version])
-                assert isinstance(hello, Hello)
-                assert isinstance(welcome, Welcome)
-                if is_hello_first:
-                    releases.on_hello(hello)
-                releases.on_welcome(2, welcome)
-                if not is_hello_first:
-                    releases.on_hello(hello)
-                assert releases.of(2).version == version
-                assert bool(releases.without_overrides([2])) == (version < "0.3")
+def test_the_last_handshake_decides_whether_a_member_is_too_old() -> None:
+    releases = MemberReleases()
+    assert not releases.is_too_old(2)
+    for fields, version, is_too_old in (*WELCOMES, *reversed(WELCOMES)):
+        releases.on_welcome(2, frame(*fields))
+        assert (releases.of(2).version, releases.is_too_old(2)) == (version, is_too_old)
 
 
 def test_a_future_operation_needs_an_announcement_from_every_member() -> None:
     releases = MemberReleases()
-    releases.by_member.update({2: Release("9.0.0", 3), 3: RELEASE_0_4})
+    releases.by_member.update({2: Release("9.0.0", 3), 3: Release("0.6.0", 2)})
     assert releases.store_error(2, [2, 3, 4]) == releases.store_error(3, [2]) == ""
-    assert "member 3 (version 0.3.0 or 0.4.0) and member 4 (version unknown):" in releases.store_error(
-        3, [2, 3, 4]
-    )
+    assert "member 3 (version 0.6.0) and member 4 (version unknown):" in releases.store_error(3, [2, 3, 4])
 
 
 @pytest.mark.parametrize("is_forwarded", [False, True])
@@ -86,14 +74,14 @@ def test_an_operation_that_a_member_would_misread_is_rejected_but_removals_are_n
         world.run(1000 * MS, until=lambda: results)
         return results[0]
 
-    leader.releases.by_member[old] = RELEASE_0_1
+    leader.releases.by_member[old] = Release("1.0.0", 1)
     conditional = Transaction((), (Put(b"k", b"v"),), then_needs=(Check(b"k", 0),))
     result = submit(conditional)
     assert isinstance(result, Rejection)
-    assert f"not supported by member {old} (version 0.1.0)" in result.reason
+    assert f"not supported by member {old} (version 1.0.0)" in result.reason
     for removal in (Delete(b"k"), Revoke(1), Transaction((Check(b"app", 0),), (Put(b"app", b"revoked"),))):
         assert isinstance(submit(removal), Outcome)
-    leader.releases.by_member[old] = RELEASE_0_4
+    leader.releases.by_member[old] = Release("0.6.0", 2)
     assert isinstance(submit(conditional), Outcome)
 
 

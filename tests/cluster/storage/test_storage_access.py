@@ -3,10 +3,8 @@
 import asyncio
 from types import SimpleNamespace
 
-import msgspec
-
 from gateway.aio.clock import SystemClock
-from gateway.api.management.wire import ObjectState, SitesState, StorageSettings, StorageState
+from gateway.api.management.wire import ObjectState, SitesState, StorageState
 from gateway.cluster.storage.process import StorageProcess
 from gateway.cluster.storage.service import StorageAccess
 from gateway.config.load import load
@@ -87,7 +85,7 @@ def test_problem_between_sites_is_an_alarm_until_it_is_resolved(tmp_path):
     assert not gateway.after(120)
 
 
-def test_process_follows_the_grace_period_and_waits_for_an_earlier_gateway(tmp_path):
+def test_process_follows_the_grace_period(tmp_path):
     (tmp_path / "gateway.yaml").write_text(SITE)
     clock, connection = SystemClock(), Process()
     grace = ClockGrace(clock, NOT_STARTED)
@@ -97,8 +95,7 @@ def test_process_follows_the_grace_period_and_waits_for_an_earlier_gateway(tmp_p
         access.on_state(connection, StorageState())
         await access.start((load(tmp_path, kinds()), ()))
         process = StorageProcess(tmp_path / "console", files=tmp_path, clock=clock)
-        released_fields = msgspec.to_builtins(connection.settings)[:20]
-        process._on_settings(msgspec.convert(released_fields, StorageSettings))
+        process._on_settings(connection.settings)
         assert process._grace.is_active
         process._changed.clear()
         grace.end_ns = clock.wall_ns() - 1

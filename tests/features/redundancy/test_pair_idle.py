@@ -52,7 +52,7 @@ def test_the_lease_is_renewed_in_the_log_unless_every_member_extends_it(tmp_path
             extensions, gate = cluster(rig, deaf).running_member.extensions, rig.service(1).pair.gate
             with pytest.raises(RemoteProtocolError):
                 extensions.receive(1, b"short")
-            extensions.receive = lambda _sender, _data: None  # as in release 0.3.0
+            extensions.receive = lambda _sender, _data: None
             term = gate.term
             await rig.lead(deaf)
             await asyncio.sleep(15)

@@ -43,7 +43,7 @@ def test_entries_and_withdrawals_are_shared_and_a_lost_file_returns(tmp_path):
     run(main())
 
 
-def test_a_partner_of_an_earlier_release_causes_a_warning_only_once_there_is_an_entry(tmp_path, monkeypatch):
+def test_a_partner_without_the_feature_causes_a_warning_only_once_there_is_an_entry(tmp_path, monkeypatch):
     async def main():
         async with PairRig(tmp_path) as rig:
             await rig[2].kill()

@@ -15,14 +15,14 @@ from gateway.features.demo import broker
 from gateway.features.demo.mqtt_client import MqttClient
 from gateway.features.demo.pair_counter import CounterDevice
 from gateway.features.demo.ports import HOST, free_port
-from script.releases import PREVIOUS_RELEASE, Release, older_releases
+from script.releases import PREVIOUS_RELEASE, Release
 from tests.cluster.members import Members
-from tests.support.release import release_prefix, unpack_release
+from tests.support.release import STEP, release_prefix, unpack_release
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.long, pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 PAIR = {"redundancy": {"name": "north", "gateways": [1, 2]}}
 TAGS = {
     "strokes": {"at": "strokes", "type": "int", "alarm": {"high": 1}},
@@ -119,9 +119,52 @@ class UpgradingPair:
         self.produce()
 
 
-@pytest.mark.parametrize("commit", [*older_releases(since=Release.V0_3_0), PREVIOUS_RELEASE])
-def test_a_pair_is_upgraded_and_rolled_back_one_member_at_a_time(tmp_path, commit):
-    released = release_prefix(unpack_release(tmp_path / "release", commit))
+def test_a_partner_that_is_too_old_is_named_and_only_one_gateway_is_active(tmp_path):
+    released = release_prefix(unpack_release(tmp_path / "release", Release.V0_5_0))
+    with ExitStack() as stack:
+        plant = UpgradingPair(tmp_path, stack)
+        plant.start(released)
+        plant.produce()
+        gateways, old = plant.members.gateways, plant.view(1)["active"]
+        new = 3 - old
+
+        def upgrade(member):
+            assert gateways[member].stop()[0] == 0
+            gateways[member].launch()
+            plant.wait(lambda: "gateway runs" in gateways[member].log, "the start")
+
+        def warnings():
+            return " ".join(gateways[new].status()["health"]["warnings"])
+
+        def await_roles(active, passive):
+            def is_reached():
+                views = [plant.view(member) for member in (active, passive)]
+                assert [view["role"] for view in views].count("active") <= 1
+                return views[0]["role"] == "active" and not views[1]["has_majority"]
+
+            plant.wait(is_reached, lambda: f"gateway {active} is active: {plant.view(active)}")
+            plant.device.value += 100
+            plant.wait(lambda: plant.device.value in plant.good("strokes"), "the count")
+            assert plant.view(passive)["role"] == "standby"
+            assert not plant.view(passive)["can_force"]
+
+        upgrade(new)
+        plant.wait(lambda: f"member {old} runs 0.5.0" in warnings(), "the warning")
+        assert STEP in warnings()
+        assert STEP in gateways[new].log
+        await_roles(old, new)
+        upgrade(3)
+        await_roles(new, old)
+        plant.produce()  # the total continues from the store
+        upgrade(old)
+        plant.settle()
+        assert STEP not in warnings()
+        plant.produce()
+    no_tracebacks(gateways.values())
+
+
+def test_a_pair_is_upgraded_and_rolled_back_one_member_at_a_time(tmp_path):
+    released = release_prefix(unpack_release(tmp_path / "release", PREVIOUS_RELEASE))
     with ExitStack() as stack:
         plant = UpgradingPair(tmp_path, stack)
         plant.start(released)
@@ -129,12 +172,10 @@ def test_a_pair_is_upgraded_and_rolled_back_one_member_at_a_time(tmp_path, commi
         active = plant.view(1)["active"]
         for member in (3 - active, active, 3):
             plant.restart(member)
-        assert all("place" in plant.view(member)["parts"] for member in (1, 2))
         for at_ms, total in plant.agreed.items():
             assert all(value >= total for value in plant.good("made", after_ms=at_ms))
         assert plant.device.value in plant.good("made", after_ms=min(plant.agreed))
         plant.restart(active, *released)
-        assert ("place" in plant.view(active)["parts"]) == (commit != Release.V0_3_0)
         events = sorted(plant.received["alarms"], key=lambda event: event["sequence"])
         states = [event["active"] for event in events if event["name"] == "press/strokes:high"]
         assert all(states[states.index(True) :])

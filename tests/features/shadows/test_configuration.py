@@ -188,11 +188,10 @@ def test_confirming_a_desired_file_keeps_the_version_that_arrived_meanwhile(tmp_
     run(main())
 
 
-@pytest.mark.parametrize(("code", "reason"), [(READ_ONLY, "read-only"), (404, "it runs an earlier release")])
-def test_command_writes_the_files_if_the_gateway_cannot(tmp_path, monkeypatch, code, reason):
+def test_command_writes_the_files_if_the_gateway_cannot(tmp_path, monkeypatch):
     async def main():
         await Rig(tmp_path).set_desired(**{"more/scan.yaml": "scan: {fast: 2s}\n"})
-        rejection = Fallback("/v1/configuration", lambda _: ApiError(code, "read-only"))
+        rejection = Fallback("/v1/configuration", lambda _: ApiError(READ_ONLY, "read-only"))
         server = http_server(FakeSource(), [rejection], control=tmp_path / "state" / "control")
         await server.start()
         try:
@@ -201,5 +200,5 @@ def test_command_writes_the_files_if_the_gateway_cannot(tmp_path, monkeypatch, c
             await server.close()
 
     monkeypatch.chdir(tmp_path)
-    assert f"or roll it back: {reason}\nreload to apply it" in asyncio.run(main()).output
+    assert "or roll it back: read-only\nreload to apply it" in asyncio.run(main()).output
     assert (tmp_path / "more" / "scan.yaml").read_text() == "scan: {fast: 2s}\n"

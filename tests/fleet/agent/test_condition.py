@@ -197,7 +197,6 @@ def test_new_and_resolved_problems_are_reported_before_the_next_check_in(tmp_pat
             status["health"] = {"warnings": [repeated, other]}
             until(lambda: reported() == ("degraded", (other,)), "the problem", within_s=30)
             status["health"] = {"warnings": [repeated]}
-            del status["warnings_by_source"]  # as in earlier releases
             until(lambda: reported() == ("ok", ()), "the recovery", within_s=30)
 
         run_with_agent(paired_gateway(server, "gw", ask_s=86_400), {"/v1/status": status}, steps)

@@ -272,6 +272,14 @@ def test_drivers_are_carried_over_to_each_release(site: SimulatedSite) -> None:
     assert (drivers(), site.installed()) == (["a1", "b1"], ["driver a 1", "driver b 1"])
 
 
+def test_release_that_is_too_old_is_refused(site: SimulatedSite) -> None:
+    site.install_package()
+    update = site.install("release", "gateway", "0.5.0", site.release("0.5.0"))
+    assert (update.phase, site.gateway.version) == ("refused", "1")
+    assert update.reason.startswith("found release 0.5.0, but the fleet installs only 0.6.0 or later")
+    assert site.install("release", "gateway", "0.6.0", site.release("0.6.0")).phase == "kept"
+
+
 def test_release_must_allow_rollback_until_its_newer_formats_are_written(site: SimulatedSite) -> None:
     site.install_package(formats={"journal": (1, 1)})
     incompatible = site.install("release", "gateway", "3", site.release("3", formats={"journal": (2, 3)}))

@@ -54,7 +54,7 @@ class LeaderView(msgspec.Struct, frozen=True, kw_only=True):
     is_whole: bool = True  # the copy was complete at that contact
     missing: int | None = 0  # keys that the copy lacked at that contact; None until the sites are compared
     age_s: float = 0.0  # seconds of changes that the copy may lack; a lower bound if `missing` is None
-    is_paused: bool = False  # the leading site runs an older release, or has a different rule
+    is_paused: bool = False  # the leading site has a different rule
     awaited: tuple[str, ...] = ()  # this site leads, but needs the keys of these sites before it writes
 
 
@@ -66,7 +66,7 @@ class SetAsideView(msgspec.Struct, frozen=True, kw_only=True):
     value: str  # the start of the value
     size: int  # bytes
     labels: dict[str, str | int | float | bool]
-    site: str  # the site that wrote it; empty if the previous release copied it here
+    site: str  # the site that wrote it; empty if the first 0.2.0 copied it here
     since_ms: int  # when it was set aside; 0 if unknown
 
 

@@ -34,23 +34,6 @@ class _Storage(Protocol):
     async def forward_request(self, method: str, path: str, body: bytes, by: str) -> Response: ...
 
 
-class _Cluster(Protocol):
-    """The part of the `cluster` service that these routes use."""
-
-    def without_site_authority(self) -> str: ...
-
-
-def _require_site_authority(ports: Ports) -> None:
-    """Reject a replacement of the site's CA that some members would not follow."""
-    cluster = configured_service(ports, "cluster", _Cluster)
-    if cluster is not None and (names := cluster.without_site_authority()):
-        raise ApiError(
-            409,
-            f"replacing the site's CA is not supported by {names}: "
-            "complete the update there, or remove the member",
-        )
-
-
 def console_routes(ports: Ports) -> tuple[Route, ...]:
     """Return the routes of `/api/v1`, which validate and audit a request before forwarding it."""
     from gateway.api.management.parts import management  # the control socket does not need it
@@ -74,8 +57,6 @@ def socket_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             raise not_served(request)
         body = parse_qs(request.query).get("body", [""])[-1].encode()
         path, by = request.path.removeprefix("/v1"), f"terminal:{request.caller.name}"
-        if (request.method, path) == ("POST", AUTHORITY):
-            _require_site_authority(ports)
         response = await storage.forward_request(request.method, path, body, by)
         if response.code >= 300:
             raise ApiError(response.code, msgspec.json.decode(response.body, type=ProblemDetails).detail)

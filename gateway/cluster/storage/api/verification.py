@@ -91,7 +91,7 @@ class UnverifiedSite(msgspec.Struct, frozen=True, kw_only=True):
 
     site: str
     reason: str
-    is_outdated: bool = False  # it runs a version without verification
+    is_outdated: bool = False  # always false: a site that is too old is not connected, and `reason` says so
 
 
 class Verification(msgspec.Struct, frozen=True, kw_only=True):

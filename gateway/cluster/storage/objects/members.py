@@ -66,7 +66,7 @@ class ChunkHolder:
         self._responded_ns = 0  # when the latest successful request began
         self._backoff: Final = BasicBackoff(first_s=RETRY_DELAY_S, limit_s=RETRY_DELAY_S_MAX)
         self.away_since_ns = 0  # 0 while the member responds
-        self.epoch = b""  # its `ChunkDisk.epoch` at the last ping; empty for an older release
+        self.epoch = b""  # its `ChunkDisk.epoch` at the last ping; empty before the first
         if record.certificate:
             credentials = grpc.ssl_channel_credentials(record.certificate.encode())
             options = (*_OPTIONS, ("grpc.ssl_target_name_override", record.name))
@@ -113,8 +113,6 @@ class ChunkHolder:
                 flags = await self._request("Needs", digest_of(request), request)
             except (MemberUnavailableError, StorageFull):
                 return None
-            if len(flags) != len(batch):
-                return None
             needed.update(digest for digest, is_needed in zip(batch, flags, strict=True) if is_needed)
         return needed
 
@@ -141,8 +139,6 @@ class ChunkHolder:
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED:
                 raise StorageFull(f"member {self.name}: {error.details()}") from None
-            if method in {"Discard", "Needs"} and error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                return b""  # an older release: the sweep removes the chunks
             # A request from before a restart can time out long after the member has returned.
             if began_ns >= self._responded_ns:
                 self._record_failure(error.details())

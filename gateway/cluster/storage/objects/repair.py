@@ -46,7 +46,7 @@ class Repair:
     """Restores the configured number of copies. Keep `run` running.
 
     The holder with the lowest rank copies a chunk. The others step in if that makes no progress, because the
-    holder may run an older release.
+    holder may be unable to reach the others.
     """
 
     def __init__(

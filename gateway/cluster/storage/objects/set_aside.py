@@ -28,7 +28,7 @@ class SetAside(msgspec.Struct, frozen=True, array_like=True):
     key: bytes
     value: bytes | None  # None for a deletion
     details: bytes = b""  # labels, and the manifest of an object
-    site: str = ""  # the site that wrote it; empty if the previous release copied it here
+    site: str = ""  # the site that wrote it; empty if the first 0.2.0 copied it here
     since_ms: int = 0  # when it was set aside; 0 if unknown
 
     def decoded_details(self) -> Details:

@@ -124,7 +124,7 @@ class Space:
                 unconfirmed.discard(member.name)
                 needed |= response
         if unconfirmed:
-            return f"member {min(unconfirmed)} may need them, and does not respond or runs an older release"
+            return f"member {min(unconfirmed)} may need them, and does not respond"
         unused = deleted - needed
         if not unused:
             return ""

@@ -24,6 +24,7 @@ from gateway.cluster.storage.sites.ports import (
 )
 from gateway.cluster.storage.sites.wire.frames import Hello
 from gateway.core.clock import Clock
+from gateway.core.oldest_peer import UNNAMED_RELEASE, describe_too_old, is_too_old
 from gateway.core.timing.backoff import BasicBackoff
 
 _log = logging.getLogger("gateway.sites")
@@ -153,15 +154,20 @@ class SiteConnections:
         if neighbour is None:
             return f"site {hello.site} is not configured at {self._own}"
         connection = link.connection
+        version = hello.release or UNNAMED_RELEASE
+        release_error = describe_too_old(hello.site, version) if is_too_old(version) else ""
         if connection is None:
             return (
-                ""
+                release_error
                 if hello.site == link.site
                 else f"found the site {hello.site} at that address, expected {link.site}"
             )
         if self._tls is not None and site_name(hello.site) not in connection.peer.names:
             names = ", ".join(connection.peer.names) or "nobody"
             return f"found a certificate for {names}, expected {site_name(hello.site)}"
+        if release_error:
+            self._record_error(neighbour, release_error)  # this site may have no route to it
+            return release_error
         previous = neighbour.link
         is_outgoing = previous is not None and previous.is_up and previous.connection is None
         if is_outgoing and self._own < hello.site and previous is not None and previous.line == hello.line:

@@ -12,7 +12,6 @@ import msgspec
 from gateway.aio.host.software_version import software_version
 from gateway.aio.server.listener import Connection
 from gateway.aio.transport.pump import Pump, Traffic
-from gateway.cluster.keyvalue.rejections import UNKNOWN_REQUEST
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.sites.ports import (
     Handler,
@@ -151,7 +150,8 @@ class SiteLink:
             registered = self._handlers.get(incoming.name)
             if registered is None:
                 raise SiteRejectedError(
-                    f"{self.own} {UNKNOWN_REQUEST} {incoming.name}: do both sites run the same version?"
+                    f"{self.own} does not know the question {incoming.name}: "
+                    "do both sites run the same version?"
                 )
             try:
                 request = msgspec.msgpack.decode(incoming.body, type=registered[0])
@@ -209,7 +209,7 @@ class SiteLink:
                 self._on_hello(event.hello)
 
     def _on_hello(self, hello: Hello) -> None:
-        self._release = hello.release or "0.4.0 or earlier"
+        self._release = hello.release
         rejection = hello.refusal or self._check_hello(self, hello)
         if self.connection is not None:
             self.site, self.line = hello.site, hello.line

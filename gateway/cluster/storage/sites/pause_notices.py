@@ -25,7 +25,6 @@ from gateway.cluster.storage.sites.ports import (
     Backlog,
     Handler,
     SiteLines,
-    SiteRejectedError,
     SiteRequest,
 )
 from gateway.cluster.wire.commands import Delete, Put
@@ -39,7 +38,7 @@ POLL_S: Final = 2.0
 
 
 class PauseResponse(msgspec.Struct, frozen=True, array_like=True):
-    """The response to this module's requests. They are rejected only by a release that does not know them."""
+    """The response to this module's requests."""
 
     error: str = ""
 
@@ -148,9 +147,6 @@ class PauseNotices:
         """Send a notice, and return False if it must be sent again."""
         try:
             response: PauseResponse = await self._lines.request(site, notice)
-        except SiteRejectedError:  # after its upgrade, the site's first notice requests another
-            await self._drop_notice(site)
-            return True
         except GatewayError as error:
             response = PauseResponse(str(error))
         if response.error:
@@ -191,7 +187,7 @@ class PauseNotices:
                 await self._store.change([Put(PAUSED, data) if sites else Delete(PAUSED)])
 
     async def _drop_notice(self, site: str) -> None:
-        """Remove the notice of a site that is no longer configured, or has returned to an older release."""
+        """Remove the notice of a site that is no longer configured."""
         while site in self._paused.rules().sites:
             try:
                 await self._store_notice(site, ())
@@ -222,9 +218,6 @@ class PauseNotices:
         request = SendPausedKeys(tuple(keys))
         try:
             response: PauseResponse = await self._lines.request(site, request, within_s=FETCH_TIMEOUT_S)
-        except SiteRejectedError:
-            await self._drop_notice(site)
-            return ""
         except GatewayError as error:
             return str(error)
         return response.error and f"{site}: {response.error}"

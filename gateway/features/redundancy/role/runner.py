@@ -20,7 +20,7 @@ from gateway.core.formatting import first_few
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.config import PairSpec
-from gateway.features.redundancy.partner import Partner
+from gateway.features.redundancy.partner import HEARTBEAT, Partner
 from gateway.features.redundancy.ports import PairPart
 from gateway.features.redundancy.role.fitness import Comparison, Fitness, describe
 from gateway.features.redundancy.role.lease import ROLE_KEY, RoleLease
@@ -34,7 +34,7 @@ PREPARE_S: Final = 10.0
 DRAIN_S: Final = 10.0
 CLOSE_S: Final = 3.0
 STOP_STEP_S: Final = 1.0  # replaces the timeout of each step when the gateway stops
-_HEARTBEAT, _FITNESS, _RENEWED = "role/heartbeat", "role/fitness", "role/renewed"
+_FITNESS, _RENEWED = "role/fitness", "role/renewed"
 
 
 class RoleRunner:
@@ -73,7 +73,7 @@ class RoleRunner:
             loop=asyncio.get_running_loop(), clock=clock, fire=lambda _now_ns: self.publish()
         )
         partner.on_contact = self._on_contact
-        partner.subscribe(_HEARTBEAT, self._on_heartbeat)
+        partner.subscribe(HEARTBEAT, self._on_heartbeat)
         partner.subscribe(_FITNESS, self._on_fitness)
         partner.subscribe(_RENEWED, lambda _body: self._step_due.set())
 
@@ -143,7 +143,7 @@ class RoleRunner:
             self.changed_ns = now_ns
             _log.info("role changed", extra={"role": current.duty.value, "previous": previous.duty.value})
         if current != previous and not self._spec.is_voter:
-            self._partner.notify(_HEARTBEAT, msgspec.msgpack.encode(self._announced))
+            self._partner.notify(HEARTBEAT, msgspec.msgpack.encode(self._announced))
 
     async def wait_for(self, condition: Callable[[], bool], timeout_s: float | None = None) -> bool:
         """Wait until a condition on the role is true, and return whether it is."""
@@ -200,7 +200,7 @@ class RoleRunner:
     async def _send_heartbeats(self) -> None:
         while True:
             self.publish()
-            self._partner.notify(_HEARTBEAT, msgspec.msgpack.encode(self._announced))
+            self._partner.notify(HEARTBEAT, msgspec.msgpack.encode(self._announced))
             await asyncio.sleep(until_tick(self._interval_s))
 
     def _on_contact(self) -> None:

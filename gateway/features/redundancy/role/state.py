@@ -39,7 +39,7 @@ class Heartbeat(msgspec.Struct, frozen=True, kw_only=True):
     claim: tuple[int, int]  # see `RoleState.claim`
     is_ready: bool  # it can take the role
     is_yielding: bool  # it has given the role up, and leaves it to the partner
-    servers: tuple[RunningServer, ...] = ()  # release 0.3.0 reports none
+    servers: tuple[RunningServer, ...] = ()
 
 
 class RoleState:

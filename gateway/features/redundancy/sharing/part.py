@@ -91,17 +91,12 @@ class StatePart(PairPart):
             windows.has_news.clear()
             if windows.engine() is not None:
                 with self._reporting("windows"):
-                    await self._follow_windows()
+                    if "totals" in self._followed:
+                        await self._follow("windows", self._windows)
                 with self._reporting(_WINDOW_CHECKPOINTS):
                     await windows.maintain()
                 await asyncio.sleep(_PAUSE_S)
             await windows.has_news.wait()
-
-    async def _follow_windows(self) -> None:
-        if self._totals.has_older_partner:
-            self._windows.stop_holding()
-        elif "totals" in self._followed:
-            await self._follow("windows", self._windows)
 
     def _is_cut_off(self) -> bool:
         is_isolated = self._pair.gate.duty in {Duty.ISOLATED, Duty.ISOLATED_LAST_ACTIVE}

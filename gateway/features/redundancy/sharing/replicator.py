@@ -186,9 +186,8 @@ class Replicator:
             except PartnerError as error:
                 if self._replica.records or not str(error).startswith(UNSUPPORTED):
                     raise
-                self.has_pulled = self.is_current = (
-                    True  # an earlier release lacks a table that is empty here
-                )
+                # The partner lacks the feature of this table, which is empty here.
+                self.has_pulled = self.is_current = True
                 return True
             page = msgspec.msgpack.decode(body, type=Page)
             await self._reconcile(page.records)

@@ -36,7 +36,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     member: int
     wall_ns: int  # by its `PairClock`
     totals: list[Total]
-    origins: dict[str, Origin] | None = None  # without the new ones; None from a release that has none
+    origins: dict[str, Origin] | None = None  # without the new ones; None in a checkpoint of 0.3.0
 
     def origin_of(self, tag: str) -> Origin:
         """Return the origin of a total."""
@@ -99,7 +99,6 @@ class SharedTotals:
             pair, [*counted, WINDOWS] if has_spans else counted, was_paired=self.file.is_present
         )
         self._stopped_ns: int | None = self._current_ns  # None once this run has caught up
-        self.has_older_partner = False  # its release shares neither origins nor windows
         self._agreed: set[str] = set()  # the totals whose origin the partner has too
         self._conflicts: dict[str, str] = {}
         pair.gate.has_current_totals = False
@@ -212,7 +211,6 @@ class SharedTotals:
         is_current = state.wall_ns - self._current_ns <= _MARGIN_NS  # otherwise its own may be outdated
         counting = self._counting() if is_current or self._stopped_ns is None else {}
         established, newer = self._winners(state, lambda _: True)
-        self.has_older_partner = state.origins is None
         tags = [total.count.tag for total in state.totals]
         self._agreed = {tag for tag in tags if state.origin_of(tag) == self.origins.of(tag)}
         postponed, totals = {}, []

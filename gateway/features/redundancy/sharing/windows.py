@@ -99,9 +99,8 @@ class SharedWindows:
         )
 
     def has_caught_up(self) -> bool:
-        """Return whether each device's spans have arrived, as far as the partner shares them."""
-        windows = self.engine()
-        return windows is None or not windows.held.is_partner_sharing or not self._unseen
+        """Return whether each device's spans have arrived."""
+        return self.engine() is None or not self._unseen
 
     def _wake(self) -> None:
         self._requested.clear()
@@ -122,12 +121,6 @@ class SharedWindows:
             self._digests = dict.fromkeys(self._digests, "")
             windows.make_due()
             self._hub.on_deadline(self._clock.monotonic_ns())
-
-    def stop_holding(self) -> None:
-        """Use the local results, because the partner does not share its own."""
-        if (windows := self.engine()) is not None and windows.held.is_partner_sharing:
-            windows.held.is_partner_sharing = False
-            self._release()
 
     def _page(self, devices: Iterable[str]) -> list[str]:
         windows, page, tags = self.engine(), dict[str, None](), 0
@@ -202,7 +195,6 @@ class SharedWindows:
         state = msgspec.json.decode(snapshot, type=Snapshot)
         if (windows := self.engine()) is None or self._hub.is_blocked():
             return
-        windows.held.is_partner_sharing = True
         self._unseen -= state.devices.keys()
         if decide(self._origins.of(WINDOWS), state.origin, is_partner_newer=True) is Winner.OWN:
             if any(state.devices.values()):  # otherwise the partner still lacks the configuration

@@ -168,7 +168,7 @@ def test_failover_and_the_procedure_for_a_stolen_gateway(stack: ExitStack, tmp_p
     ]
 
 
-def test_earlier_files_work_during_an_upgrade_and_after_a_rollback(stack: ExitStack, tmp_path: Path) -> None:
+def test_earlier_files_work_after_an_upgrade(stack: ExitStack, tmp_path: Path) -> None:
     released = release_prefix(unpack_release(tmp_path / "release", Release.V0_4_0))
     members = Members(tmp_path / "site", 2, site={"storage": TLS}, before=lambda _: released)
     stack.callback(members.stop)
@@ -179,32 +179,18 @@ def test_earlier_files_work_during_an_upgrade_and_after_a_rollback(stack: ExitSt
         storage.start(*released)
     earlier = [trusted(storage) for storage in storages]
 
-    def restart(storage: Storage, *prefix: str) -> None:
+    for storage in storages:
         storage.kill()
         storage.gateway.stop()
-        storage.gateway.start(*prefix)
-        storage.start(*prefix)
-        if not prefix:
-            until(lambda: verifies(site_ca(storage), storage), "the site's CA")
-        for own, other in zip(earlier, storages, strict=True):
-            assert verifies(own, other)
-            assert verifies(b"".join(earlier), other)
-
-    def site_ca(storage: Storage) -> bytes:
-        own = earlier[storages.index(storage)]
-        return until(lambda: trusted(storage).removeprefix(own), "a second certificate")
-
-    restart(storages[0])
-    new = trusted(storages[0])
-    result = CliRunner().invoke(
-        cli, ["cluster", "replace-authority", "--state", str(storages[0].gateway.state)]
-    )
-    assert "not supported by member 2" in f"{result.output} {result.exception}"
-    assert trusted(storages[0]) == new
-    restart(storages[1])
-    assert verifies(new, storages[1])
-    restart(storages[1], *released)
-    assert verifies(new, storages[1])
+    for storage in storages:
+        storage.gateway.start()
+    for storage in storages:
+        storage.start()
+    site_ca = until(lambda: trusted(storages[0]).removeprefix(earlier[0]), "a second certificate")
+    for own, storage in zip(earlier, storages, strict=True):
+        until(lambda storage=storage: verifies(site_ca, storage), "the site's CA")
+        assert verifies(own, storage)
+        assert verifies(b"".join(earlier), storage)
 
 
 def private_keys(storage: Storage) -> list[bytes]:

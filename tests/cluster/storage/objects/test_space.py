@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-import grpc
 import pytest
 
 from gateway.cluster.storage.components import OBJECTS_FULL, OBJECTS_NEARLY_FULL, object_warnings
@@ -15,7 +14,6 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.cluster.storage.generated.object_service_pb2 import DownloadRequest
 from gateway.cluster.storage.generated.storage_service_pb2 import DeleteRequest
 from gateway.cluster.storage.objects.chunk_files import digest_of
-from gateway.cluster.storage.objects.exchange import ChunkExchange
 from gateway.cluster.storage.sites.changes import chunks as site_chunks
 from gateway.cluster.wire.commands import Delete
 from gateway.disk.backup_lock import locked_for_backup
@@ -182,20 +180,3 @@ def test_a_store_without_its_identity_frees_nothing(tmp_path: Path) -> None:
         assert await stored_after_freeing(member) == [B]
 
     run(tmp_path, 1, scene)
-
-
-def test_a_member_of_an_earlier_release_stops_the_freeing_but_stays_in_use(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def unknown_method(_self: ChunkExchange, _request: bytes, context: object) -> None:
-        await context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
-
-    monkeypatch.setattr(ChunkExchange, "_needed", unknown_method)
-
-    async def scene(first: Member, second: Member) -> None:
-        await fill_and_delete(first)
-        assert await stored_after_freeing(first, second) == [A, B]
-        assert "member 2 may need them" in warnings(first)[-1]
-        assert not first.objects.status().members_away
-
-    run(tmp_path, 2, scene)

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from script.releases import PREVIOUS_RELEASE, Release, older_releases
+from script.releases import PREVIOUS_RELEASE, Release
 from tests.cluster.storage.sites import invariants
 from tests.cluster.storage.sites.invariants import Result, Secret
 from tests.cluster.storage.sites.real_recording import RealRecorder, dead_lettered_at
 from tests.cluster.storage.sites.site_processes import RealSites
 from tests.kit.simulate.simulator import gateway
-from tests.support.release import release_prefix, unpack_release
+from tests.support.release import STEP, release_prefix, unpack_release
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(900)]
@@ -112,27 +112,27 @@ class Upgrade:
         self.sites[name].shut_down()
         self.put(next(other for other in BOTH if other != name), f"plain/while-{name}-is-down", "x")
         self.sites[name].restart(before=())
-        self.await_links()
 
-    def write_with_mixed_versions(self, new: str, old: str) -> None:
-        for prefix in UNLED:
-            self.put(new, f"{prefix}/changes", "by the new version")
-            self.put(old, f"{prefix}/of-south", "by the old version")
-            self.delete(new, f"{prefix}/goes")
-            self.delete(old, f"{prefix}/goes-later")
+    def names_the_step(self, name: str) -> bool:
+        return STEP in " ".join(self.sites[name].cluster("sites").split())
+
+    def write_while_refused(self, new: str, old: str) -> None:
+        gateway = self.sites[new].members.gateways[1]
+        until(lambda: STEP in " ".join(gateway.status()["health"]["warnings"]), "the warning", within_s=60)
+        until(lambda: STEP in self.sites[new].storages[1].log, "the line in the log")
+        until(lambda: self.names_the_step(old), "the refusal at the old site", within_s=60)
+        self.put(new, "plain/changes", "by the new version")
+        self.put(old, "plain/of-south", "by the old version")
+        self.delete(new, "plain/goes")
+        self.delete(old, "plain/goes-later")
         for prefix, leader in LEADERS.items():
             self.put(leader, f"{prefix}/changes", "while versions were mixed")
             self.put(leader, f"{prefix}/mixed", "first")
             self.delete(leader, f"{prefix}/goes")
         for name in BOTH:
             self.upload(name, f"plain/object-of-{name}")
-        self.await_same_keys(UNLED)
         self.put_file(new, "plain/mixed-file")
-        warning = re.compile(rf"(?i)led/\*.*(upgrade.*{old}|{old}.*upgrade)")
-        until(
-            lambda: warning.search(" ".join(self.sites[new].cluster("sites").split())),
-            lambda: f"a warning that names {old}: {self.sites[new].cluster('sites')}",
-        )
+        assert self.recorder.read(old, is_checked=False)[b"plain/changes"].value == b"first"
         self.recorder.observe()
         self.recorder.history.set_aside |= {key.encode() for key in dead_lettered_at(self.sites["north"])}
         assert list(invariants.only_deletions_delete(self.recorder.history)) == []
@@ -151,9 +151,9 @@ class Upgrade:
             assert "kept until" in self.sites[name].cluster("put", "kept/1", f"by {name}")
 
 
-# Each site leads one rule, so either order upgrades one leader before its copy, and one after it.
-@pytest.mark.parametrize("order", [BOTH, pytest.param(BOTH[::-1], marks=pytest.mark.long)], ids="-".join)
-def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> None:
+# Each site leads one rule, so one leader is upgraded before its copy, and one after it.
+def test_a_site_that_is_too_old_is_refused_until_its_upgrade_and_nothing_is_lost(tmp_path: Path) -> None:
+    order = BOTH
     release = release_prefix(unpack_release(tmp_path / "release", Release.V0_2_0_FIRST))
     with RealSites(tmp_path, rules=RULES, before=dict.fromkeys(BOTH, release)) as sites:
         steps = Upgrade(sites, tmp_path)
@@ -161,8 +161,10 @@ def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> N
         steps.write_with_the_release()
         steps.depose_north()
         steps.upgrade(order[0])
-        steps.write_with_mixed_versions(*order)
+        steps.write_while_refused(*order)
         steps.upgrade(order[1])
+        steps.await_links()
+        assert not any(map(steps.names_the_step, BOTH))
         steps.write_after_the_upgrade()
 
         steps.recorder.check()
@@ -177,24 +179,9 @@ def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> N
             assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize(
-    ("commit", "order"),
-    [
-        (PREVIOUS_RELEASE, BOTH[::-1]),
-        (Release.V0_2_0_SECOND, BOTH),
-        pytest.param(PREVIOUS_RELEASE, BOTH, marks=pytest.mark.long),
-        pytest.param(Release.V0_2_0_SECOND, BOTH[::-1], marks=pytest.mark.long),
-        *(
-            pytest.param(release, order, marks=pytest.mark.long)
-            for release in older_releases(since=Release.V0_3_0)
-            for order in (BOTH, BOTH[::-1])
-        ),
-    ],
-)
-def test_sites_with_one_origin_are_upgraded_and_rolled_back(
-    commit: Release, order: list[str], tmp_path: Path
-) -> None:
-    release = release_prefix(unpack_release(tmp_path / "release", commit))
+@pytest.mark.parametrize("order", [BOTH[::-1], pytest.param(BOTH, marks=pytest.mark.long)], ids="-".join)
+def test_sites_are_upgraded_one_at_a_time_and_rolled_back(order: list[str], tmp_path: Path) -> None:
+    release = release_prefix(unpack_release(tmp_path / "release", PREVIOUS_RELEASE))
     rules = [*RULES, {"match": "sum/*", "at": BOTH, "both_changed": "sum"}]
     with RealSites(tmp_path, rules=rules, before=dict.fromkeys(BOTH, release)) as sites:
         steps, count = Upgrade(sites, tmp_path), 0

@@ -26,9 +26,7 @@ from gateway.cluster.storage.sites.agreement.leadership_peers import may_wait
 from gateway.cluster.storage.sites.agreement.leadership_records import (
     Announce,
     AskProgress,
-    CompareLed,
     HandOver,
-    Pull,
     Renew,
 )
 from gateway.cluster.storage.sites.agreement.leads import Leads
@@ -115,7 +113,7 @@ class Agreement:
         )
         self._promises_endpoint: Final = PromisesEndpoint(self._participant)
         self._forwarder: Final = WriteForwarder(
-            lines, store, self._rules, self.leads, self._keeper, stream, clock=clock, run=run
+            lines, store, self._rules, self.leads, stream, clock=clock, run=run
         )
         self._set_aside: Final = SetAsideWrites(store, self._forwarder, own=lines.local_site)
         self._leads_endpoint: Final = LeadsEndpoint(lines, self.leads, self._keeper, self._set_aside)
@@ -133,8 +131,6 @@ class Agreement:
             Renew: self._witness.renew,
             Announce: self.leads.handle_announce,
             AskProgress: self._keeper.report,
-            Pull: self._keeper.reject_pull,
-            CompareLed: self._keeper.reject_pull,
             HandOver: self._keeper.hand_over,
             Recover: self._forwarder.handle_recover,
             PassOn: self._forwarder.handle_forwarded,

@@ -200,7 +200,7 @@ class Coordinator:
         """
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + PROMISE_TIMEOUT_S
-        while sites := [site for site in sorted(plan.shares) if self._stream.level(site) is None]:
+        while sites := [site for site in sorted(plan.shares) if not self._stream.has_greeted(site)]:
             if unreachable := [
                 site for site in sites if now_s() > until_s or not self._lines.is_reachable(site)
             ]:

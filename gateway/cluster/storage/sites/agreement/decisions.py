@@ -178,10 +178,9 @@ class Decisions:
                 )
                 if response.is_known and write in self._commits:
                     self._commits[write][1].set()
-                level = self._stream.level(site)
-                if response.is_known or (record.is_versioned and level):
+                if response.is_known or (record.is_versioned and self._stream.has_greeted(site)):
                     return
-                if record.is_versioned and level is None:  # repeating the write could replace a newer one
+                if record.is_versioned:  # repeating the write could replace a newer one
                     await asyncio.sleep(RESEND_DELAY_S)
                     continue
                 share = record.shares[site]

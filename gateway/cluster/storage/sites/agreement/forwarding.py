@@ -30,8 +30,6 @@ from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, LOCKS
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
-from gateway.cluster.storage.sites.agreement.leadership_manager import LeadershipManager
-from gateway.cluster.storage.sites.agreement.leadership_records import Cursor
 from gateway.cluster.storage.sites.agreement.leads import Leads
 from gateway.cluster.storage.sites.agreement.records import (
     Changes,
@@ -96,7 +94,7 @@ class PassOn(SiteRequest, frozen=True, array_like=True):
     name: str
     operation: Transaction
     digests: dict[bytes, bytes]
-    cursor: Cursor | None = None  # only the previous release sends one
+    unused: None = None  # keeps the position of the next field
     origin: str = ""  # set only if the write may have been sent before: the leader's origin at that time
 
 
@@ -121,7 +119,6 @@ class WriteForwarder:
         store: AgentStore,
         rules: AgreementRules,
         leads: Leads,
-        lead_keeper: LeadershipManager,
         stream: ChangeStream,
         *,
         clock: Clock,
@@ -132,7 +129,6 @@ class WriteForwarder:
         self._store: Final = store
         self._rules: Final = rules
         self._leads: Final = leads
-        self._keeper: Final = lead_keeper
         self._stream: Final = stream
         self._clock: Final = clock
         self._run: Final = run
@@ -224,13 +220,12 @@ class WriteForwarder:
                 raise InvalidWriteError(
                     f"found {mixed}, which {site} leads: expected a separate write for each rule"
                 )
-        self._check_leader(rule, site)
+        self._check_leader(site)
         return site
 
-    def _check_leader(self, rule: SiteRule, site: str) -> None:
+    def _check_leader(self, site: str) -> None:
         if not self._lines.is_reachable(site):
             raise GatewayError(f"{site} leads these keys and does not respond")
-        self._keeper.check_release(rule, site)
 
     async def _forward(
         self, to: ForwardedWrite, operation: Transaction, *, since: int, is_sent: bool
@@ -342,7 +337,7 @@ class WriteForwarder:
             response = await self._submit(self._rules.own, request, self._recovery_transaction(request))
         else:
             site = self._leads.for_rule(rule).site
-            self._check_leader(rule, site)
+            self._check_leader(site)
             await self._stream.send_content(site, [content])
             origin = self._stream.origin_name_of(site)
             response = (
@@ -375,8 +370,6 @@ class WriteForwarder:
     async def handle_forwarded(self, sender: str, request: PassOn) -> ForwardResponse:
         """Handle a forwarded write like a write by a local program. Raises `GatewayError`."""
         copy, keys = self._store.copy, operation_keys(request.operation)
-        if request.cursor is not None:
-            raise GatewayError(f"these keys are paused: upgrade {sender} to the release of {self._rules.own}")
         self._check_sender(sender, keys)
         _check_keys(request.operation, keys)
         if not await self._stream.has_content(_values_of(request.operation)):

@@ -31,7 +31,7 @@ from gateway.cluster.storage.sites.changes.versioning import versions
 from gateway.cluster.storage.sites.changes.versioning.versions import Side
 from gateway.core.clock import Clock
 
-COPIED_EPOCH: Final = -1  # epoch of content copied by the previous release; its number is the copy's cursor
+COPIED_EPOCH: Final = -1  # epoch of content copied by the first 0.2.0; its number is the copy's cursor
 # epoch of changes made without a leader: under another rule, or an expiry at a copy
 NO_LEADER_EPOCH: Final = 0
 COPY: Final = "~copy"  # origin suffix for content that had no version at a copy

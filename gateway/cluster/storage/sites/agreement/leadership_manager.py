@@ -10,7 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Final, NoReturn
+from typing import Final
 
 from gateway.cluster.rule_guards import RuleLeader
 from gateway.cluster.settings.sites import SiteRule
@@ -21,7 +21,6 @@ from gateway.cluster.storage.sites.agreement.leadership_records import (
     AskProgress,
     HandOver,
     Progress,
-    Pull,
     is_same,
 )
 from gateway.cluster.storage.sites.agreement.leads import REQUEST_TIMEOUT_S, Leads
@@ -108,11 +107,11 @@ class LeadershipManager:
         return min(RETRY_DELAY_S, max(INITIAL_DELAY_S, self._now_s() - peer.moved_s))
 
     async def _query_peer(self, rule: SiteRule, site: str, peer: Peer) -> None:
-        lead, level = self._leads.for_rule(rule), self._stream.level(site)
+        lead = self._leads.for_rule(rule)
         send_request = partial(self._lines.request, site, urgency=Urgency.URGENT, within_s=REQUEST_TIMEOUT_S)
         # Before this agent's handshake with the site, its response may refer to a store that this site has
         # lost.
-        if not level or not (peer.is_caught_up or self._stream.is_compared(site)):
+        if not self._stream.has_greeted(site) or not (peer.is_caught_up or self._stream.is_compared(site)):
             remote_lead: RuleLeader = await send_request(Announce(rule.match, lead))
         else:
             is_stalled = self._now_s() - (peer.moved_s or 0.0) > EXPEDITE_AFTER_S
@@ -126,7 +125,7 @@ class LeadershipManager:
             if progress.lead.site == site and progress.missing is not None:
                 self._current_s[rule.match] = self._now_s() - progress.behind_s
             remote_lead = progress.lead
-        peer.is_silent, peer.is_paused = False, level == 0 or bool(self._stream.why_paused(site, rule.match))
+        peer.is_silent, peer.is_paused = False, bool(self._stream.why_paused(site, rule.match))
         await self._leads.learn(rule, site, remote_lead)
         if remote_lead.site == site:
             self._last_response_s[rule.match] = self._now_s()
@@ -164,21 +163,6 @@ class LeadershipManager:
 
         for first in range(0, len(keys) if stream.is_compared(site) else 0, EXPEDITED_MAX):
             await asyncio.gather(*map(send, keys[first : first + EXPEDITED_MAX]))
-
-    async def reject_pull(self, sender: str, request: Pull) -> NoReturn:
-        """Reject a pull from a site on the previous release, which would delete every key that this site
-        lacks.
-        """
-        raise GatewayError(
-            f"{request.match} is paused: upgrade {sender} to the release of {self._lines.local_site}"
-        )
-
-    def check_release(self, rule: SiteRule, site: str) -> None:
-        """Raise `GatewayError` if a site runs the previous release."""
-        if self._stream.level(site) == 0:
-            raise GatewayError(
-                f"{rule.match} is paused: upgrade {site} to the release of {self._lines.local_site}"
-            )
 
     # The age of copies
 
@@ -258,7 +242,6 @@ class LeadershipManager:
             raise GatewayError(f"{leads.for_rule(rule).site} leads {rule.match}")
         if site not in leads.peers(rule):
             raise GatewayError(f"found {site}, expected another site that has {rule.match}")
-        self.check_release(rule, site)
         if reason := leads.hand_over_rejection_reason(rule):
             raise GatewayError(reason)
         before = leads.for_rule(rule)

@@ -28,7 +28,7 @@ class Peer(msgspec.Struct):
     target: int = 0  # the stream position up to which this site needs its changes
     is_caught_up: bool = False  # this site has all its changes up to `target`
     is_silent: bool = False  # the last request timed out
-    is_paused: bool = False  # it runs the previous release, or has a different rule
+    is_paused: bool = False  # it has a different rule
 
     def may_have_confirmed(self, epoch: int) -> bool:
         """Return whether the peer may have confirmed a write of an earlier epoch that this site has not

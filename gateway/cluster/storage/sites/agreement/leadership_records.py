@@ -18,7 +18,7 @@ from gateway.cluster.storage.sites.ports import SiteRequest
 WITNESSED: Final = AGREEMENT + b"witnessed/"
 STANDINGS: Final = AGREEMENT + b"standings/"  # followed by a rule's match; holds a `Standing`
 
-# Written by the previous release, in which copies pulled keys without versions.
+# Written by the first 0.2.0, in which copies pulled keys without versions.
 FOLLOWED: Final = AGREEMENT + b"followed/"  # followed by a rule's match; holds a `Cursor`
 # followed by a rule's match; holds the `RuleLeader` that replaced this site's
 DEPOSED: Final = AGREEMENT + b"deposed/"
@@ -78,9 +78,7 @@ class AskProgress(SiteRequest, frozen=True, array_like=True):
 
 
 class Grant(msgspec.Struct, frozen=True, array_like=True):
-    """The witness's response. Its first fields match `RuleLeader`, which the previous release sends and
-    expects.
-    """
+    """The witness's response."""
 
     epoch: int
     site: str
@@ -112,17 +110,6 @@ class HandOver(SiteRequest, frozen=True, array_like=True):
 
     answer: ClassVar = RuleLeader
     match: str
-
-
-class Pull(SiteRequest, frozen=True, array_like=True):
-    """A request from copies that run the previous release. It is always rejected."""
-
-    answer: ClassVar = RuleLeader
-    match: str
-
-
-class CompareLed(Pull, frozen=True, array_like=True):
-    """A comparison request from the previous release. It is rejected like `Pull`."""
 
 
 def is_same(first: RuleLeader, second: RuleLeader) -> bool:

@@ -214,7 +214,7 @@ class Leads:
         return self._first_standings[rule.match] if item is None else decode_standing(item.value)
 
     def _first_standing(self, rule: SiteRule) -> Standing:
-        """Derive a rule's initial `Standing` from what the previous release stored, if anything."""
+        """Derive a rule's initial `Standing` from what the first 0.2.0 stored, if anything."""
         copy, match, lead = self._store.copy, rule.match.encode(), self.for_rule(rule)
         if (followed := copy.get(FOLLOWED + match)) is not None:
             return Standing(is_whole=True, unversioned_upto=decode_cursor(followed.value).after)

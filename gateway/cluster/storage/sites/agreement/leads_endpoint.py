@@ -96,7 +96,6 @@ class LeadsEndpoint:
         if lead.site == own_site:
             raise GatewayError(f"this site already leads {rule.match}")
         if self._lines.is_reachable(lead.site):
-            self._keeper.check_release(rule, lead.site)
             try:
                 new_lead: RuleLeader = await self._lines.request(
                     lead.site, HandOver(rule.match), within_s=HAND_OVER_TIMEOUT_S

@@ -32,7 +32,8 @@ RANGES_KEPT: Final = 64  # maximum number of ranges in each `Committed`
 KEYS_MAX: Final = 120  # per write; each key needs up to four operations in a transaction
 
 Changes: TypeAlias = tuple[Put | Delete, ...]
-Versions: TypeAlias = dict[bytes, Version]  # stored by all sites with a write; older releases send none
+# Stored by all sites with a write; empty in the records of early releases.
+Versions: TypeAlias = dict[bytes, Version]
 Seen: TypeAlias = dict[bytes, dict[str, int]]  # by key, in the form of `Version.seen`
 
 

@@ -47,7 +47,7 @@ class SetAsideWrites:
     def _iter_writes(self) -> Iterator[tuple[bytes, SetAside]]:
         """Yield each set-aside write with its store key.
 
-        Those from the previous release have only a value.
+        Those from the first 0.2.0 have only a value.
         """
         for name, item in self._store.copy.range(BESIDE, end_of(BESIDE)):
             yield name, SetAside(name[len(BESIDE) :], item.value, site=self._own)

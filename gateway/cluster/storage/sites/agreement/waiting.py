@@ -20,7 +20,6 @@ from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.records import Changes, changed_keys, content_of, format_key
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.changes.records import site_of
-from gateway.cluster.storage.sites.changes.rules import ORIGINS_LEVEL
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.ports import SiteLines
 from gateway.cluster.storage.sites.store_steps import unchanged_condition
@@ -78,7 +77,7 @@ class WaitingWrites:
         if all(self._stream.accepts(site, key) is False for site in others):
             raise WriteDeniedError(
                 f"nothing was written: {name} must also be stored at {' or '.join(others)}, which does not "
-                f"accept it: expected the rule {rule.match} and the same release there"
+                f"accept it: expected the rule {rule.match} there"
             )
         if self._is_in_conflict(key):  # the other site would keep its own value
             raise WriteDeniedError(f"nothing was written: no other site would store {name}: {_RESOLVE}")
@@ -95,10 +94,7 @@ class WaitingWrites:
 
     def _has_partner(self, key: bytes, rule: SiteRule) -> bool:
         return any(
-            self._lines.is_reachable(site)
-            and self._stream.accepts(site, key) is not False
-            # older releases keep only the start of a conflicting value
-            and not (self._is_in_conflict(key) and self._stream.level(site) in range(ORIGINS_LEVEL))
+            self._lines.is_reachable(site) and self._stream.accepts(site, key) is not False
             for site in self._others(rule)
         )
 

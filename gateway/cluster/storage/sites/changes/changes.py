@@ -141,11 +141,6 @@ class Changes:
             f"{site}: {sender.last_error}" for site, sender in self._senders.items() if sender.last_error
         ]
         warnings += [
-            f"{site} sends {key.decode(errors='backslashreplace')}, which the local rules do not allow at "
-            "this site"
-            for site, key in self._receiver.disallowed.items()
-        ]
-        warnings += [
             f"cannot determine whether a change here or at {site} is newer: {reason}"
             for site, reason in self._receiver.merger.clock_problems.items()
         ]

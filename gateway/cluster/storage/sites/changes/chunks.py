@@ -84,12 +84,11 @@ class ChunkExchange:
         urgency: Urgency,
         *,
         count: Callable[[int], None] = lambda _size: None,
-        has_files: bool = True,
     ) -> None:
         """Send a site the chunks and files of `contents` that it lacks.
 
-        `count` is called with the size of each piece sent. `has_files` says whether the site's release can
-        receive files. Raises `GatewayError`; data that has already arrived stays there.
+        `count` is called with the size of each piece sent. Raises `GatewayError`; data that has already
+        arrived stays there.
         """
         chunks = b"".join(digest for content in contents for digest in chunks_of(content))
         with nullcontext() if self._needs is None else self._needs.holding(chunks):
@@ -100,10 +99,6 @@ class ChunkExchange:
                 await self._lines.request(site, Keep(data), urgency=urgency, within_s=CHUNK_TIMEOUT_S)
                 count(len(data))
         for file in filter(None, map(file_of, contents)):
-            if not has_files:
-                raise GatewayError(
-                    f"{site} runs an older release, which does not receive files; upgrade {site}"
-                )
             await self.files.send_missing(site, file, urgency, count)
 
     async def _missing_chunks(
@@ -119,9 +114,7 @@ class ChunkExchange:
             missing += digests_of(response.digests)
         return missing
 
-    async def without_content(
-        self, site: str, contents: Mapping[bytes, Content], *, has_files: bool = True
-    ) -> list[bytes]:
+    async def without_content(self, site: str, contents: Mapping[bytes, Content]) -> list[bytes]:
         """Return the keys whose chunks or file a site lacks or cannot confirm.
 
         Raises `SiteUnreachableError`.
@@ -135,7 +128,7 @@ class ChunkExchange:
             ]
         except SiteRejectedError:
             keys = list(objects)
-        files = [(key, file) for key, content in contents.items() if has_files and (file := file_of(content))]
+        files = [(key, file) for key, content in contents.items() if (file := file_of(content))]
         for at in range(0, len(files), FILES_AT_ONCE):
             batch = files[at : at + FILES_AT_ONCE]
             results = await asyncio.gather(*[self.files.is_at(site, file) for _, file in batch])

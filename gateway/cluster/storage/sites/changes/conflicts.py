@@ -39,7 +39,7 @@ class PreferYours(SiteRequest, frozen=True, array_like=True):
 
     answer: ClassVar = Preferred
     key: bytes
-    origin: str = ""  # of the chosen change; older releases send none
+    origin: str  # of the chosen change
 
 
 class Conflicts:

@@ -132,7 +132,7 @@ class Ledger:
         return (
             self.is_compared
             and rule is not None
-            and self.peer.stores(key)
+            and self.peer.rule_for(key) is not None
             and not (
                 self.lacks(key, entry)
                 or entry.record.version.is_in_conflict
@@ -143,7 +143,9 @@ class Ledger:
 
     def has_stored(self, key: bytes, position: int) -> bool:
         """Return whether the site has recently stored a record of the key at this position or a later one."""
-        return self.is_compared and self._recent.get(key, -1) >= position and self.peer.stores(key)
+        return (
+            self.is_compared and self._recent.get(key, -1) >= position and self.peer.rule_for(key) is not None
+        )
 
     def holds_conflicting(self, key: bytes, position: int) -> bool:
         """Return whether the site stores a key's value at this position or later as a conflicting one."""

@@ -10,7 +10,7 @@ from typing import ClassVar, Final, TypeAlias
 import msgspec
 
 from gateway.cluster.storage.sites.changes.records import Content, Version
-from gateway.cluster.storage.sites.changes.rules import RuleSummary
+from gateway.cluster.storage.sites.changes.rules import LEVEL, RuleSummary
 from gateway.cluster.storage.sites.changes.table import ChangeEntry
 from gateway.cluster.storage.sites.ports import REQUEST_BYTES_MAX, SiteRequest
 from gateway.core.encoding.decoding import DECODE_ERRORS
@@ -47,7 +47,7 @@ class HandshakeResponse(msgspec.Struct, frozen=True, array_like=True):
     runs: dict[str, int]  # the last position received from each run of the requesting site
     rules: bytes = b""  # digest of the responder's rules
     given_up: tuple[bytes, ...] = ()  # prefixes of the rules whose copy the responder has evicted
-    level: int = 0  # protocol level; see `LEVEL`
+    level: int = LEVEL
     shared: tuple[RuleSummary, ...] = ()  # all its rules, in order
     retired: bytes = b""  # digest of its list of retired origins
     run: str = ""  # the responder's run
@@ -60,7 +60,7 @@ class Greet(SiteRequest, frozen=True, array_like=True):
     origin: str
     run: str
     rules: bytes  # digest of its rules
-    level: int = 0
+    level: int = LEVEL
 
 
 class ApplyResult(enum.Enum):
@@ -97,8 +97,8 @@ class Changed(SiteRequest, frozen=True, array_like=True):
     units: bytes = b""
     is_compressed: bool = False
     rules: bytes = b""  # digest of the receiver's rules, from its handshake response
-    level: int = 0  # a sender of level 0 does not know `ApplyResult.PARTLY`
-    to_run: str = ""  # the receiver's run, from its handshake response; empty below level 2
+    level: int = LEVEL
+    to_run: str = ""  # the receiver's run, from its handshake response
     newest: int = 0  # the highest position of the sent records, which may be after `upto`
     has_gaps: bool = False  # `upto` may skip stuck keys
 

@@ -25,8 +25,7 @@ class Peer:
         self._finder: Final = RuleFinder([rule.match for rule in self._remote_rules])
         self._has_same_rules: Final = handshake is None or self._remote_rules == rules.summaries()
         self._evicted: Final = () if handshake is None else handshake.given_up
-        self.level: Final = None if handshake is None else handshake.level
-        self.unshared: Final[set[str]] = set()  # rules that a site of level 0 has denied having
+        self.has_greeted: Final = handshake is not None
         self.paused: Final[dict[str, str]] = {}  # by match: why keys of that rule are not sent
         for rule in rules.all:
             sample = rule.prefix + b"\x01" * rule.match.endswith("*")
@@ -40,17 +39,12 @@ class Peer:
             return None
         if self._has_same_rules:
             return rule
-        if self.level == 0 and rule.kind == ALL_OR_NONE:
-            return None  # the two-phase commit carries the values
         if reason := self._rejection_reason(key, rule):
             self.paused[rule.match] = f"{rule.match} is not sent to {self._site}: {reason}"
             return None
         return rule
 
     def _rejection_reason(self, key: bytes, rule: KeyRule) -> str:
-        site = self._site
-        if self.level == 0:
-            return "" if rule.kind == PLAIN else f"it runs an older release; upgrade {site}"
         at = self._finder.find(key)
         remote_rule = None if at is None else self._remote_rules[at]
         if remote_rule is None or not remote_rule.kind or self._rules.own not in remote_rule.at:
@@ -61,8 +55,3 @@ class Peer:
                 f"has {_KIND_DESCRIPTIONS[rule.kind]}"
             )
         return ""
-
-    def stores(self, key: bytes) -> bool:
-        """Return whether the peer's acknowledgement of a key means that it has stored the key."""
-        rule = self.rule_for(key)
-        return rule is not None and rule.match not in self.unshared

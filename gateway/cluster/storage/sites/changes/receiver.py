@@ -27,7 +27,7 @@ from gateway.cluster.storage.sites.changes.messages import (
 )
 from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import RECEIVED, RUNS_MAX, ReceivedProgress, site_of
-from gateway.cluster.storage.sites.changes.rules import GAPS_LEVEL, LEVEL, PLAIN, KeyRules
+from gateway.cluster.storage.sites.changes.rules import LEVEL, KeyRules
 from gateway.cluster.storage.sites.changes.stuck import StuckKeys
 from gateway.cluster.storage.sites.changes.transactions import Pending, pack_batches
 from gateway.cluster.storage.sites.ports import SiteLines
@@ -72,8 +72,6 @@ class Receiver:
         self._runs: Final[dict[str, tuple[str, bytes]]] = {}
         self._hashes: Final[dict[str, VersionHashes]] = {}
         self.unapplied: Final[dict[str, StuckKeys]] = {}  # by site
-        # by site: a key that it sent but that is not allowed here
-        self.disallowed: Final[dict[str, bytes]] = {}
         # protocol anomalies, with the time at which each was last seen
         self._anomalies: Final[dict[str, float]] = {}
 
@@ -115,8 +113,7 @@ class Receiver:
             is_unchanged = progress.origin == greet.origin and progress.rules == rules
             streams = progress.streams if is_unchanged else {}
             if site not in self._runs:  # a restore may have lost the retries that filled the gaps
-                gaps = progress.gaps if greet.level >= GAPS_LEVEL else streams
-                streams = {number: at for number, at in streams.items() if number not in gaps}
+                streams = {number: at for number, at in streams.items() if number not in progress.gaps}
             runs = {name: position for name, position in progress.runs.items() if name != greet.run}
             latest = {**runs, greet.run: progress.runs.get(greet.run, 0)}
             while len(latest) > RUNS_MAX:
@@ -127,7 +124,6 @@ class Receiver:
             if (greet.run, greet.rules) != self._runs.get(site):
                 self._runs[site] = greet.run, greet.rules
                 self._on_peer_changed(site)
-                self.disallowed.pop(site, None)
                 self.unapplied.pop(site, None)  # the site's next comparison sends them again
             given_up = tuple(sorted(self._rules.evicted))
             digest, shared = self._rules.digest, self._rules.summaries()
@@ -154,7 +150,7 @@ class Receiver:
                 is_known = changed.to == self._keeper.origin and progress.origin == changed.origin
                 # The sender omits keys that an earlier agent acknowledged, and a restore may have lost them.
                 is_greeted = changed.run == self.run_id_of(site) == next(reversed(progress.runs), None)
-                is_greeted &= changed.to_run in {"", self._keeper.run}
+                is_greeted &= changed.to_run == self._keeper.run
                 if not (is_known and is_greeted and changed.rules == self._rules.digest):
                     return Received(ApplyResult.STRANGER)
                 position = progress.streams.get(changed.stream)
@@ -197,14 +193,12 @@ class Receiver:
         """Apply units and return the response, or None if a local write interfered; some units may then be
         applied.
         """
-        if not changed.level:
-            units = [self._allowed_part(site, unit) for unit in units]
         pending, rejected = list[Sequence[Pending]](), dict[bytes, str]()
         for unit in units:
             changes, reasons = self.merger.merge(site, changed.origin, unit)
             pending.append(changes)
             rejected |= reasons
-        superseded = self.merger.superseded_keys(units, pending, rejected) if changed.level else ()
+        superseded = self.merger.superseded_keys(units, pending, rejected)
         parts = list(pack_batches(pending)) or [[]]
         for part in parts:
             is_whole = not (rejected or superseded)
@@ -230,8 +224,6 @@ class Receiver:
                     )
         self._record_unapplied(site, units, rejected)
         position = progress.streams.get(changed.stream)
-        if rejected and not changed.level:
-            raise GatewayError(next(iter(rejected.values())))
         conflicting = self.merger.conflicting_keys(units)
         if rejected or superseded:
             return Received(
@@ -261,20 +253,6 @@ class Receiver:
             except GatewayError as error:
                 rejected |= dict.fromkeys([sent.key for sent in unit], f"the store rejected it: {error}")
         return True
-
-    def _allowed_part(self, site: str, unit: Unit) -> Unit:
-        """Drop the keys that a sender of level 0 may not send.
-
-        They are sent again after a change of rules.
-        """
-        allowed = []
-        for sent in unit:
-            rule = self._rules.replicated_rule(sent.key)
-            if rule is not None and site in rule.at and rule.kind == PLAIN:
-                allowed.append(sent)
-            else:
-                self.disallowed[site] = sent.key
-        return tuple(allowed)
 
     def _progress_operations(
         self, site: str, changed: Changed, progress: ReceivedProgress, *, is_whole: bool

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from gateway.cluster.storage.sites.agent_store import NotAgentError
 from gateway.cluster.storage.sites.changes.recorder import STEP, ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import REVISION, Version, site_of
-from gateway.cluster.storage.sites.changes.rules import ORIGINS_LEVEL, KeyRules
+from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.sending.sender import SiteSender
 from gateway.cluster.storage.sites.changes.transactions import Pending, pack_batches
 from gateway.cluster.storage.sites.changes.versioning import vectors
@@ -94,9 +94,7 @@ class Retirement:
 
     def _is_ready(self, site: str) -> bool:
         sender = self._senders.get(site)
-        if sender is None or not sender.is_compared or not self._lines.is_reachable(site):
-            return False
-        return (sender.peer.level or 0) >= ORIGINS_LEVEL
+        return sender is not None and sender.is_compared and self._lines.is_reachable(site)
 
     async def _retire(self) -> None:
         recorder, ended = self._recorder, set[str]()

@@ -16,10 +16,7 @@ from gateway.cluster.storage.sites.ports import Urgency
 from gateway.cluster.storage.sites.send_choice import send_mode
 
 URGENCIES: Final = {"urgent": Urgency.URGENT, "normal": Urgency.NORMAL, "bulk": Urgency.BULK}
-# protocol level; level 0 streams only plain rules, and neither rejects keys nor transfers files
-LEVEL: Final = 2
-ORIGINS_LEVEL: Final = 2  # from this level on, a site retires origins and stores conflicting values in full
-GAPS_LEVEL: Final = 2  # from this level on, a sender reports that a stream has skipped keys
+LEVEL: Final = 2  # protocol level; 0.6.0 reads it in the messages, and it is part of the stored digest
 PLAIN: Final = "plain"
 LEAD: Final = "lead"
 ALL_OR_NONE: Final = "all_or_none"

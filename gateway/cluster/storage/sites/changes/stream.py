@@ -154,10 +154,9 @@ class ChangeStream:
 
     # Other sites
 
-    def level(self, site: str) -> int | None:
-        """Return a site's protocol level: 0 for a release without levels, None before the handshake."""
-        sender = self._senders.get(site)
-        return None if sender is None else sender.peer.level
+    def has_greeted(self, site: str) -> bool:
+        """Return whether this agent has completed a handshake with a site."""
+        return site in self._senders and self._senders[site].peer.has_greeted
 
     def origin_name_of(self, site: str) -> str:
         """Return the last known name of a site's store."""
@@ -169,7 +168,7 @@ class ChangeStream:
 
     def accepts(self, site: str, key: bytes) -> bool | None:
         """Return whether a site's rules accept a key from this site, or None before the handshake."""
-        return None if self.level(site) is None else self._senders[site].peer.stores(key)
+        return self._senders[site].peer.rule_for(key) is not None if self.has_greeted(site) else None
 
     def holds(self, site: str, key: bytes, position: int | None = None) -> bool:
         """Return whether a site has stored the key's current local content, including its chunks.
@@ -220,7 +219,7 @@ class ChangeStream:
         )
 
     def why_paused(self, site: str, match: str) -> str:
-        """Return why a rule's keys are not sent to a site (its release or its rules), or an empty string."""
+        """Return why a rule's keys are not sent to a site, or an empty string."""
         return self._senders[site].peer.paused.get(match, "") if site in self._senders else ""
 
     def _count_lacking(self, site: str, match: str, position: int) -> int | None:
@@ -251,7 +250,7 @@ class ChangeStream:
     async def send_content(self, site: str, contents: Collection[Content]) -> None:
         """Send a site the chunks and files that `contents` refer to. Raises `GatewayError`."""
         if self._chunks is not None:
-            await self._chunks.send_missing(site, contents, Urgency.NORMAL, has_files=self.level(site) != 0)
+            await self._chunks.send_missing(site, contents, Urgency.NORMAL)
 
     def force_comparison(self, site: str) -> None:
         """Compare with a site again, and send the keys and chunks that it lacks."""

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from gateway.cluster.keyvalue.rejections import ErrorCause
 from gateway.cluster.storage.api.verification import UnverifiedSite
 from gateway.cluster.storage.sites.ports import Handler, SiteLines, SiteRequest, SiteUnreachableError
 from gateway.cluster.storage.sites.verification.messages import InspectKeys, ResendKeys
@@ -51,7 +50,5 @@ class Participants:
         try:
             return await self.request(site, request)
         except GatewayError as error:
-            is_outdated = ErrorCause.parse(str(error)) is ErrorCause.UNKNOWN_REQUEST
-            reason = "it runs a version that cannot verify: upgrade it" if is_outdated else str(error)
-            self.failed[site] = UnverifiedSite(site=site, reason=reason, is_outdated=is_outdated)
+            self.failed[site] = UnverifiedSite(site=site, reason=str(error))
             return None

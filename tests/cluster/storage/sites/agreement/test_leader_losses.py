@@ -10,9 +10,8 @@ import pytest
 
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.objects.set_aside import set_aside_chunks
-from gateway.cluster.storage.sites.agreement.leadership_records import BESIDE, FOLLOWED, Cursor, Pull, encode
+from gateway.cluster.storage.sites.agreement.leadership_records import BESIDE, FOLLOWED, Cursor, encode
 from gateway.cluster.storage.sites.changes.records import IDENTITY, Identity
-from gateway.cluster.storage.sites.ports import SiteRejectedError
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites import workload
@@ -217,8 +216,6 @@ def test_keys_without_versions_migrate(is_replaced) -> None:
             assert (await management_request(south, "leads"))["beside"] == expected
             await management_request(south, "set-aside", {"do": "recover", "key": "orders/d"})
             assert user_keys(north)[b"orders/d"] == b"listed before"
-            with pytest.raises(SiteRejectedError, match="paused: upgrade south"):
-                await south.request("north", Pull(MATCH))
 
     run(main())
 

@@ -11,7 +11,6 @@ import pytest
 
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.entries import DETAILS, LOCKS, Details, Manifest, object_line
-from gateway.cluster.storage.sites.changes.messages import Changed, decode_units, encode_units
 from gateway.cluster.storage.sites.ports import Sending, SiteUnreachableError
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from tests.cluster.storage.sites.change_rig import TWO, MemoryChunks, play
@@ -421,28 +420,3 @@ def test_a_decision_applies_although_the_winner_has_not_seen_the_conflict() -> N
         assert not json.loads((await at_north("GET", b"", "test")).body)
 
     play([rule("*", TWO)], story, send_policy=OnlyToNorth())
-
-
-@pytest.mark.parametrize("key", [b"unknown/1", b"local/1", b"western/1"])
-def test_disallowed_key_from_a_site_of_level_0_is_reported_and_blocks_no_other(key) -> None:
-    async def story(plant):
-        south, handle = plant["south"], plant["south"].handle_request
-
-        async def from_older_release(sender, request):
-            if isinstance(request, Changed):
-                units = [(*unit, msgspec.structs.replace(unit[0], key=key)) for unit in decode_units(request)]
-                data = encode_units(units, is_compressed=request.is_compressed)
-                request = msgspec.structs.replace(request, level=0, units=data)
-            return await handle(sender, request)
-
-        south.handle_request = from_older_release
-        await write(plant["north"], Put(b"recipes/1", b"a"))
-        await asyncio.sleep(20)
-        assert user_keys(south) == {b"recipes/1": b"a"}
-        assert list(south.parts[0].warnings()) == [
-            f"north sends {key.decode()}, which the local rules do not allow at this site"
-        ]
-        assert not plant["north"].parts[0].warnings()
-
-    rules = [rule("recipes/*", TWO), rule("local/*", ["north"]), rule("western/*", ["south", "west"])]
-    play(rules, story, names=(*TWO, "west"))

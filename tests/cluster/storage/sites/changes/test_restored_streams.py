@@ -9,7 +9,6 @@ import pytest
 from gateway.cluster.keyvalue.guards import guard_key
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.sites.changes.messages import ApplyResult, Changed, Greet
-from gateway.cluster.storage.sites.changes.sending import sender
 from gateway.cluster.storage.sites.ports import SiteUnreachableError
 from gateway.cluster.wire.commands import Delete, Put
 from tests.cluster.storage.sites.plant import user_keys
@@ -68,25 +67,8 @@ def test_late_message_for_an_earlier_agent_is_not_applied() -> None:
     play([rule()], story)
 
 
-def send_as_release_0_2(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make all senders announce level 1, and omit the fields that it does not have."""
-
-    def changed(*fields, to_run, newest, has_gaps, **named):
-        return Changed(*fields, **named)
-
-    monkeypatch.setattr(sender, "LEVEL", 1)
-    monkeypatch.setattr(sender, "Changed", changed)
-
-
-@pytest.mark.parametrize(
-    ("is_sender_restarted", "is_sender_old"), [(False, False), (True, False), (False, True)]
-)
-def test_key_that_was_stuck_during_the_backup_returns_after_a_restore(
-    is_sender_restarted, is_sender_old, monkeypatch
-) -> None:
-    if is_sender_old:
-        send_as_release_0_2(monkeypatch)
-
+@pytest.mark.parametrize("is_sender_restarted", [False, True])
+def test_key_that_was_stuck_during_the_backup_returns_after_a_restore(is_sender_restarted) -> None:
     async def story(plant, north, south):
         await write(south, Put(guard_key(b"a"), b"locked"))
         for key in (b"a", b"b"):

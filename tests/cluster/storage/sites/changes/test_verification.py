@@ -12,7 +12,6 @@ import pytest
 from gateway.cluster.cli import policies
 from gateway.cluster.cli.verification import format_verification
 from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
-from gateway.cluster.keyvalue.rejections import UNKNOWN_REQUEST
 from gateway.cluster.storage.api.verification import Verdict
 from gateway.cluster.storage.sites.changes.messages import ApplyResult, Changed, Received
 from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteUnreachableError
@@ -222,23 +221,20 @@ def test_different_rules_are_reported_from_either_site():
     plant.play(story)
 
 
-def test_unreachable_or_outdated_site_cannot_be_verified():
+def test_unreachable_or_rejecting_site_cannot_be_verified():
     names = [*TWO, "west"]
     plant = MonitoredPlant([{"match": "a/*", "at": names}], names)
 
     def refuse(site, request):
         if site == "west" and isinstance(request, StartScan):
-            raise SiteRejectedError(f"west {UNKNOWN_REQUEST} StartScan: do both sites run the same version?")
+            raise SiteRejectedError("west is busy")
 
     async def story():
         plant.intercept = refuse
         plant.cut("north", "south")
         result = await plant.verify()
         assert result.verdict is Verdict.INCOMPLETE
-        assert [(site.site, site.is_outdated) for site in result.unverified] == [
-            ("south", False),
-            ("west", True),
-        ]
+        assert [site.site for site in result.unverified] == ["south", "west"]
 
     plant.play(story)
 
@@ -263,13 +259,13 @@ def test_long_verifications_are_polled_and_limited():
     plant.play(story)
 
 
-@pytest.mark.parametrize(("is_outdated", "error"), [(False, "3 missing"), (True, "0 at south")])
-def test_report_does_not_accept_different_keys(monkeypatch, is_outdated, error):
+@pytest.mark.parametrize(("is_rejected", "error"), [(False, "3 missing"), (True, "0 at south")])
+def test_report_does_not_accept_different_keys(monkeypatch, is_rejected, error):
     plant, responses = MonitoredPlant([RULE]), {}
 
     def refuse(_site, request):
-        if is_outdated and isinstance(request, StartScan):
-            raise SiteRejectedError(f"south {UNKNOWN_REQUEST} StartScan")
+        if is_rejected and isinstance(request, StartScan):
+            raise SiteRejectedError("south is busy")
 
     async def story():
         drop_changes(plant)

@@ -16,9 +16,9 @@ from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from gateway.cluster.storage.paused_copies import FETCH_TIMEOUT_S
 from gateway.cluster.storage.rpc.storage_service import StorageService
 from gateway.cluster.storage.sites.changes.messages import Changed
-from gateway.cluster.storage.sites.pause_notices import FETCH_PATH, CopiesPaused, SendPausedKeys
+from gateway.cluster.storage.sites.pause_notices import FETCH_PATH
 from gateway.cluster.storage.sites.policies import UseHere
-from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteUnreachableError
+from gateway.cluster.storage.sites.ports import SiteUnreachableError
 from gateway.cluster.wire.commands import Delete
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.monitored_sites import TWO, MonitoredPlant
@@ -152,22 +152,5 @@ def test_the_mark_returns_after_a_restore_and_ends_with_the_policy():
             await asyncio.sleep(5)
             assert await plant.is_marked() is is_marked
             plant.rules[1]["policies"] = []
-
-    plant.play(story)
-
-
-def test_a_site_that_returned_to_an_older_release_blocks_no_read():
-    plant = ReadPlant()
-
-    def reject(_site, request):
-        if isinstance(request, CopiesPaused | SendPausedKeys):
-            raise SiteRejectedError("unknown request")
-
-    async def story():
-        assert await plant.is_marked()
-        plant.intercept = reject
-        with pytest.raises(Failure, match="not found"):
-            await plant.read("a/1")
-        assert not await plant.is_marked()
 
     plant.play(story)

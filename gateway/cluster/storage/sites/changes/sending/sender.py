@@ -34,9 +34,8 @@ from gateway.cluster.storage.sites.changes.messages import (
 from gateway.cluster.storage.sites.changes.peer import Peer
 from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import has_content, site_of
-from gateway.cluster.storage.sites.changes.rules import LEVEL, ORIGINS_LEVEL, PLAIN, KeyRules
+from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.sending.batches import IDLE_UPDATE_S, RETRIES, Batch, BatchSelector
-from gateway.cluster.storage.sites.changes.sending.copy_source import Holds
 from gateway.cluster.storage.sites.changes.table import STREAMS, ChangeEntry, stream_of
 from gateway.cluster.storage.sites.ports import (
     SendPolicy,
@@ -125,9 +124,7 @@ class SiteSender(BatchSelector):
             ]
             count = partial(self.pace.sent_chunk, key)
             try:
-                await self._chunks.send_missing(
-                    self.site, contents, Urgency.NORMAL, count=count, has_files=bool(self.peer.level)
-                )
+                await self._chunks.send_missing(self.site, contents, Urgency.NORMAL, count=count)
             except SiteUnreachableError:
                 raise
             except GatewayError as error:
@@ -151,17 +148,15 @@ class SiteSender(BatchSelector):
     async def _shake_hands(self) -> None:
         self._peer_changed.clear()
         self.is_compared = False
-        greet = Greet(self._keeper.origin, self._keeper.run, self._rules.digest, LEVEL)
+        greet = Greet(self._keeper.origin, self._keeper.run, self._rules.digest)
         handshake: HandshakeResponse = await self._lines.request(self.site, greet, within_s=REQUEST_TIMEOUT_S)
         if identity.has_lost_changes(self._keeper.identity, handshake.runs):
             await self._keeper.record_restore(max(handshake.runs.values()))
             _log.warning("this site was restored from a backup", extra={"origin": self._keeper.origin})
             raise HandshakeRequiredError("this site was restored from a backup")
-        if handshake.level >= ORIGINS_LEVEL and handshake.retired != self._keeper.retired.digest():
+        if handshake.retired != self._keeper.retired.digest():
             await self._keeper.retired.exchange(self._lines, self.site)
         peer = Peer(self.site, self._rules, handshake)
-        if not handshake.level:
-            await self._probe(peer)
         # A change gets its position before it is in the table. Taking the lock waits until it can be
         # compared.
         async with self._keeper.lock:
@@ -183,17 +178,6 @@ class SiteSender(BatchSelector):
         self.is_compared = not self._peer_changed.is_set()
         self._table.notify_progress()
 
-    async def _probe(self, peer: Peer) -> None:
-        """Query which rules a site of level 0 shares, because it also acknowledges the keys
-        that it discards.
-        """
-        for rule in self._rules.all:
-            if rule.kind == PLAIN and self._rules.is_shared(rule) and self.site in rule.at:
-                try:
-                    await self._lines.request(self.site, Holds(rule.match, ()), within_s=REQUEST_TIMEOUT_S)
-                except SiteRejectedError:
-                    peer.unshared.add(rule.match)
-
     async def _compare(self) -> None:
         """Find the keys, chunks and files that are missing in streams that start over."""
         shared = {
@@ -205,9 +189,7 @@ class SiteSender(BatchSelector):
         differing = await differences(self._lines, self.site, versions)
         if self._chunks is not None:
             same = {key: entry.content for key, entry in shared.items() if key not in differing}
-            without_content = await self._chunks.without_content(
-                self.site, same, has_files=bool(self.peer.level)
-            )
+            without_content = await self._chunks.without_content(self.site, same)
             differing |= dict.fromkeys(without_content, True)
         for key, is_there in differing.items():
             entry = self._table.get(key)
@@ -317,9 +299,7 @@ class SiteSender(BatchSelector):
                 continue
             try:
                 count = partial(self.pace.sent_chunk, key)
-                await self._chunks.send_missing(
-                    self.site, [entry.content], urgency, count=count, has_files=bool(self.peer.level)
-                )
+                await self._chunks.send_missing(self.site, [entry.content], urgency, count=count)
             except SiteUnreachableError:
                 raise
             except GatewayError as error:
@@ -378,7 +358,6 @@ class SiteSender(BatchSelector):
             data,
             is_compressed=compression_s is not None,
             rules=self._handshake.rules,
-            level=LEVEL,
             to_run=self._handshake.run,
             has_gaps=bool(self.stuck),
             newest=max([entry.record.place for entry in batch.entries.values()], default=0),

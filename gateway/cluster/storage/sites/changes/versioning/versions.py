@@ -211,11 +211,10 @@ def _write_parts(version: Version, content: Content, rule: str, origin: str, now
 
 
 def _seen_with_marker(state: State, rule: str) -> dict[str, int]:
-    """Return the `seen` of a state, with `UNITED` raised if a site on the previous release reads another
-    value.
+    """Return the `seen` of a state, with `UNITED` raised if an early release read another value.
 
-    Such a site adopts the content of a version that covers its own. The mark makes this version cover the one
-    that the site computes from the same changes. It depends only on those changes, so all sites agree on it.
+    A site adopts the content of a version that covers its own. The mark makes this version cover the one that
+    such a release stored for the same changes. It depends only on those changes, so all sites agree on it.
     """
     if len({change.site for changes in state.paths.values() for change in changes}) <= 1:
         return state.seen
