@@ -15,7 +15,7 @@ from typing import Final
 from drivers.can.bus.interface import Confirmations, UnconfirmedFrameError
 from drivers.can.bus.keys import TCP_TIMEOUT_NS
 from drivers.can.wire.frame import Frame
-from drivers.can.wire.withdrawal import WithdrawableFrame
+from drivers.can.wire.withdrawal import RepeatedFrame, WithdrawableFrame
 from gateway.aio.transport.device_socket import Attempt, DeviceSocket
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.clock import Clock
@@ -28,6 +28,7 @@ from gateway.core.errors import LinkError
 WAITING_MAX: Final = 1000  # frames: a quarter of a second of a full bus at 500 kbit/s
 # how long a protocol's frame may wait; also the minimum confirmation timeout
 RESPONSE_TIMEOUT_NS: Final = 1_000_000_000
+_REPETITIONS_S: Final = 0.1  # the cyclic frames of this time share an attempt
 RETRY_S: Final = 0.002  # how soon a full queue is retried; Linux does not signal free space
 
 UNSENT: Final = QueueLimit(
@@ -77,6 +78,7 @@ class Transmitter:
         self._bus_send: Callable[[Frame], bool] | None = None
         self._confirmations: Confirmations | None = None
         self._device_socket: DeviceSocket | None = None
+        self._repetitions_until_ns = 0  # the cyclic frames before this time have an attempt
         self._retry: asyncio.TimerHandle | None = None
         self._reason = "the bus is not open yet"
         self._dropped_ns = -1  # monotonic time when a protocol's frame was last dropped
@@ -92,7 +94,7 @@ class Transmitter:
         Without `confirmations`, an accepted frame counts as sent. `device_socket` leads to an adapter on TCP.
         """
         self._bus_send, self._confirmations = give, confirmations
-        self._device_socket = device_socket
+        self._device_socket, self._repetitions_until_ns = device_socket, 0
 
     def close(self, reason: str) -> None:
         """Discard all queued frames, because the bus is down."""
@@ -190,6 +192,16 @@ class Transmitter:
                     await attempt.wait_acknowledged()
         return attempt.is_acknowledged()
 
+    def _limit_repetitions(self, now_ns: int) -> None:
+        """Let the next cyclic frames expire on their way to an adapter on TCP, as they do in the queue."""
+        if self._device_socket is None or now_ns < self._repetitions_until_ns:
+            return
+        self._repetitions_until_ns = now_ns + round(_REPETITIONS_S * 1e9)
+        attempt, loop = Attempt(RESPONSE_TIMEOUT_NS / 1e9), asyncio.get_running_loop()
+        attempt.start(self._device_socket)
+        loop.call_later(2 * _REPETITIONS_S, attempt.mark_written)  # a thread writes the frames
+        loop.call_later(attempt.timeout_s, attempt.end)
+
     def _left_s(self, deadline_ns: int) -> float:
         left_ns = max(RESPONSE_TIMEOUT_NS, deadline_ns - self._clock.monotonic_ns())
         return (left_ns if self._device_socket is None else min(left_ns, TCP_TIMEOUT_NS)) / 1e9
@@ -237,6 +249,8 @@ class Transmitter:
             if confirmations is not None and confirmations.is_busy():
                 confirmations.when_idle(self._resume)
                 return
+            if isinstance(entry.frame, RepeatedFrame):
+                self._limit_repetitions(now_ns)
             try:
                 is_accepted = send(entry.frame)
             except LinkError as error:  # affects only this frame; the receiver detects a bus that is down

@@ -13,7 +13,7 @@ from drivers.can.signals.inhibits import InhibitedError, MessageInhibits
 from drivers.can.signals.last_frames import ALL_BITS, LastFrames
 from drivers.can.signals.multiplexing import multiplexers_above
 from drivers.can.wire.frame import Frame
-from drivers.can.wire.withdrawal import withdrawable
+from drivers.can.wire.withdrawal import RepeatedFrame
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.contracts.shared_writes import Inhibits
 from gateway.core.errors import FoundExpectedError
@@ -98,7 +98,9 @@ class FrameChecks:
 
     def as_repetition(self, frame: Frame) -> Frame:
         """Return a repeated frame for the transmit queue."""
-        return withdrawable(frame, partial(self.is_outdated, frame[1]))
+        repeated = RepeatedFrame(frame)
+        repeated.is_withdrawn = partial(self.is_outdated, frame[1])
+        return repeated
 
     # Helpers
 

@@ -27,6 +27,10 @@ class WithdrawableFrame(tuple[int, bytes, int]):
     is_withdrawn: Callable[[], bool]
 
 
+class RepeatedFrame(WithdrawableFrame):
+    """A frame of a cyclic message. It is worthless once it is late."""
+
+
 def withdrawable(frame: Frame, is_withdrawn: Callable[[], bool] | None) -> Frame:
     """Return a frame for `Sender.send_soon` that carries this check, if there is one."""
     if is_withdrawn is None:

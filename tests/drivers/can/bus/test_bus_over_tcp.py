@@ -9,6 +9,7 @@ import pytest
 
 from drivers.can.bus.interface import UnconfirmedFrameError
 from drivers.can.transmitting import Transmitter
+from drivers.can.wire.withdrawal import RepeatedFrame
 from gateway.aio.transport.device_socket import DeviceSocket
 from gateway.core.command import Outcome
 from tests.drivers.can.driver_rig import LoopClock, send_within
@@ -61,6 +62,24 @@ def test_a_command_waits_for_its_own_frame_but_not_for_later_cyclic_ones():
         assert (await sending, adapter.was_reset) == (None, False)
 
     run(main())
+
+
+@pytest.mark.parametrize(("delay_s", "cut_s", "reset_s"), [(0.6, 9, None), (0, 2, 3)])
+def test_cyclic_frames_are_discarded_a_second_after_a_cut_but_not_on_a_slow_line(delay_s, cut_s, reset_s):
+    async def main():
+        adapter, loop, frame = Adapter(), asyncio.get_running_loop(), RepeatedFrame(CYCLIC)
+        frame.is_withdrawn, started_s = lambda: False, loop.time()
+        for cycle in range(250):
+            if adapter.was_reset:
+                return loop.time() - started_s
+            if cycle < 110:  # until its `for` ends
+                adapter.transmitter.send_soon([frame])
+            if loop.time() - started_s < cut_s:
+                loop.call_later(delay_s, setattr, adapter, "acknowledged", adapter.written)
+            await asyncio.sleep(0.02)
+        return None
+
+    assert run(main()) == pytest.approx(reset_s, abs=0.25)
 
 
 @reaches("drivers.can.bus.keys.TCP_TIMEOUT_NS")
