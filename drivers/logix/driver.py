@@ -41,7 +41,7 @@ class LogixDriver(VariableController[LogixClient, Scan, Variable]):
         link = parts.link.model
         assert isinstance(link, LogixLink)
         super().__init__(
-            parts, sink=sink, clock=clock, backoff=backoff_of(link.reconnect),
+            parts, sink=sink, clock=clock, backoff=backoff_of(link.reconnect), timeout_ns=link.timeout_ns,
             bounds=(COMMANDS, SELECTIONS), open_timeout_s=_CONNECT_STEPS * link.timeout_ns / 1e9,
         )  # fmt: skip
         self._link: Final = link

@@ -47,7 +47,9 @@ class S7Driver(VariableController[S7Client, Scan, Variable]):
         link = parts.link.model
         assert isinstance(link, S7Link)
         backoff, bounds = backoff_of(link.reconnect), (COMMANDS, SELECTIONS)
-        super().__init__(parts, sink=sink, clock=clock, backoff=backoff, bounds=bounds)
+        super().__init__(
+            parts, sink=sink, clock=clock, backoff=backoff, bounds=bounds, timeout_ns=link.timeout_ns
+        )
         self.frames: Final = FrameLog(describe_frame)
         self._link: Final = link
         self._mode: Final = ModeWatch(clock, period_ns=MODE_NS)

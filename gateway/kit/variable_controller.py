@@ -15,7 +15,7 @@ from gateway.aio.tasks.backoff import Backoff
 from gateway.core import quality as q
 from gateway.core.bounded import QueueLimit
 from gateway.core.clock import Clock
-from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
+from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.errors import LinkError
 from gateway.core.outputs import overlap, split_output
 from gateway.core.point import Layout, Value
@@ -24,7 +24,7 @@ from gateway.kit.expectations import Expectations, ExpectedWords
 from gateway.kit.polled_controller import ClientT, PolledController, ScanT
 from gateway.kit.reading import OnReading, Reading
 from gateway.kit.variable_plan import VariablePlan, VariableTarget
-from gateway.kit.writes.pulses import HeldEndError, Pulses
+from gateway.kit.writes.pulses import Effect, HeldEndError, Pulses
 from gateway.kit.writes.write_outcome import OnSending
 
 V = TypeVar("V")
@@ -61,6 +61,7 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
         clock: Clock,
         backoff: Backoff | None,
         bounds: tuple[QueueLimit, QueueLimit],
+        timeout_ns: int,
         open_timeout_s: float = 5.0,
     ) -> None:
         link = plan.link.model
@@ -75,6 +76,7 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
             link.wire() or link.peer(),  # with the slot, because one host can have several controllers
             VariableOutput,
             self,
+            timeout_ns=timeout_ns,
             clock=clock,
             read_tags=self.read_tags,
             log=logging.getLogger(f"drivers.{plan.link.driver}"),
@@ -157,10 +159,12 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
         return "" if output is None else self._pulses.busy_reason((output,), (device, tag))
 
     async def precheck(self, commands: Sequence[Command]) -> CommandResult | None:
-        """Check `expect`, and that the variables exist; see `PrecheckingTarget`."""
+        """Wait for interrupted pulses, and check `expect` and the variables; see `PrecheckingTarget`."""
         checked: set[Hashable] = set()
         for command in commands:
             if (target := self._variable_plan.targets.get((command.device, command.tag))) is not None:
+                if failure := await self._admit(command, target):
+                    return failure
                 try:
                     if failure := await self._send(command, partial(self._precheck, target, checked)):
                         return failure
@@ -197,8 +201,8 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
         selection: None,  # noqa: ARG002 - there are no selections
     ) -> CommandResult | None:
         """Write a command's value, or begin its pulse."""
-        if reason := self.busy_reason(command.device, command.tag):
-            return command.result(Outcome.REJECTED, reason, cause=RejectionCause.BUSY)
+        if failure := await self._admit(command, target):
+            return failure
         if duration_ns := target.on_time_ns(command.value, command.action):
             return await self._pulses.begin(command, self._outputs[command.device, command.tag], duration_ns)
         return await self._write_target(command, target)
@@ -241,6 +245,12 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
             raise HeldEndError(reason)
 
         return await self._send(command, write)
+
+    async def _admit(self, command: Command, target: VariableTarget[V]) -> CommandResult | None:
+        if (output := self._output_of(command.device, command.tag)) is None:
+            return None
+        effect = Effect.of(command, target.on_time_ns(command.value, command.action))
+        return await self._pulses.admit(command, effect, (output,), (command.device, command.tag))
 
     async def _write_target(self, command: Command, target: VariableTarget[V]) -> CommandResult | None:
         try:

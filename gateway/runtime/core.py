@@ -79,7 +79,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("gateway")
 
-LINKS_STOP_S: Final = 1.0  # timeout for links to stop; including the services, shutdown takes at most 5 s
+LINKS_STOP_S: Final = 1.0  # timeout for links to stop; shutdown takes at most 5 s, plus the wait for pulses
 
 
 class DisabledValues:
@@ -194,7 +194,9 @@ class Core:
             store.journal, clock, repeat=self.hub.repeat_in_history, is_blocked=self.hub.is_blocked
         )
         self.disabled_values: Final = DisabledValues(self.hub, site_clock)
-        self.pulses: Final = StoredPulses(AtomicFile(filesystem, state / PULSES), run_in_thread, self.gate)
+        self.pulses: Final = StoredPulses(
+            AtomicFile(filesystem, state / PULSES), run_in_thread, self.gate, lambda: self.links.site
+        )
         self.links.store_pulses_in(self.pulses)
         self.links.store_positions_in(PositionStore(store, self.hub, lambda: self.links.site))
         self.links.find_readings_with(self._find_reading)

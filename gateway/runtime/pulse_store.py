@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.site import Site
 from gateway.core.contracts.pulses import HELD_PULSES, NO_LINK, PulseEnd, PulseSharing
 from gateway.core.errors import StorageError
 from gateway.core.formatting import first_few
@@ -33,8 +34,18 @@ class _Contents(msgspec.Struct, frozen=True):
 class StoredPulses:
     """The gateway's `SharedPulseStore`. It has at most one entry for each output."""
 
-    def __init__(self, file: AtomicFile, run_in_thread: RunInThread, gate: OutputGate | None = None) -> None:
-        """Read the file. An unreadable file is left as it is, and no pulse can begin."""
+    def __init__(
+        self,
+        file: AtomicFile,
+        run_in_thread: RunInThread,
+        gate: OutputGate | None = None,
+        site: Callable[[], Site] | None = None,
+    ) -> None:
+        """Read the file. An unreadable file is left as it is, and no pulse can begin.
+
+        `site` returns the active configuration, in which the tag of an end may have another name.
+        """
+        self._site: Final = site
         self._file: Final = file
         self._run_in_thread: Final = run_in_thread
         self._lock: Final = asyncio.Lock()
@@ -56,15 +67,6 @@ class StoredPulses:
     def share(self, sharing: PulseSharing) -> None:
         """As `SharedPulseStore.share`."""
         self._sharing = sharing
-
-    @property
-    def is_shared(self) -> bool:
-        """As `SharedPulseStore.is_shared`."""
-        return self._sharing is not None
-
-    def partner_wait_s(self, end: PulseEnd) -> float:
-        """As `SharedPulseStore.partner_wait_s`."""
-        return 0 if self._gate is None else self._gate.partner_writes.wait_ns(end.device) / 1e9
 
     def watch(self, on_lost: Callable[[], None], on_added: Callable[[], None]) -> Callable[[], None]:
         """As `SharedPulseStore.watch`."""
@@ -105,12 +107,25 @@ class StoredPulses:
         """Return the stored ends of one peer, or none while this gateway may not send them."""
         if self._gate is not None and not self._gate.allows(Output.WRITE):
             return []
-        return [end for end in self._all().values() if end.peer == peer]
+        return [self._renamed(end) for end in self._all().values() if end.peer == peer]
+
+    def _renamed(self, end: PulseEnd) -> PulseEnd:
+        """Return the end with the name of the tag that has its identity, if there is one."""
+        if self._site is None:
+            return end
+        site = self._site()
+        name = site.written_identities.name_of(end.identity or f"{end.device}/{end.tag}")
+        device, _, tag = (name or "").partition("/")
+        exists = device in site.devices and tag in site.devices[device].tags
+        return msgspec.structs.replace(end, device=device, tag=tag) if exists else end
 
     async def add(self, end: PulseEnd) -> None:
         """Store an end durably. Raises `StorageError`."""
         if self._read_error:
             raise StorageError(self._read_error)
+        name = f"{end.device}/{end.tag}"
+        if self._site is not None and (identity := self._site().written_identities.of(name)) != name:
+            end = msgspec.structs.replace(end, identity=identity)
         if self._sharing is not None and await self._sharing.add(end):
             return
         async with self._lock:
@@ -144,7 +159,7 @@ class StoredPulses:
         ends = self._all()
         for name, is_held in ("pulses", False), (HELD_PULSES, True):
             texts = [
-                _describe(ends[key], reason)
+                _describe(self._renamed(ends[key]), reason)
                 for key, reason in self._overdue.items()
                 if key in ends and (key in self._held) == is_held
             ]

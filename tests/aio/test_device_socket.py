@@ -1,7 +1,6 @@
 """A write that was given up is never resent by the kernel, on real loopback connections that lose packets."""
 
 import asyncio
-import contextlib
 import ctypes
 import os
 import signal
@@ -13,7 +12,7 @@ import time
 
 import pytest
 
-from gateway.aio.transport.device_socket import Attempt, DeviceSocket, never_given_up
+from gateway.aio.transport.device_socket import Attempt, DeviceSocket
 from tests.support.timeouts import scaled_timeout
 
 SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
@@ -152,24 +151,19 @@ def test_a_kill_discards_the_bytes_of_an_attempt(line):
     assert line.is_forgotten()
 
 
-def test_the_end_of_a_pulse_outlasts_its_timeout_and_a_stop(line):
+@pytest.mark.slow
+@pytest.mark.parametrize("is_healed", [True, False])
+def test_a_write_behind_a_lost_read_gets_its_own_timeout_and_no_more(line, is_healed):
     line.cut()
-    with contextlib.suppress(asyncio.CancelledError), never_given_up():
-        assert not line.write(b"off", timeout_s=0.001).end()
-        line.close_near()
-        raise asyncio.CancelledError
-    line.heal()
-    assert b"".join(iter(lambda: line.far.recv(100), b"")) == b"off"
-
-
-def test_an_earlier_copy_of_an_end_is_discarded_when_the_next_one_is_sent(line):
-    second = Line()
-    line.cut()
-    with never_given_up(), second.far:
-        line.write(b"off").end()
-        line.close_near()
-        with second.write(b"off"):
-            line.heal()
-            assert line.is_forgotten()
-            assert second.far.recv(100) == b"off"
-    second.close_near()
+    line.near.sendall(b"read, ")
+    time.sleep(2)  # the kernel repeats it after about 1.7 and 3.3 s
+    began = time.monotonic()
+    line.write(b"on", timeout_s=2)
+    line.near.settimeout(scaled_timeout(10))
+    if is_healed:
+        line.heal()
+        assert line.far.makefile("rb").read(8) == b"read, on"
+    else:
+        with pytest.raises(TimeoutError):
+            line.near.recv(1)
+        assert 1.9 <= time.monotonic() - began < scaled_timeout(3)

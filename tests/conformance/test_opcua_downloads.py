@@ -429,7 +429,7 @@ def test_an_end_is_held_while_its_path_is_gone_and_follows_it_after_a_restart(pl
         assert server.writes == [("Horn", True)]
         server.download(*SWAPPED)
         await asyncio.sleep(6)
-        assert server.writes == [("Horn", True), ("Horn", False)]
+        assert server.writes == [("Horn", True), ("Horn", False), ("Horn", False)]
         assert not await pulse_fault(site)
 
     play({"horn": HORN}, scenario, then=then)
@@ -447,6 +447,8 @@ def test_a_held_end_goes_to_the_path_that_its_tag_is_given(play):
     async def then(server, site):
         await asyncio.sleep(1)
         assert server.writes == [("Horn", True), ("Siren", False)]
+        await asyncio.sleep(5)
+        assert server.writes[2:] == [("Siren", False)]
         assert not await pulse_fault(site)
 
     play({"horn": HORN}, scenario, then=then)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
 from unittest.mock import patch
 
@@ -10,7 +11,7 @@ import pytest
 
 from drivers.logix.tools.controller import Controller
 from gateway.config.load import load
-from gateway.core.command import SET, Action, Operation, Outcome, RejectionCause
+from gateway.core.command import SET, Action, Assignment, Operation, Outcome, RejectionCause
 from gateway.core.errors import ConfigError
 from gateway.disk.state_directory import PULSES
 from gateway.pipeline.plan.kinds import kinds
@@ -135,7 +136,59 @@ async def test_a_pulse_ends_at_a_reload_and_after_a_kill(tmp_path, device):
         assert (device.byte(), "no running link" in overdue(gateway)) == (0b011, True)
         await reload(gateway, killed, without_horn)
         await asyncio.sleep(1)
-        assert (device.byte(), overdue(gateway)) == (0b001, "")
+        assert (device.byte(), "is sent again" in overdue(gateway)) == (0b001, True)
+        await asyncio.sleep(1.1)
+        assert overdue(gateway) == ""
+
+
+@contextlib.asynccontextmanager
+async def after_a_kill(folder, device, link_timeout):
+    """Yield a gateway 1.5 s after its start. Its predecessor was killed while it pulsed the lamp."""
+    killed = folder / "killed"
+    (killed / "state").mkdir(parents=True)
+    async with running(folder, device.site) as gateway:
+        await command(gateway, "lamp", True, Action(Operation.PULSE))
+        shutil.copy(folder / "state" / PULSES, killed / "state")
+    async with running(killed, device.site.replace("host:", f"timeout: {link_timeout}, host:")) as gateway:
+        yield gateway
+
+
+async def timed(execution):
+    """Return a command's outcome, and the whole seconds that it took."""
+    loop = asyncio.get_running_loop()
+    began_s = loop.time()
+    return (await execution).outcome, int(loop.time() - began_s)
+
+
+@in_virtual_time
+async def test_after_a_kill_a_command_waits_until_the_old_writes_have_expired(tmp_path, device):
+    async with after_a_kill(tmp_path, device, "9s") as gateway:
+        assert await timed(command(gateway, "lamp", False)) == (Outcome.VERIFIED, 0)
+        assert await timed(command(gateway, "horn", True)) == (Outcome.SENT, 0)
+        assert await timed(command(gateway, "lamp", True, Action(Operation.PULSE))) == (Outcome.REJECTED, 0)
+        assert await timed(command(gateway, "lamp", True)) == (Outcome.VERIFIED, 7)
+        await asyncio.sleep(20)
+        assert (device.byte(), overdue(gateway)) == (0b101, "")
+
+
+@pytest.mark.parametrize(("expiry", "expected"), [("9s", (True, 7, 0b111)), ("20s", (False, 0, 0b001))])
+@in_virtual_time
+async def test_after_a_kill_a_recipe_waits_before_its_first_write(tmp_path, device, expiry, expected):
+    recipe = [Assignment(device="d", tag=tag, value=True) for tag in ("horn", "lamp")]
+    async with after_a_kill(tmp_path, device, expiry) as gateway:
+        outcome, waited_s = await timed(gateway.dispatcher.command_all(recipe, issuer="test"))
+        assert (not outcome.is_unexecuted, waited_s, device.byte()) == expected
+
+
+@in_virtual_time
+async def test_a_stop_sends_an_end_that_waits_behind_a_lost_read(tmp_path, device):
+    async with running(tmp_path, device.site) as gateway:
+        await command(gateway, "horn", True, LONG)
+        device.mute(is_mute=True)
+        gateway.links.read_now("d")
+        await asyncio.sleep(0.1)
+        device.mute(is_mute=False)
+    assert device.byte() == 0b001
 
 
 @in_virtual_time

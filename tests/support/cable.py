@@ -56,9 +56,16 @@ class Cable:
 
         A SYN or FIN counts as one. Once this has been 0 after `heal`, nothing old can arrive.
         """
+        return sum(int(row[4].split(":")[0], 16) for row in self._sockets_to(port))
+
+    def client_ports(self, port: int) -> list[int]:
+        """Return the ports of the present connections to `port`. A `cut` of these lets new ones through."""
+        return [int(row[1].split(":")[1], 16) for row in self._sockets_to(port)]
+
+    def _sockets_to(self, port: int) -> list[list[str]]:
         with self.entered():
             rows = [line.split() for line in Path("/proc/thread-self/net/tcp").read_text().splitlines()[1:]]
-        return sum(int(row[4].split(":")[0], 16) for row in rows if int(row[2].split(":")[1], 16) == port)
+        return [row for row in rows if int(row[2].split(":")[1], 16) == port]
 
     @contextmanager
     def entered(self) -> Iterator[None]:

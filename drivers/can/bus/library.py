@@ -173,7 +173,7 @@ class LibraryBus:
             await self._blocks.run(on_frames)
         except LinkError:
             # Old cyclic frames that the kernel still holds must not follow those of the next connection.
-            with Attempt(SEND_TIMEOUT_S, may_be_kept=False) as unsent:
+            with Attempt(SEND_TIMEOUT_S) as unsent:
                 unsent.start(self.device_socket)
             raise
 

@@ -53,6 +53,7 @@ class Commands:
             peer,
             Output,
             self,
+            timeout_ns=queue.timeout_ns,
             clock=clock,
             read_tags=read_tags,
             log=logging.getLogger("drivers.modbus"),
@@ -71,8 +72,6 @@ class Commands:
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.OFFLINE)
         if not self._queue.urgent.has_capacity():
             return self._crowded(command)
-        if reason := self.pulses.busy_reason(target.outputs):
-            return command.result(Outcome.REJECTED, reason, cause=RejectionCause.BUSY)
         validated, self._validated = self._validated, None
         try:
             steps = (
@@ -82,10 +81,12 @@ class Commands:
             )
         except ValueError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RejectionCause.VALUE)
+        if failure := await self.pulses.admit(command, steps.effect, target.outputs):
+            return failure
         return await steps.execute(command, self.writer, self._begin_pulse, on_sent)
 
     async def precheck(self, commands: Sequence[Command]) -> CommandResult | None:
-        """Check `expect` and the scale factors in the device; see `PrecheckingTarget`."""
+        """Wait for interrupted pulses, and check `expect` and the scale factors; see `PrecheckingTarget`."""
         replies: dict[bytes, Reply] = {}
 
         async def send_once(step: Step) -> Reply:
@@ -95,14 +96,18 @@ class Commands:
 
         for command in commands:
             target = self._targets.get(command.device, command.tag)
-            if target is None or not target.reads_first:
+            if target is None:
                 continue
-            if not self._queue.urgent.has_capacity():
-                return self._crowded(command)
             try:
                 steps = target.steps(command.value, command.action)
             except ValueError as error:  # a reload has changed the tag
                 return command.result(Outcome.REJECTED, str(error), cause=RejectionCause.VALUE)
+            if failure := await self.pulses.admit(command, steps.effect, target.outputs):
+                return failure
+            if not target.reads_first:
+                continue
+            if not self._queue.urgent.has_capacity():
+                return self._crowded(command)
             if (failure := await steps.prepare(command, send_once)) is not None:
                 return failure
         return None
@@ -154,7 +159,7 @@ class Commands:
     async def _send_request(self, step: Step) -> Reply:
         if self._queue.phase is ConnectionPhase.LOST:
             return Lost(None, was_sent=False)
-        with Attempt(self._queue.timeout_ns / 1e9, may_be_kept=step.may_arrive_late) as attempt:
+        with Attempt(self._queue.timeout_ns / 1e9) as attempt:
             reply = self._queue.urgent.add(
                 step.unit,
                 step.pdu,

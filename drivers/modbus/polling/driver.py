@@ -383,7 +383,7 @@ class ModbusDriver:
             ):
                 continue
             if self._queue.urgent.has_capacity():
-                attempt = Attempt(self._queue.timeout_ns / 1e9, may_be_kept=False)
+                attempt = Attempt(self._queue.timeout_ns / 1e9)
                 future = self._queue.urgent.add(
                     heartbeat.unit, heartbeat.request(), heartbeat.due_ns, self._guard.is_read_only, attempt
                 )

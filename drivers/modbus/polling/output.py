@@ -66,7 +66,6 @@ class Step(msgspec.Struct, frozen=True):
     pdu: bytes
     deadline_ns: int
     is_withdrawn: Callable[[], bool] | None = None  # called when its turn comes
-    may_arrive_late: bool = True  # as the end of a pulse; a whole register would undo its other bits
 
     @property
     def is_write(self) -> bool:
@@ -304,8 +303,7 @@ class OutputWriter:
             return Failure(rejection.outcome, rejection.reason, rejection.cause)
         request = output.write_pdu(data)
         is_inhibited = None if command is None else inhibition_check(command)
-        step = Step(output.unit, request, deadline_ns, is_inhibited, may_arrive_late=not output.is_read_first)
-        event = await self.send_request(step)
+        event = await self.send_request(Step(output.unit, request, deadline_ns, is_inhibited))
         if event is None and command is not None and (rejection := reject_if_inhibited(command)) is not None:
             return Failure(rejection.outcome, rejection.reason, rejection.cause)
         if isinstance(event, Response):

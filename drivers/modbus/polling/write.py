@@ -29,6 +29,7 @@ from gateway.core.clock import Clock
 from gateway.core.command import SET, Action, Command, CommandResult, Operation, Outcome, RejectionCause
 from gateway.core.point import Value
 from gateway.core.values.pulse_settings import PulseSettings, on_time_ns
+from gateway.kit.writes.pulses import Effect
 
 BeginPulse: TypeAlias = Callable[[Command, Output, int], Awaitable[Failure | None]]
 """Callback `await begin_pulse(command, output, duration_ns)`; see `Pulses.begin`."""
@@ -95,6 +96,13 @@ class Steps:
         self._pulse_ns = pulse_ns
         self._target = target
         self._data = data
+
+    @property
+    def effect(self) -> Effect:
+        """What the write does to its outputs."""
+        if self._pulse_ns or len(self._target.outputs) > 1:
+            return Effect.OPERATES
+        return Effect.TURNS_OFF if self._data and not any(self._data) else Effect.SETS
 
     async def execute(
         self,

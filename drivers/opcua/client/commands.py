@@ -109,10 +109,11 @@ class NodeCommands(DeviceCommands[Item, None]):
             return command.result(Outcome.REJECTED, str(error), cause=RejectionCause.VALUE)
         except SESSION_ERRORS as error:
             return self._offline(command, describe_error(error))
-        if reason := self._pulses.busy_reason(target):
-            return command.result(Outcome.REJECTED, reason, cause=RejectionCause.BUSY)
+        duration_ns = _on_time_ns(target, command)
+        if failure := await self._pulses.admit(command, target, duration_ns):
+            return failure
         write = _Write(command, target, session, route, prepared)
-        if duration_ns := _on_time_ns(target, command):
+        if duration_ns:
             return await self._pulse(write, duration_ns)
         result = await (self._write(write) if target.call is None else self._call(write))
         if not isinstance(result, _Doubt):
@@ -123,7 +124,10 @@ class NodeCommands(DeviceCommands[Item, None]):
         return None
 
     async def precheck(self, commands: Sequence[tuple[Command, Item]]) -> CommandResult | None:
-        """Verify the paths of these tags. Return the result of the first command that has no certain node."""
+        """Wait for interrupted pulses, and verify these tags' paths. Return the first failure, or None."""
+        for command, target in commands:
+            if failure := await self._pulses.admit(command, target, _on_time_ns(target, command)):
+                return failure
         if not commands or (session := self.session) is None:
             return self._offline(commands[0][0], "") if commands else None
         try:

@@ -119,6 +119,7 @@ class OpcUaClient:
         self._by_name: Final = {(item.station.health.name, item.point.tag): item for item in items}
         self._pulses: Final = NodePulses(
             model.url,
+            timeout_ns=model.timeout_ns,
             clock=clock,
             items=self._by_name,
             read_tags=self.read_tags,

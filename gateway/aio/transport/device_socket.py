@@ -5,7 +5,7 @@ connection can overtake it. So each connection to a device or a document's desti
 which sets its options, and each write is an `Attempt`:
 
     device_socket = DeviceSocket.of(sock)  # once it is connected
-    with Attempt(timeout_s) as attempt:    # create it in the command's task
+    with Attempt(timeout_s) as attempt:
         attempt.start(device_socket)
         sock.sendall(request)
         attempt.mark_written()             # only if other requests may follow before the attempt ends
@@ -22,9 +22,7 @@ still unacknowledged, and otherwise stays. All methods may be called from any th
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol, Self
 
 from gateway.aio.transport.keepalive import is_tcp
@@ -55,8 +53,6 @@ class DeviceSocket:
         self._on_reset: Final = on_reset
         self._lock: Final = threading.RLock()
         self._attempts: Final[list[Attempt]] = []
-        self._timeout_s: float | None = None  # the kernel's present limit
-        self._is_closed = False  # by its owner; the handle stays while a kept attempt is unacknowledged
         self.was_reset = False
 
     @classmethod
@@ -82,21 +78,17 @@ class DeviceSocket:
     @property
     def is_open(self) -> bool:
         """Whether the connection has been neither closed nor reset."""
-        return not self._is_closed
+        return self._kernel is not None
 
     def close(self) -> None:
         """Give up the open attempts, because the owner closes the connection. It may be called twice."""
         with self._lock:
-            if self._is_closed or self._kernel is None:
-                return
-            self._is_closed = True
             for attempt in list(self._attempts):
-                if not attempt.is_kept or self.is_acknowledged(attempt):
-                    self.remove(attempt, is_recalled=True)
-            if self._attempts:
-                self._kernel.finish_sending()
-            else:
-                self._release()
+                if self.is_acknowledged(attempt):
+                    self.remove(attempt, is_recalled=False)
+            if self._attempts and self._kernel is not None:
+                self._reset(self._kernel)
+            self._release()
 
     # Called by `Attempt`
 
@@ -107,9 +99,9 @@ class DeviceSocket:
     def add(self, attempt: Attempt) -> None:
         """Limit the connection for an attempt."""
         with self._lock:
-            if not self._is_closed:
+            if self._kernel is not None:
                 self._attempts.append(attempt)
-                self._apply_limit()
+                self._apply_limit(self._kernel)
 
     def mark_written(self, attempt: Attempt) -> None:
         """Record where in the stream an attempt's bytes end."""
@@ -139,25 +131,22 @@ class DeviceSocket:
             attempt.was_acknowledged = self.is_acknowledged(attempt)
             self._attempts.remove(attempt)
             if attempt.was_acknowledged or not is_recalled:
-                self._apply_limit()
-                if self._is_closed and not self._attempts:
-                    self._release()
+                self._apply_limit(kernel)
                 return
-            for other in self._attempts:
-                other.was_acknowledged = self.is_acknowledged(other)
-            self._attempts.clear()
-            kernel.reset()
-            self._release()
-            was_open, self._is_closed, self.was_reset = not self._is_closed, True, True
-        if was_open and self._on_reset is not None:
+            self._reset(kernel)
+        if self._on_reset is not None:
             self._on_reset()
 
-    def _apply_limit(self) -> None:
-        # The kernel counts from the oldest unacknowledged byte, so each attempt gets its whole timeout.
-        timeout_s = min((each.timeout_s for each in self._attempts if not each.is_kept), default=None)
-        if timeout_s != self._timeout_s and self._kernel is not None:
-            self._timeout_s = timeout_s
-            self._kernel.limit(timeout_s)
+    def _apply_limit(self, kernel: KernelConnection) -> None:
+        kernel.limit(min((attempt.timeout_s for attempt in self._attempts), default=None))
+
+    def _reset(self, kernel: KernelConnection) -> None:
+        for attempt in self._attempts:
+            attempt.was_acknowledged = self.is_acknowledged(attempt)
+        self._attempts.clear()
+        kernel.reset()
+        self._release()
+        self.was_reset = True
 
     def _release(self) -> None:
         kernel, self._kernel = self._kernel, None
@@ -168,17 +157,13 @@ class DeviceSocket:
 class Attempt:
     """One attempt to send a command or document. Leaving it as a context manager calls `end`."""
 
-    __slots__ = ("_keeper", "_socket", "end_position", "timeout_s", "was_acknowledged")
+    __slots__ = ("_socket", "end_position", "timeout_s", "was_acknowledged")
 
-    def __init__(self, timeout_s: float, *, may_be_kept: bool = True) -> None:
-        """`timeout_s` is the time from `start` until the caller gives up.
-
-        Pass `may_be_kept=False` if even within `never_given_up` a late arrival would do harm.
-        """
+    def __init__(self, timeout_s: float) -> None:
+        """`timeout_s` is the time from `start` until the caller gives up."""
         self.timeout_s = timeout_s
         self.end_position: int | None = None  # in the stream; None: all written bytes count
         self.was_acknowledged = False  # set when it ends
-        self._keeper: Final = _KEEPER.get() if may_be_kept else None
         self._socket: DeviceSocket | None = None
 
     def __enter__(self) -> Self:
@@ -186,11 +171,6 @@ class Attempt:
 
     def __exit__(self, *_exception: object) -> None:
         self.end()
-
-    @property
-    def is_kept(self) -> bool:
-        """Whether it was created within `never_given_up`."""
-        return self._keeper is not None
 
     def start(self, device_socket: DeviceSocket | None) -> None:
         """Limit a connection, just before the bytes are written to it. None stands for one without TCP.
@@ -201,8 +181,6 @@ class Attempt:
             self.end_position = None
             return
         self.leave(is_recalled=True)
-        if self._keeper is not None:
-            self._keeper.replace(self)
         self._socket, self.end_position, self.was_acknowledged = device_socket, None, False
         if device_socket is not None:
             device_socket.add(self)
@@ -240,8 +218,7 @@ class Attempt:
 
     def end(self) -> bool:
         """End the attempt, with or without a response. Return whether the connection had to be reset."""
-        if self._keeper is None or self.is_acknowledged():
-            self.leave(is_recalled=True)
+        self.leave(is_recalled=True)
         return self._socket is not None and self._socket.was_reset and not self.was_acknowledged
 
     @property
@@ -250,43 +227,6 @@ class Attempt:
         return self._socket is not None and self._socket.is_open
 
     def leave(self, *, is_recalled: bool) -> None:
-        """Leave the connection, even if the attempt is kept; see `DeviceSocket.remove`."""
+        """Leave the connection; see `DeviceSocket.remove`."""
         if self._socket is not None:
             self._socket.remove(self, is_recalled=is_recalled)
-
-
-class _Keeper:
-    """Holds the latest attempt that was started within `never_given_up`."""
-
-    def __init__(self) -> None:
-        self._attempt: Attempt | None = None
-
-    def replace(self, attempt: Attempt) -> None:
-        previous, self._attempt = self._attempt, attempt
-        if previous is not None and previous is not attempt:
-            previous.leave(is_recalled=not previous.is_connected)  # otherwise the new one follows it
-
-    def finish(self, *, is_confirmed: bool) -> None:
-        if self._attempt is not None:
-            self._attempt.leave(is_recalled=is_confirmed)
-
-
-_KEEPER: Final[ContextVar[_Keeper | None]] = ContextVar("attempt_keeper", default=None)
-
-
-@contextmanager
-def never_given_up() -> Iterator[None]:
-    """Let the attempts that this task creates outlast their timeout, a close and the process.
-
-    This is for a write that makes an output safe, such as the end of a pulse. The block repeats it until it
-    is confirmed. Earlier copies are then discarded, so that they cannot undo a later command. If the block
-    is cancelled instead, the kernel keeps sending the last copy.
-    """
-    keeper, is_confirmed = _Keeper(), False
-    token = _KEEPER.set(keeper)
-    try:
-        yield
-        is_confirmed = True
-    finally:
-        _KEEPER.reset(token)
-        keeper.finish(is_confirmed=is_confirmed)

@@ -8,11 +8,11 @@ import os
 import socket
 import struct
 import termios
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from gateway.aio.transport import keepalive
 
-_RTO_AND_BYTES_ACKED: Final = struct.Struct("8xI108xQ")  # tcpi_rto in µs and tcpi_bytes_acked, linux/tcp.h
+_TCP_INFO: Final = struct.Struct("2xB5xI32xI72xQ")  # the fields of `_Info`, linux/tcp.h
 _INT: Final = struct.Struct("i")
 _LINGER: Final = struct.Struct("ii")
 _UNSPECIFIED_ADDRESS: Final = bytes(16)  # a `struct sockaddr` with the family AF_UNSPEC
@@ -24,8 +24,8 @@ class KernelConnection(Protocol):
     def limit(self, timeout_s: float | None) -> None:
         """End the connection if data stays unacknowledged for `timeout_s`, or if the process closes it.
 
-        With None, an idle connection is probed, a dead peer is given up after a minute, and sent data
-        outlives a close.
+        The time for which older data had been lost when a limit began does not count. With None, an idle
+        connection is probed, a dead peer is given up after a minute, and sent data outlives a close.
         """
         ...
 
@@ -41,13 +41,31 @@ class KernelConnection(Protocol):
         """End the connection now, and discard its unacknowledged data."""
         ...
 
-    def finish_sending(self) -> None:
-        """Queue the end of the stream behind the written data."""
-        ...
-
     def close(self) -> None:
         """Release this handle. The connection is closed once its owner has closed it too."""
         ...
+
+
+class _Info(NamedTuple):
+    """The fields of `struct tcp_info` that are used here."""
+
+    retransmits: int  # of the oldest unacknowledged segment; each has doubled the RTO
+    rto_us: int
+    last_data_sent_ms: int  # ago
+    bytes_acked: int
+
+    @property
+    def first_rto_ms(self) -> int:
+        """The time from a segment's transmission to its first retransmission."""
+        return (self.rto_us >> self.retransmits) // 1000
+
+    @property
+    def lost_ms(self) -> int:
+        """The age of the oldest unacknowledged segment, or 0 if it has not been retransmitted."""
+        if not self.retransmits:
+            return 0
+        rto_ms = self.rto_us // 1000
+        return rto_ms - self.first_rto_ms + min(self.last_data_sent_ms, rto_ms)
 
 
 class TcpSocket:
@@ -56,14 +74,19 @@ class TcpSocket:
     def __init__(self, fileno: int) -> None:
         self._fileno: Final = os.dup(fileno)
         self._socket: Final = socket.socket(fileno=self._fileno)
+        self._earlier_loss_ms: int | None = None  # before the present limit began; None without a limit
         keepalive.start_probing(self._socket)
 
     def limit(self, timeout_s: float | None) -> None:
         """As `KernelConnection.limit`."""
-        timeout_ms = keepalive.DEAD_PEER_MS
-        if timeout_s is not None:
-            # Linux counts from the first retransmission, which is at least one RTO after the write.
-            timeout_ms = max(1, round(timeout_s * 1000) - self._info()[0] // 1000)
+        if timeout_s is None:
+            timeout_ms, self._earlier_loss_ms = keepalive.DEAD_PEER_MS, None
+        else:
+            # Linux counts from the first retransmission of the oldest segment, which may be a lost read.
+            info = self._info()
+            if self._earlier_loss_ms is None or info.lost_ms < self._earlier_loss_ms:
+                self._earlier_loss_ms = info.lost_ms
+            timeout_ms = max(1, self._earlier_loss_ms + round(timeout_s * 1000) - info.first_rto_ms)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, timeout_ms)
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER.pack(timeout_s is not None, 0))
 
@@ -73,15 +96,15 @@ class TcpSocket:
 
     def acknowledged_bytes(self) -> int:
         """As `KernelConnection.acknowledged_bytes`."""
-        return self._info()[1]
+        return self._info().bytes_acked
 
-    def _info(self) -> tuple[int, int]:
-        size = _RTO_AND_BYTES_ACKED.size
+    def _info(self) -> _Info:
+        size = _TCP_INFO.size
         try:
             info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, size)
         except OSError:  # qemu-user lacks TCP_INFO; all unacknowledged bytes then count as an attempt's
-            return 0, 0
-        return _RTO_AND_BYTES_ACKED.unpack(info.ljust(size, b"\0"))
+            info = b""
+        return _Info(*_TCP_INFO.unpack(info.ljust(size, b"\0")))
 
     def reset(self) -> None:
         """As `KernelConnection.reset`. Another thread that waits on the socket gets an error."""
@@ -93,11 +116,6 @@ class TcpSocket:
         if ctypes.CDLL(None).connect(self._fileno, _UNSPECIFIED_ADDRESS, len(_UNSPECIFIED_ADDRESS)):
             with contextlib.suppress(OSError):  # not connected any more
                 self._socket.shutdown(socket.SHUT_RDWR)  # makes the owner close it
-
-    def finish_sending(self) -> None:
-        """As `KernelConnection.finish_sending`."""
-        with contextlib.suppress(OSError):  # not connected any more
-            self._socket.shutdown(socket.SHUT_WR)
 
     def close(self) -> None:
         """As `KernelConnection.close`."""

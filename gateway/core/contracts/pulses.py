@@ -11,7 +11,7 @@ NO_LINK: Final = "no running link has this address; enable or add a device there
 HELD_PULSES: Final = "held-pulses"  # the service that is down while an end is held; its alarm has no delay
 
 
-class PulseEnd(msgspec.Struct, frozen=True, kw_only=True):
+class PulseEnd(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A write that must still turn an output off. Its fields are stored.
 
     It identifies the output physically, because a reload can rename or remove the tag, device and link.
@@ -22,13 +22,14 @@ class PulseEnd(msgspec.Struct, frozen=True, kw_only=True):
     device: str  # with `tag`: the name that the output had when the pulse began
     tag: str
     write: dict[str, Any]  # the driver's description of the write, as JSON
+    identity: str = ""  # of the tag, if a `uid` made it differ from its name
 
 
 class PulseStore(Protocol):
     """Keeps the ends of pulses across restarts, and raises an alarm for those that are overdue."""
 
     def ends_for(self, peer: str) -> Sequence[PulseEnd]:
-        """Return the stored ends of one peer."""
+        """Return the stored ends of one peer, each with the present name of its tag."""
         ...
 
     async def add(self, end: PulseEnd) -> None:
@@ -72,15 +73,6 @@ class SharedPulseStore(PulseStore, Protocol):
 
         At `on_lost`, it must abandon its pulses. At `on_added`, it must send the ends that are new to it.
         """
-        ...
-
-    @property
-    def is_shared(self) -> bool:
-        """Whether a partner sends the ends that this gateway leaves."""
-        ...
-
-    def partner_wait_s(self, end: PulseEnd) -> float:
-        """Return for how long the partner's write that began this pulse can still arrive."""
         ...
 
     def share(self, sharing: PulseSharing) -> None:

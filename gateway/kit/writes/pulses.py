@@ -1,17 +1,22 @@
-"""Times the pulses of one link. The end of each is stored first, and is sent until the device confirms it."""
+"""Times the pulses of one link. The end of each is stored first, and is sent until the device confirms it.
+
+An end is an ordinary write, whose bytes expire with the link's timeout. A pulse is interrupted if another
+driver, process or gateway has left its end in the store. Its last "on" or "off" may then still be on its way,
+so its end is sent at once and again after that timeout, and other commands for its output wait for that.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 import logging
-from collections.abc import Callable, Collection, Coroutine, Iterable
+from collections.abc import Callable, Collection, Coroutine, Sequence
 from typing import Any, Final, Generic, Protocol, Self, TypeVar
 
 import msgspec
 
 from gateway.aio.tasks.backoff import Backoff
-from gateway.aio.transport.device_socket import never_given_up
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.contracts.pulses import NO_LINK, PulseEnd, PulseStore, SharedPulseStore
@@ -21,12 +26,28 @@ from gateway.kit.line_queue import URGENCY, Urgency
 
 _QUEUE_TIMEOUT_NS: Final = 5 * NS_PER_S  # for one attempt to end a pulse
 _ROLE_LOST: Final = "this gateway lost the active role while the pulse began"
-_REPEATED: Final = "its end is sent again when the former active gateway's last write has expired"
+_REPEATED: Final = "it was interrupted, so its end is sent again when its last write has expired"
+_CLOSING_PAUSE_S: Final = 0.25  # between attempts while a stop waits for an end
 _READ_DELAYS_S: Final = (0.0, 0.2, 1.8)  # between the reads after a pulse, as a device may apply its end late
 
 
 class HeldEndError(Exception):
     """The end of a pulse must not be sent now, because its address is gone or means something else."""
+
+
+class Effect(enum.Enum):
+    """What a command does to its output, which decides how long it waits for an interrupted pulse."""
+
+    TURNS_OFF = enum.auto()  # like the end, so it does not wait
+    SETS = enum.auto()  # waits until its deadline
+    OPERATES = enum.auto()  # a pulse or double command: half of that, so that its sender is still waiting
+
+    @classmethod
+    def of(cls, command: Command, duration_ns: int) -> Effect:
+        """Return the effect of a command that writes its value as it is, or pulses for `duration_ns`."""
+        if duration_ns:
+            return cls.OPERATES
+        return cls.TURNS_OFF if command.value is False else cls.SETS
 
 
 class PulsedOutput(Protocol):
@@ -63,6 +84,24 @@ class OutputSwitch(Protocol[OutputT_contra]):
         ...
 
 
+class _Pulse:
+    """A pulse that occupies its output until its stored end is removed."""
+
+    task: asyncio.Task[None]
+
+    def __init__(self, tag: tuple[str, str], *, expires_ns: int | None = None) -> None:
+        self.tag: Final = tag  # with its device
+        self.expires_ns: Final = expires_ns  # if it was interrupted: when its last write can no longer arrive
+        self.is_timed = expires_ns is None  # its time is not over
+        self.is_failing = False  # its end has failed, and nothing suggests that the next attempt will succeed
+        self.waiting = 0  # commands
+
+    @property
+    def rejects_commands(self) -> bool:
+        """Whether commands for its output are rejected, instead of waiting."""
+        return self.expires_ns is None or self.is_failing
+
+
 class Pulses(Generic[OutputT]):
     """The pulses of one link, at most one for each output."""
 
@@ -72,6 +111,7 @@ class Pulses(Generic[OutputT]):
         output_type: type[OutputT],
         switch: OutputSwitch[OutputT],
         *,
+        timeout_ns: int,
         clock: Clock,
         read_tags: Callable[[str, Collection[str]], None],
         log: logging.Logger,
@@ -80,12 +120,14 @@ class Pulses(Generic[OutputT]):
     ) -> None:
         """`peer` is the link's physical address, under which the ends are stored. It differs between drivers.
 
-        `read_tags` must ignore unknown names. `reconnect_now` is called before an end is repeated. A driver
-        either awaits `run`, or calls `resume` and `stop` and passes `on_error` for internal errors.
+        `timeout_ns` is the link's timeout for a write. `read_tags` must ignore unknown names. `reconnect_now`
+        is called before an end is repeated. A driver either awaits `run`, or calls `resume` and `stop` and
+        passes `on_error` for internal errors.
         """
         self._peer: Final = peer
         self._output_type: Final = output_type
         self._switch: Final = switch
+        self._timeout_ns: Final = timeout_ns
         self._clock: Final = clock
         self._read_tags: Final = read_tags
         self._log: Final = log
@@ -93,9 +135,7 @@ class Pulses(Generic[OutputT]):
         self._errors: Final[asyncio.Queue[Exception]] = asyncio.Queue(1)
         self._on_error: Final = on_error or self._raise_in_run
         self._store: PulseStore | None = None
-        self._active: Final[dict[OutputT, asyncio.Task[None]]] = {}  # until the stored end is removed
-        self._tags: Final[dict[OutputT, tuple[str, str]]] = {}  # the device and tag of each active output
-        self._timed: Final[set[OutputT]] = set()  # the active outputs whose time is not over
+        self._active: Final[dict[OutputT, _Pulse]] = {}
         self._tasks: Final[set[asyncio.Task[None]]] = set()
         self._closing: Final = asyncio.Event()
         self._retry: Final = asyncio.Event()
@@ -129,14 +169,14 @@ class Pulses(Generic[OutputT]):
             for end in store.ends_for(self._peer):
                 output = msgspec.convert(end.write, self._output_type)
                 if output not in self._active:
-                    self._occupy(output, (end.device, end.tag), self._end(store, output, end))
+                    expires_ns = self._clock.monotonic_ns() + self._timeout_ns
+                    pulse = _Pulse((end.device, end.tag), expires_ns=expires_ns)
+                    self._occupy(output, pulse, self._end(store, output, pulse, end))
 
     def _abandon(self) -> None:
         for task in self._tasks:
             task.cancel()
         self._active.clear()
-        self._tags.clear()
-        self._timed.clear()
 
     def stop(self) -> None:
         """Stop sending. The ends stay stored for the next driver with this peer."""
@@ -152,28 +192,66 @@ class Pulses(Generic[OutputT]):
     def retry_now(self) -> None:
         """Resend the overdue ends without waiting for their backoff."""
         self._retry.set()
+        for pulse in self._active.values():
+            pulse.is_failing = False
 
     def is_pulsing(self) -> bool:
         """Return whether a pulse has begun whose time is not over."""
-        return bool(self._timed)
+        return any(pulse.is_timed for pulse in self._active.values())
 
     async def end_all(self) -> None:
         """End all pulses now and begin no more; see `PulsingDriver.end_pulses`."""
         self._closing.set()
         self.retry_now()
         if self._active:
-            await asyncio.wait(self._active.values())
+            await asyncio.wait([pulse.task for pulse in self._active.values()])
 
-    def busy_reason(self, outputs: Iterable[OutputT], tag: tuple[str, str] | None = None) -> str:
-        """Return why `outputs` cannot be written now, or "". The end of a pulse would undo such a write.
+    def busy_reason(self, outputs: Sequence[OutputT], tag: tuple[str, str] | None = None) -> str:
+        """Return why a write to `outputs` would be rejected now, or "". The end of a pulse would undo it.
 
         A driver whose ends follow their tag to another address also passes the device and the tag.
         """
-        for output in outputs:
-            for active in self._active:
-                if active.overlaps(output) or self._tags[active] == tag:
-                    return f"the pulse on {active} has not ended"
-        return ""
+        busy = (output for output, pulse in self._pulses_on(outputs, tag) if pulse.rejects_commands)
+        return next(map(_not_ended, busy), "")
+
+    async def admit(
+        self, command: Command, effect: Effect, outputs: Sequence[OutputT], tag: tuple[str, str] | None = None
+    ) -> CommandResult | None:
+        """Return None when no pulse can undo a command's write to `outputs`, or else the command's failure.
+
+        Call it before each write, and for all values of a recipe before its first. See also `busy_reason`.
+        """
+        left_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
+        until_ns = command.deadline_monotonic_ns - (left_ns // 2 if effect is Effect.OPERATES else 0)
+        while pulses := [
+            (output, pulse)
+            for output, pulse in self._pulses_on(outputs, tag)
+            # "Off" must not overtake an older command of another tag.
+            if effect is not Effect.TURNS_OFF or pulse.expires_ns is None or pulse.waiting
+        ]:
+            output, pulse = pulses[0]
+            reason = _not_ended(output)
+            if pulse.rejects_commands:
+                return command.result(Outcome.REJECTED, reason, cause=RejectionCause.BUSY)
+            if pulse.expires_ns is not None and pulse.expires_ns < until_ns:
+                pulse.waiting += 1
+                try:
+                    await asyncio.wait([pulse.task], timeout=(until_ns - self._clock.monotonic_ns()) / 1e9)
+                finally:
+                    pulse.waiting -= 1
+            if not pulse.task.done() or pulse.task.cancelled():
+                reason += ": it was interrupted, and this command cannot wait until its end is certain"
+                return command.result(Outcome.REJECTED, reason, cause=RejectionCause.BUSY, is_transient=True)
+        return None
+
+    def _pulses_on(
+        self, outputs: Sequence[OutputT], tag: tuple[str, str] | None
+    ) -> list[tuple[OutputT, _Pulse]]:
+        return [
+            (output, pulse)
+            for output, pulse in self._active.items()
+            if not pulse.task.done() and (pulse.tag == tag or any(map(output.overlaps, outputs)))
+        ]
 
     async def begin(self, command: Command, output: OutputT, duration_ns: int) -> CommandResult | None:
         """Begin a pulse, and return None when the device has confirmed that. The end follows in a task."""
@@ -182,13 +260,12 @@ class Pulses(Generic[OutputT]):
             return command.result(Outcome.REJECTED, reason, cause=RejectionCause.STORAGE)
         if self._closing.is_set():
             return command.result(Outcome.REJECTED, "the link is closing", cause=RejectionCause.OFFLINE)
-        if reason := self.busy_reason((output,)):  # another tag's pulse began while the command was prepared
-            return command.result(Outcome.REJECTED, reason, cause=RejectionCause.BUSY)
+        if others := self._pulses_on((output,), None):  # one began while the command was prepared
+            return command.result(Outcome.REJECTED, _not_ended(others[0][0]), cause=RejectionCause.BUSY)
         begun: asyncio.Future[CommandResult | None] = asyncio.get_running_loop().create_future()
-        self._timed.add(output)
-        pulse = self._pulse(self._store, command, output, duration_ns, begun)
-        task = self._occupy(output, (command.device, command.tag), pulse)
-        awaited: list[asyncio.Future[Any]] = [begun, task]
+        pulse = _Pulse((command.device, command.tag))
+        self._occupy(output, pulse, self._pulse(self._store, command, output, pulse, duration_ns, begun))
+        awaited: list[asyncio.Future[Any]] = [begun, pulse.task]
         await asyncio.wait(awaited, return_when=asyncio.FIRST_COMPLETED)
         if not begun.done():
             return command.result(
@@ -202,6 +279,7 @@ class Pulses(Generic[OutputT]):
         store: PulseStore,
         command: Command,
         output: OutputT,
+        pulse: _Pulse,
         duration_ns: int,
         begun: asyncio.Future[CommandResult | None],
     ) -> None:
@@ -221,38 +299,31 @@ class Pulses(Generic[OutputT]):
             self._log.warning(
                 "pulse ends early because its link is closing", extra={"target": command.target}
             )
-        self._timed.discard(output)
+        pulse.is_timed = False
         if failure is None or failure.outcome is Outcome.UNKNOWN:
-            await self._end(store, output, end)
+            await self._end(store, output, pulse, end)
         else:
             await _remove(store, end)
 
-    async def _end(self, store: PulseStore, output: OutputT, end: PulseEnd) -> None:
+    async def _end(self, store: PulseStore, output: OutputT, pulse: _Pulse, end: PulseEnd) -> None:
         # The task has a copy of the command's context. A change of role cancels the task instead.
         INHIBITION.set(None)
         HOLDS_ROLE.set(None)
         URGENCY.set(Urgency.COMMAND)
-        if isinstance(store, SharedPulseStore) and store.is_shared:
-            await self._send_shared_end(store, output, end)
-        else:
-            with never_given_up():
-                await self._send_end(store, output, end)
+        sent_ns = await self._send_end(store, output, pulse, end)
+        if pulse.expires_ns is not None and sent_ns < pulse.expires_ns:
+            store.mark_overdue(end, _REPEATED)
+            await asyncio.sleep((pulse.expires_ns - self._clock.monotonic_ns()) / 1e9)
+            await self._send_end(store, output, pulse, end)
         self._spawn(self._read_after(end))
         await _remove(store, end)
 
-    async def _send_shared_end(self, store: SharedPulseStore, output: OutputT, end: PulseEnd) -> None:
-        """Send an end in a pair. No copy outlasts the role, because it could end the partner's next pulse."""
-        if store.partner_wait_s(end):
-            await self._send_end(store, output, end)
-            store.mark_overdue(end, _REPEATED)
-            await asyncio.sleep(store.partner_wait_s(end))
-        await self._send_end(store, output, end)
-
-    async def _send_end(self, store: PulseStore, output: OutputT, end: PulseEnd) -> None:
-        """Repeat the end of a pulse until the device confirms it."""
+    async def _send_end(self, store: PulseStore, output: OutputT, pulse: _Pulse, end: PulseEnd) -> int:
+        """Repeat the end of a pulse until the device confirms it. Return when that attempt began."""
         backoff = Backoff(first_s=0.1, limit_s=5.0)
         while True:
             self._retry.clear()
+            began_ns = self._clock.monotonic_ns()
             command = Command(
                 id="",
                 device=end.device,
@@ -260,7 +331,7 @@ class Pulses(Generic[OutputT]):
                 value=False,
                 issuer="",
                 received_ns=self._clock.wall_ns(),
-                deadline_monotonic_ns=self._clock.monotonic_ns() + _QUEUE_TIMEOUT_NS,
+                deadline_monotonic_ns=began_ns + _QUEUE_TIMEOUT_NS,
             )
             try:
                 failure = await self._switch.turn_off(command, output)
@@ -271,9 +342,12 @@ class Pulses(Generic[OutputT]):
                 store.mark_overdue(end, f"its end is held, because {error}; {remedy}", is_held=True)
             else:
                 if failure is None:
-                    return
+                    pulse.is_failing = False
+                    return began_ns
                 store.mark_overdue(end, failure.reason)
-            if not await _is_set_within(self._retry, backoff.wait_s()):
+            pulse.is_failing = not self._retry.is_set()
+            pause_s = _CLOSING_PAUSE_S if self._closing.is_set() else backoff.wait_s()
+            if not await _is_set_within(self._retry, pause_s):
                 self._reconnect_now()
 
     async def _read_after(self, end: PulseEnd) -> None:
@@ -281,20 +355,15 @@ class Pulses(Generic[OutputT]):
             await asyncio.sleep(delay_s)
             self._read_tags(end.device, (end.tag,))
 
-    def _occupy(
-        self, output: OutputT, tag: tuple[str, str], work: Coroutine[Any, Any, None]
-    ) -> asyncio.Task[None]:
+    def _occupy(self, output: OutputT, pulse: _Pulse, work: Coroutine[Any, Any, None]) -> None:
         """Run `work`, and keep commands away from the output until it has finished."""
 
-        def release(task: asyncio.Task[None]) -> None:
-            if self._active.get(output) is task:
-                del self._active[output], self._tags[output]
-                self._timed.discard(output)
+        def release(_task: asyncio.Task[None]) -> None:
+            if self._active.get(output) is pulse:
+                del self._active[output]
 
-        self._tags[output] = tag
-        task = self._active[output] = self._spawn(work)
-        task.add_done_callback(release)
-        return task
+        self._active[output], pulse.task = pulse, self._spawn(work)
+        pulse.task.add_done_callback(release)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work, name=f"pulse {self._peer}")
@@ -306,6 +375,10 @@ class Pulses(Generic[OutputT]):
         self._tasks.discard(task)
         if not task.cancelled() and isinstance(error := task.exception(), Exception):
             self._on_error(error)  # the driver restarts, and resumes from the store
+
+
+def _not_ended(output: object) -> str:
+    return f"the pulse on {output} has not ended"
 
 
 async def _remove(store: PulseStore, end: PulseEnd) -> None:

@@ -12,30 +12,22 @@ lost packets:
     when: "A router, radio modem or serial device server can hold a command during an outage, and deliver it after the gateway has reported `unknown` or sent a newer one."
     remedy: "Turn off the device server's buffering across disconnections. Where a late write is dangerous, let the device check a sequence number or the command's age."
     why: "no protocol can take back a request that another machine has accepted"
-  an end that waits behind a lost read at a stop:
-    status: todo
-    kind: defect
-    risk: write
-    when: "If the gateway stops during a pulse while packets are lost, the end can be waiting behind a read, as is usual with a fast scan. The output then stays on until the next start, and the log says so."
-    remedy: "Start the gateway again, or use a timer in the device."
-    why: "a link has one request outstanding, and a stop waits only 1 s for the ends"
-  an end that a pair's last running gateway leaves at a stop:
+  recalling a write from the kernel's ARP queue: {status: exempt, why: "a reset does not clear that queue; the outcome is `unknown`, and the order is kept; see docs/send/commands.md"}
+  a write behind a lost read gets its whole timeout: {status: done, proof: [tests/aio/test_device_socket.py]}
+  the end of a pulse never follows a newer command: {status: done, proof: [tests/system/cuts/test_pulses.py, tests/simulation/gateway/test_late_writes.py, tests/drivers/test_controller_pulses.py]}
+  an end that waits behind a lost read at a stop: {status: done, proof: [tests/drivers/test_controller_pulses.py::test_a_stop_sends_an_end_that_waits_behind_a_lost_read]}
+  an end that cannot be delivered at a stop:
     status: exempt
     risk: write
-    when: "If a gateway of a pair stops during a pulse while its device is unreachable and its partner is not running, the output stays on until one of them starts."
-    remedy: "Use a timer in the device."
-    why: "a copy that stayed in the kernel could end the partner's next pulse"
+    when: "If the gateway stops during a pulse and the device does not respond within 6 s, the output stays on until the gateway or its partner runs again. The log says so."
+    remedy: "Start the gateway again, or use a timer in the device."
+    why: "a copy that stayed in the kernel could undo a later command"
 
 pulses:
   a recipe that pulses a bit and then writes its word is rejected beforehand: {status: todo, kind: defect, why: "if the pulse has not ended at the word's turn, the recipe stops there as `unknown` and lists what was written; only a repeat of the pulsed tag is rejected in advance"}
   a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/polling/test_pulses.py, tests/drivers/test_controller_pulses.py]}
   an end whose address has lost its meaning is held, with an alarm: {status: done, proof: [tests/drivers/s7/test_s7_downloads.py]}
-  a held end follows a tag that is both moved and renamed:
-    status: exempt
-    risk: write
-    when: "If a download makes the gateway hold the end of a pulse, and you rename the tag while you correct its address, the end stays held. The output stays on, with an alarm."
-    remedy: "Correct the address under the old name, and rename the tag when the alarm has ended."
-    why: "the end is stored with an address and a name; if both have changed, a write would be a guess"
+  a held end follows the `uid` of a tag that is both moved and renamed: {status: done, proof: [tests/drivers/s7/test_s7_downloads.py]}
   a pulse ends on time without the gateway:
     status: exempt
     risk: write

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.transport.error_text import explain
 from gateway.config.plugins.packages import describe_missing
 from gateway.config.referenced_files import Connection
 from gateway.config.site import LinkSpec, Site
@@ -68,7 +69,9 @@ FINISH_COMMANDS_S: Final = 5.0  # how long a reload waits for commands in flight
 START_QUEUED_S: Final = 2.5  # the part of that time in which commands that were already accepted may start
 DRAIN_S: Final = 10.0  # how long a reload then waits for the values that their devices have queued
 _FINISH_POLL_S: Final = 0.01
-_END_PULSES_S: Final = 1.0  # how long a link that stops may take to end its pulses
+# How long a link that stops may take to end its pulses. With the default timeouts, that is enough to give up
+# a lost request, reconnect and send the end.
+_END_PULSES_S: Final = 6.0
 
 
 class Links(LinkMonitor):
@@ -509,7 +512,8 @@ async def _drain(link: str, driver: DrainingDriver) -> None:
         async with asyncio.timeout(DRAIN_S):
             await driver.drain()
     except Exception as error:  # noqa: BLE001 - one device or driver must not abort the reload
-        reason = "timed out" if isinstance(error, TimeoutError) else f"{type(error).__name__}: {error}"
+        reason = explain(error) if isinstance(error, OSError) else f"{type(error).__name__}: {error}"
+        reason = "timed out" if isinstance(error, TimeoutError) else reason
         _log.warning(
             "reload closes a link whose device may have queued values", extra={"link": link, "reason": reason}
         )

@@ -136,7 +136,7 @@ async def test_no_value_of_the_other_layout_is_good(tmp_path, request_number, is
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("remedy", ["undo", "edit", "restart and edit"])
+@pytest.mark.parametrize("remedy", ["undo", "edit", "rename", "restart and edit"])
 @in_virtual_time
 async def test_the_end_of_a_pulse_is_held_until_the_layout_is_right(tmp_path, remedy):
     async with contextlib.AsyncExitStack() as stack:
@@ -156,12 +156,25 @@ async def test_the_end_of_a_pulse_is_held_until_the_layout_is_right(tmp_path, re
             del plc.blocks[10][:4]
         elif remedy == "edit":
             await reload(gateway, tmp_path, EDITED)
+        elif remedy == "rename":
+            await reload(gateway, tmp_path, EDITED.replace("horn: {", "siren: {uid: horn, "))
         else:
             await stack.aclose()
             gateway, _ = await stack.enter_async_context(plant(tmp_path, EDITED, plc))
-        await asyncio.sleep(1.1)
+        await asyncio.sleep(2.1)
         assert plc.blocks[10].removeprefix(INSERTED).hex(" ", 2) == "0107 0107 0000 1267"
-        assert (plc.writes, overdue(gateway)) == (2, "")
+        assert (plc.writes, overdue(gateway)) == (2 if remedy == "undo" else 3, "")
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_a_held_end_follows_the_uid_that_its_tag_had(tmp_path):
+    async with plant(tmp_path, SITE.replace("horn: {", "horn: {uid: q7, ")) as (gateway, plc):
+        await command(gateway, "horn", True)
+        download(plc)
+    async with plant(tmp_path, EDITED.replace("horn: {", "siren: {uid: q7, "), plc) as (gateway, plc):
+        await asyncio.sleep(1)
+        assert (plc.blocks[10][8], overdue(gateway)) == (0, "")
 
 
 @pytest.mark.slow

@@ -187,8 +187,12 @@ class Tcp:
                 wait_s = min(wait_s, self._time_left_s())
             self._timer = self._call_later(wait_s, self._on_timer)
 
+    @property
+    def lost_s(self) -> float:
+        return 0 if self._lost_ns is None else (self._network.loop.now_ns - self._lost_ns) / 1e9
+
     def _time_left_s(self) -> float:
-        return self.timeout_s - (self._network.loop.now_ns - self._lost_ns) / 1e9
+        return self.timeout_s - self.lost_s
 
     def _on_timer(self) -> None:
         self._timer = None
@@ -246,6 +250,7 @@ class SocketHandle:
     def __init__(self, network: Network, tcp: Tcp) -> None:
         self.tcp: Final = tcp
         self._network: Final = network
+        self._earlier_loss_s = math.inf  # before the present limit began
         network.handles[self] = None
         self.limit(None)
         tcp.start_probing()
@@ -256,7 +261,10 @@ class SocketHandle:
 
     def limit(self, timeout_s: float | None) -> None:
         if self.is_open:
-            self.tcp.timeout_s = DEAD_PEER_S if timeout_s is None else timeout_s
+            self._earlier_loss_s = (
+                math.inf if timeout_s is None else min(self._earlier_loss_s, self.tcp.lost_s)
+            )
+            self.tcp.timeout_s = DEAD_PEER_S if timeout_s is None else self._earlier_loss_s + timeout_s
             self.tcp.resets_on_close = timeout_s is not None
 
     def unacknowledged_bytes(self) -> int:
@@ -268,10 +276,6 @@ class SocketHandle:
     def reset(self) -> None:
         if self.is_open:
             self.tcp.fail(errno.ECONNRESET)
-
-    def finish_sending(self) -> None:
-        if self.is_open:
-            self.tcp.finish()
 
     def close(self) -> None:
         if self.is_open:

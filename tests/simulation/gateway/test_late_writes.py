@@ -10,6 +10,7 @@ import pytest
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import HOST
 from tests.simulation.gateway.oracle import laws
+from tests.simulation.gateway.parts.commands import flash_during_cut
 from tests.simulation.gateway.runner import run
 from tests.simulation.gateway.story import Story
 from tests.support import virtual_time
@@ -33,6 +34,19 @@ def test_a_lost_write_is_not_resent_once_it_is_given_up(command, ending):
     trace, violations = run(cut_during(command, ending))
     assert violations == []
     assert trace.noted("departure")[0].at_s < trace.faults[0].from_s + 0.1, "the cut lost no write"
+
+
+@pytest.mark.parametrize("interrupt", ["gateway kill 7", "gateway restart 7", "actuator retune"])
+def test_the_lost_end_of_a_pulse_does_not_undo_a_later_command(interrupt):
+    steps = flash_during_cut(interrupt, 0.3, 0.3, 1, 3).split("; ")
+    trace, violations = run(Story(1, SITE, ("wait 3.5", *steps, "wait 9")))
+    assert violations == []
+    writes = trace.noted("output")
+    assert [writes[0].data, *(write.data for write in writes[-2:])] == [("lamp", 1), ("lamp", 0), ("lamp", 1)]
+    late = writes[-2]._replace(at_s=writes[-1].at_s + 5)
+    notes = sorted([*trace.notes, late], key=lambda note: note.at_s)
+    kinds = [violation.kind for violation in laws.check(replace(trace, notes=notes))]
+    assert kinds == ["output does not end as last commanded"]
 
 
 def test_a_write_survives_a_cut_that_is_shorter_than_its_timeout():

@@ -20,7 +20,7 @@ from drivers.opcua.wire.status_codes import SEVERITY_MASK, name_of
 from drivers.opcua.wire.values import NodeId
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
-from gateway.kit.writes.pulses import HeldEndError, Pulses
+from gateway.kit.writes.pulses import Effect, HeldEndError, Pulses
 
 _Write: TypeAlias = Callable[[], Awaitable[CommandResult | None]]
 _READ_DELAYS_S: Final = (0.0, 0.2, 0.8, 1.0)  # before each read of an end that the server did not confirm
@@ -60,6 +60,7 @@ class NodePulses:
         self,
         url: str,
         *,
+        timeout_ns: int,
         clock: Clock,
         items: Mapping[tuple[str, str], Item],
         read_tags: Callable[[str, Iterable[str]], None],
@@ -70,7 +71,14 @@ class NodePulses:
         log = logging.getLogger("gateway.link")
         self._items: Final = items
         self.timing: Final = Pulses(
-            url, PulsedNode, self, clock=clock, read_tags=read_tags, log=log, reconnect_now=reconnect_now
+            url,
+            PulsedNode,
+            self,
+            timeout_ns=timeout_ns,
+            clock=clock,
+            read_tags=read_tags,
+            log=log,
+            reconnect_now=reconnect_now,
         )
         self._reason_down: Final = reason_down
         self._session: tuple[ServerSession, PathWatch, Writer] | None = None
@@ -88,9 +96,16 @@ class NodePulses:
 
     def busy_reason(self, item: Item) -> str:
         """Return the pulse that occupies a tag's variable, under whichever address, or ""."""
+        return self.timing.busy_reason(self._outputs_of(item), (item.station.health.name, item.point.tag))
+
+    async def admit(self, command: Command, item: Item, duration_ns: int) -> CommandResult | None:
+        """As `Pulses.admit`, for a tag's variable under whichever address."""
+        effect = Effect.of(command, duration_ns)
+        return await self.timing.admit(command, effect, self._outputs_of(item), (command.device, command.tag))
+
+    def _outputs_of(self, item: Item) -> list[PulsedNode]:
         aliases = [output for output, node in self._nodes.items() if node == item.node]
-        name = item.station.health.name, item.point.tag
-        return self.timing.busy_reason([PulsedNode.of(item.location), *aliases], name)
+        return [PulsedNode.of(item.location), *aliases]
 
     async def begin(
         self, command: Command, item: Item, duration_ns: int, write: _Write

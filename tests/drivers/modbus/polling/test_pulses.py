@@ -114,7 +114,7 @@ async def test_state_at_the_first_write_ends_the_pulse_after_a_kill(tmp_path):
     async with running(tmp_path, SITE, plc) as gateway:
         await pulse(gateway, LONG)
     assert plc.writes() == [ON, OFF], "a shutdown ends the pulse"
-    for expected in [OFF], []:
+    for expected in [OFF, OFF], []:
         plc = LatePlc()
         async with running(killed, RENAMED, plc) as gateway:
             assert (plc.writes(), overdue(gateway)) == (expected, "")
@@ -132,8 +132,25 @@ async def test_end_follows_the_physical_address_through_reloads(tmp_path):
         assert plc.writes() == [ON], "another device gets no write"
         assert "no running link has this address" in overdue(gateway)
         await reload(gateway, tmp_path, LINK.replace("plc", "io"))
-        await asyncio.sleep(1)
-        assert (plc.writes(), overdue(gateway)) == ([ON, OFF], "")
+        await asyncio.sleep(2)
+        assert (plc.writes(), overdue(gateway)) == ([ON, OFF, OFF], "")
+
+
+@in_virtual_time
+async def test_commands_wait_for_a_pulse_that_a_reload_has_interrupted(tmp_path):
+    plc = LatePlc()
+    async with running(tmp_path, SITE, plc) as gateway:
+        await pulse(gateway)
+        plc.silent = {1}
+        await reload(gateway, tmp_path, SITE.replace("host:", "timeout: 3s, host:"))
+        plc.silent = set()
+        await asyncio.sleep(0.1)
+        older = asyncio.create_task(gateway.dispatcher.command("d", "group", 7, issuer="test"))
+        await asyncio.sleep(0.1)
+        assert not older.done()
+        assert (await pulse(gateway, value=False)).outcome is Outcome.SENT, "off does not overtake it"
+        assert (await older).outcome is Outcome.SENT
+        assert plc.writes()[-3:] == [OFF, "0f 0004 0003 0107", OFF]
 
 
 @pytest.mark.parametrize(("action", "duration_ms"), [(SET, 500), (LONG, 5000)])
@@ -171,7 +188,7 @@ async def test_stored_format(tmp_path):
     plc = LatePlc()
     plc.words[7] = 7
     async with running(tmp_path, SITE, plc):
-        assert plc.requests(16) == [bytes.fromhex("10 0007 0001 02 0003")]
+        assert plc.requests(16) == 2 * [bytes.fromhex("10 0007 0001 02 0003")]
 
 
 @in_virtual_time

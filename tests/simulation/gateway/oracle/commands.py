@@ -16,6 +16,7 @@ VALUE_S = 15  # the time to live of a value, its write and its verification
 RESPONSE_S = 40
 IDLE_S = 4  # enough for a value that waits for no other command
 PULSE_S = 0.5
+PULSED = {"horn": "horn", "flash": "lamp"}  # the output of each tag with `pulse`
 CONFIRMED, NOT_EXECUTED = {"sent", "verified"}, {"rejected", "expired"}
 FAILURES_SHOWN = 20
 
@@ -34,6 +35,10 @@ class Order(NamedTuple):
     value: int
     sent_s: list[float]
     responses: list[tuple[float, str]]
+
+    @property
+    def output(self) -> str:
+        return PULSED.get(self.tag, self.tag)
 
     @property
     def end_s(self) -> float:
@@ -78,20 +83,20 @@ def _has_arrived(timeline: Timeline, order: Order, by_s: float) -> bool:
     if order.tag.startswith("b") or (order.command.sender == "modbus" and order.tag.startswith("c")):
         return order.value in _states(timeline, order.tag, order.sent_s[0], by_s)  # a bit of a register
     writes = timeline.trace.noted("output", "actuator")
-    return any(w.data == (order.tag, order.value) and order.sent_s[0] <= w.at_s <= by_s for w in writes)
+    return any(w.data == (order.output, order.value) and order.sent_s[0] <= w.at_s <= by_s for w in writes)
 
 
 def each_write_has_its_own_command(timeline: Timeline) -> Iterator[Violation]:
     """No output is written unasked, twice, despite a rejection, after the response, or by a later process."""
     unused = [order for order in _orders(timeline) if max(order.command.values.values()) <= 2 * LIMIT]
     for at_s, _, _, write in timeline.trace.noted("output", "actuator"):
-        if write == ("horn", 0):
+        if write in {(output, 0) for output in PULSED.values()}:
             continue
         left_s = departure_s(timeline, "actuator", at_s)
         causes = [
             order
             for order in unused
-            if (order.tag, order.value) == write and order.allows(left_s, at_s)
+            if (order.output, order.value) == write and order.allows(left_s, at_s)
             if any(_oldest_s(timeline, order.command, left_s) <= sent_s <= at_s for sent_s in order.sent_s)
         ]
         if not causes:
@@ -128,9 +133,11 @@ def confirmed_commands_arrived(timeline: Timeline) -> Iterator[Violation]:
             if len(other.sent_s) == 1 and other.confirmed_s < math.inf
         ]
         from_s, to_s = order.sent_s[0], max(other.confirmed_s for other in (order, *earlier))
-        rivals = [o for o in orders if o.tag == order.tag and o not in earlier and o.allows(from_s, to_s)]
-        remains = _states(timeline, order.tag, to_s, to_s)[-1]
-        is_reset = order.tag == "horn" or timeline.faults("actuator", from_s, to_s)
+        rivals = [
+            o for o in orders if o.output == order.output and o not in earlier and o.allows(from_s, to_s)
+        ]
+        remains = _states(timeline, order.output, to_s, to_s)[-1]
+        is_reset = any(o.tag in PULSED for o in (order, *rivals)) or timeline.faults("actuator", from_s, to_s)
         if not is_reset and remains not in {min(rival.value, LIMIT) for rival in rivals}:
             yield Violation("command undone", f"{remains} remains after {order}")
 
@@ -206,6 +213,20 @@ def _may_fail(timeline: Timeline, command: Command, from_s: float, to_s: float) 
     )
 
 
+def outputs_end_as_last_commanded(timeline: Timeline) -> Iterator[Violation]:
+    """A confirmed value stays until the next command for its output, and a confirmed pulse leaves it off."""
+    orders, writes = _orders(timeline), timeline.trace.noted("output", "actuator")
+    for order in orders:
+        others = [o for o in orders if o is not order and o.output == order.output]
+        next_s = min((o.sent_s[0] for o in others if o.end_s > order.sent_s[0]), default=math.inf)
+        if order.tag not in PULSED:
+            for at_s, _, _, (output, value) in writes:
+                if output == order.output and value != order.value and order.confirmed_s < at_s < next_s:
+                    yield Violation("output does not end as last commanded", f"{order} at {at_s:.3f} s")
+        elif order.confirmed_s < next_s == math.inf and _states(timeline, order.output, next_s, next_s)[-1]:
+            yield Violation("output does not end as last commanded", str(order))
+
+
 def pulses_end(timeline: Timeline) -> Iterator[Violation]:
     """Each pulse ends: on time if nothing fails, and otherwise after the repair."""
     for at_s, _, _, write in timeline.trace.noted("output", "actuator"):
@@ -227,5 +248,6 @@ LAWS = (
     a_failure_stops_the_rest,
     recipes_are_whole,
     commands_succeed_or_fail_visibly,
+    outputs_end_as_last_commanded,
     pulses_end,
 )

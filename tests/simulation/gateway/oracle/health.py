@@ -8,6 +8,7 @@ from tests.simulation.gateway.oracle.timeline import RECORD_BYTES_PER_S, RECOVER
 
 FAILED = {"degraded", "down"}
 STOP_S = 5
+PULSE_STOP_S = 11  # if a device has not confirmed the end of a pulse
 CLOCK_ERROR_S = 300
 # "How soon a failure is reported" in docs/reference/health.md
 REPORTED = {
@@ -135,7 +136,13 @@ def nothing_crashes(timeline: Timeline) -> Iterator[Violation]:
         is_unwritten = timeline.faults("disk", run.to_s, run.exited_s) and any(
             error.startswith("journal did not close cleanly") for error in errors
         )
+        overdue_pulses = sum(
+            (log.message.startswith("pulse has not ended") and log.at_s <= run.exited_s)
+            - (log.message.startswith("overdue pulse has ended") and log.at_s < run.to_s)
+            for log in trace.logs
+            if log.at_s >= run.from_s
+        )
         if not run.is_cut and run.exit_code != (1 if is_unwritten else 0):
             yield Violation(f"exit code {run.exit_code}", f"{run}: {errors[-2:]}")
-        elif run.exited_s - run.to_s > STOP_S:
+        elif run.exited_s - run.to_s > (PULSE_STOP_S if overdue_pulses else STOP_S):
             yield Violation("slow stop", str(run))

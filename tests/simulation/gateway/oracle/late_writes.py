@@ -1,4 +1,4 @@
-"""Apart from the end of a pulse, no write leaves a machine after it was given up, or after a newer write."""
+"""No write leaves a machine after it was given up, or after a newer write."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from tests.simulation.gateway.oracle.timeline import Timeline, Violation
 
 TIMEOUT_S, EDITED_TIMEOUT_S = 1, 2  # of a Modbus link; `pair edit` sets the second
 SLOWEST_CLOCK = 0.98
-PULSED = {(5030, "co:2"), (5031, "co:1"), (5060, "co:0")}  # of `actuator`, `follower` and `bank`
 
 
 class Departure(NamedTuple):
@@ -36,8 +35,7 @@ def no_write_leaves_late(index: Timeline | Facts) -> Iterator[Violation]:
         output = write.port, write.unit, write.output
         if not write.age_s:
             latest[output] = write
-        elif write.word or (write.port, write.output) not in PULSED:
-            if latest[output].connection != write.connection:
-                yield Violation("write leaves after a newer one", f"{write} at {at_s:.3f} s")
-            elif write.is_closed or write.age_s > timeout_s:
-                yield Violation("write leaves after it was given up", f"{write} at {at_s:.3f} s")
+        elif latest[output].connection != write.connection:
+            yield Violation("write leaves after a newer one", f"{write} at {at_s:.3f} s")
+        elif write.is_closed or write.age_s > timeout_s:
+            yield Violation("write leaves after it was given up", f"{write} at {at_s:.3f} s")

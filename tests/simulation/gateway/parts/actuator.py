@@ -12,7 +12,7 @@ from tests.simulation.gateway.parts.part import Config, Part
 from tests.simulation.gateway.parts.registers import RegisterDevice, interruption
 from tests.simulation.gateway.story import Site
 
-OUTPUTS = {0: "c0", 1: "c1", 2: "horn", 10: "sp0", 11: "sp1", 12: "limited"}
+OUTPUTS = {0: "c0", 1: "c1", 2: "horn", 3: "lamp", 10: "sp0", 11: "sp1", 12: "limited"}
 WORD, WORD_AT_START = 13, 0x8100  # the register of b0 to b2; its other bits belong to the device
 SWITCHES = ("c0", "c1", "b0", "b1", "b2")
 SET_POINTS = ("sp0", "sp1", "limited")
@@ -31,6 +31,8 @@ class Actuator(RegisterDevice):
         "c0": {"at": "co:0", "write": {"queue": "every"}},
         "c1": {"at": "co:1", "write": {}},
         "horn": {"at": "co:2", "write": {"pulse": "500ms"}},
+        "lamp": {"at": "co:3", "write": {}},
+        "flash": {"at": "co:3", "write": {"pulse": "500ms"}},
         "sp0": {"at": "hr:10", "type": "uint16", "write": {"max": 2 * LIMIT}},
         "sp1": {"at": "hr:11", "type": "uint16", "write": {"max": 2 * LIMIT, "queue": "latest"}},
         "limited": {"at": "hr:12", "type": "uint16", "write": {"max": 2 * LIMIT, "verify": "readback"}},

@@ -60,6 +60,9 @@ class Commands(Part):
                     f"{name} goes silent; {_draw_command(dice, name, tags)}; wait {dice.choice([7, 12, 28])}"
                 )
                 episodes.append([f"{held}; {name} goes up"])
+        if "cloud" in site:
+            pauses = [dice.choice(choices) for choices in ((0.3, 0.45), (0.3, 0.9), (0.1, 4, 8), (0.2, 2, 6))]
+            episodes.append([flash_during_cut(interrupt, *pauses)])
         if "operator" in site:
             inhibit = f"operator override inhibit {tags[0]} 40"
             episodes += [[f"{burst}; {inhibit}", burst], [f"{inhibit}; {interrupt}; wait 1; {burst}"]]
@@ -156,6 +159,13 @@ class Commands(Part):
                     is_confirmed = await WRITERS[command.sender](reader, writer, command.values)
                 self.world.note(self.name, "result", (command.id, "sent" if is_confirmed else "unknown"))
                 await asyncio.sleep(0.01)  # until the server has seen the connection close
+
+
+def flash_during_cut(interrupt: str, *pauses_s: float) -> str:
+    """Return steps that lose the end of a pulse, interrupt the gateway, and then turn that output on."""
+    steps = ("commands send cloud flash=1", "actuator goes silent", interrupt, "actuator goes up")
+    paused = [f"{step}; actuator pause {pause_s}" for step, pause_s in zip(steps, pauses_s, strict=True)]
+    return "; ".join([*paused, "commands send cloud lamp=1"])
 
 
 def _served(server: str, tag: str) -> Config:
