@@ -15,7 +15,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+from drivers.s7.address import variable_at
 from drivers.s7.client import NoResponseError, S7Client
+from drivers.s7.errors import ControllerError
 from drivers.s7.link_plan import LinkPlan
 from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S, Clock
@@ -60,6 +62,7 @@ class BlockLengths:
                 self._by_layout[layout].append(tags)
         self._lengths: Final[dict[int, int]] = {}  # the last that the CPU has reported
         self._checked_ns: Final[dict[int, int]] = {}  # on this connection
+        self._present: Final[set[int]] = set()  # the blocks with a length on this connection
         self._refused_until_ns: Final[dict[int, int]] = {}  # of the blocks without a stored length
         self._first_request: Final = asyncio.Lock()
         self._request_ns = 0  # of the fastest request on this connection; 0 before the first response
@@ -73,6 +76,7 @@ class BlockLengths:
     def on_connect(self) -> None:
         """Require a check of each block before it is read again."""
         self._checked_ns.clear()
+        self._present.clear()
         self._request_ns = 0
 
     def due(self, layout: Layout, columns: Collection[int] | None) -> list[int]:
@@ -113,7 +117,9 @@ class BlockLengths:
         if started_ns < max(self._paused_until_ns, self._refused_until_ns.get(db, 0)):
             return
         try:
-            length = await client.block_length(db, reconnects=not self._request_ns)
+            # Snap7's server gives a malformed response about a block that it lacks
+            is_missing = bool(self._lengths) and db not in self._present and await _is_missing(client, db)
+            length = None if is_missing else await client.block_length(db, reconnects=not self._request_ns)
         except NoResponseError as error:
             self._drops += 1
             has_reported = any(map(self._has_stored_length, self._by_db))
@@ -122,8 +128,10 @@ class BlockLengths:
                 raise error.reconnect_error from None
             return
         now_ns = self._clock.monotonic_ns()
-        self._request_ns, self._drops = min(self._request_ns or now_ns, now_ns - started_ns) or 1, 0
+        if not is_missing:
+            self._request_ns, self._drops = min(self._request_ns or now_ns, now_ns - started_ns) or 1, 0
         if length is not None:
+            self._present.add(db)
             self._take(db, length)
         elif not self._has_stored_length(db):
             self._refused_until_ns[db] = now_ns + _REFUSED_NS
@@ -188,6 +196,14 @@ class BlockLengths:
                 tags.reason, tags.since_ns = reason, self._clock.wall_ns()
                 for layout in tags.columns:
                     self._scan_again(layout)
+
+
+async def _is_missing(client: S7Client, db: int) -> bool:
+    try:
+        await client.read(variable_at(f"DB{db}.DBB0", "byte"), 1)
+    except ControllerError as error:
+        return error.is_address
+    return False
 
 
 def _block_tags(plan: LinkPlan) -> Iterator[_BlockTags]:

@@ -130,6 +130,10 @@ async def test_all_areas_and_many_data_blocks_share_requests(plc, tmp_path):
         async with running(parts_of(tmp_path, tags, port)) as site:
             await site.shows(**{f"d{number}": number for number in range(100, 130)})
             await site.shows(timer=25_000, counter=42, lost=(None, "bad/no-such-address"))
+            requests.clear()  # a new connection first asks whether each block exists
+            for number in (1, 2):
+                plc.send_request(f"set DB129 0 {number:02x}")
+                await site.shows(d129=number)
             assert min(request[18] for request in requests if function_of(request) == 4) >= 10
             assert [await site.write("timer", 500), await site.write("counter", 999)] == ["verified"] * 2
     assert [plc.send_request(f"get {area} 0 2") for area in "TC"] == ["0050", "0999"]
