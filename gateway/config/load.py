@@ -38,6 +38,7 @@ from gateway.config.resolve.left_out import leave_out_calculated, leave_out_undi
 from gateway.config.resolve.links import Links, uplinks
 from gateway.config.resolve.read_features import leave_out_tag_keys, read_sections, runnable_command_rules
 from gateway.config.resolve.reading import HostSections
+from gateway.config.resolve.result_types import settle_result_types
 from gateway.config.resolve.rules import Rules
 from gateway.config.resolve.sections import read_console, read_scans, read_section
 from gateway.config.resolve.supplied import read_supplies
@@ -207,6 +208,7 @@ def _assemble(
     specs = devices.build()
     leave_out_calculated(specs, devices.declared_tags(links.left_out), collector)
     leave_out_undiscovered(specs, collector)
+    settle_result_types([specs, devices.pattern_specs], devices.effective, collector)
     is_complete = devices.is_complete
     supplies = read_supplies(root, specs, is_complete=is_complete, errors=collector)
     supplied = {device.name: device for supply in supplies.values() for device in supply.devices}

@@ -11,6 +11,7 @@ from pydantic import Field, WithJsonSchema
 from gateway.config import form_layouts
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.alarms import TagAlarm
+from gateway.config.keys.boolean_results import is_boolean
 from gateway.config.keys.meter_key import MeterKey
 from gateway.config.keys.native_key import NAMED_TYPES, NativeKey, carrier_type, native_problems
 from gateway.config.keys.value_keys import VALUE_KEYS, EncodingKey, InvalidKey, ScaleKey, ValueKeys
@@ -117,8 +118,8 @@ class Tag(Model):
     convert: Convert | None = Field(None, description="Converts between two units: `{from: psi, to: bar}`.")
     result: Literal["float", "int", "bool", "string"] | None = Field(
         None,
-        description="Type of the result of `expr`. Default: float for numbers, otherwise the type of the "
-        "value.",
+        description="Type of the result of `expr`. Default: bool if it is true or false, float for numbers, "
+        "otherwise the type of the value.",
     )
     native: NativeKey = Field(
         False,
@@ -354,6 +355,8 @@ class Tag(Model):
         """Return the type of the value after `expr`, as it is published and exposed."""
         if self.result is not None:
             return ValueType(self.result)
+        if self.expr is not None and is_boolean(self.expr) is True:
+            return ValueType.BOOL
         driver_type = self.scaled_type()
         return ValueType.FLOAT if self.has_expression and driver_type is ValueType.INT else driver_type
 

@@ -118,7 +118,7 @@ class Exposed(Model):
         "tags.md.",
     )
     result: Literal["float", "int", "bool", "string"] | None = Field(
-        None, description="Type of the result of `expr`. Default: float."
+        None, description="Type of the result of `expr`. Default: bool for a condition, otherwise float."
     )
     write: bool = Field(
         False, description="Whether clients may write the tag. Writes are checked like all commands."

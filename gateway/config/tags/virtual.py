@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from typing import Annotated, ClassVar, Final
@@ -10,6 +9,7 @@ from typing import Annotated, ClassVar, Final
 from pydantic import Field
 
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.boolean_results import is_boolean
 from gateway.config.model import UID, Name, takes_uid
 from gateway.config.models import Device
 from gateway.config.parsing.tree import Mapping, Node, without
@@ -17,12 +17,6 @@ from gateway.config.tag import Tag
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-
-# Matches an expression that is a single call of a function with a boolean result
-_BOOLEAN_CALL: Final = re.compile(r"\s*(?:all|any|vote)\([^()]*(?:\([^()]*\)[^()]*)*\)\s*")
-# Matches an expression that only combines tests of quality
-_TEST: Final = r"(?:not\s+)?(?:good\([^()]*\)|(?:all|any|vote)\(good\([^()]*\)\))"
-_QUALITY_TESTS: Final = re.compile(rf"\s*{_TEST}(?:\s+(?:and|or)\s+{_TEST})*\s*")
 
 
 class VirtualTag(Tag):
@@ -107,12 +101,24 @@ class VirtualTag(Tag):
     )
 
     def value_type(self) -> ValueType:
-        """Return the type given by `result`, or else bool for a boolean function and float otherwise."""
+        """Return the type given by `result`, or else bool for a boolean expression and float otherwise."""
         if self.result is not None:
             return ValueType(self.result)
         is_stuck = self.is_window and self.expr.lstrip().startswith("stuck")
-        is_boolean = _BOOLEAN_CALL.fullmatch(self.expr) or _QUALITY_TESTS.fullmatch(self.expr)
-        return ValueType.BOOL if is_stuck or is_boolean else ValueType.FLOAT
+        return ValueType.BOOL if is_stuck or is_boolean(self.expr) is True else ValueType.FLOAT
+
+    @property
+    def type_source(self) -> str | None:
+        """The name of the tag on which it depends whether this one is a boolean; see `with_type`."""
+        source = self.result is None and not self.is_window and is_boolean(self.expr)
+        return source if isinstance(source, str) else None
+
+    def with_type(self, *, boolean: bool) -> VirtualTag:
+        """Return this tag for a `type_source` that is a boolean, or is not."""
+        if boolean == isinstance(self, BooleanTag):
+            return self
+        keys = {name: getattr(self, name) for name in VirtualTag.model_fields}
+        return (BooleanTag if boolean else VirtualTag).model_construct(self.model_fields_set, **keys)
 
     @property
     def is_window(self) -> bool:
@@ -120,6 +126,13 @@ class VirtualTag(Tag):
         return self.every is not None or self.over is not None or self.while_ is not None
 
     def problems(self) -> Iterable[Problem]:
+        if self.type_source is None:
+            return self.typed_problems()
+        as_boolean = list(self.with_type(boolean=True).typed_problems())
+        return [problem for problem in self.typed_problems() if problem in as_boolean]
+
+    def typed_problems(self) -> Iterable[Problem]:
+        """Yield all problems, including those that `problems` omits because the type is not settled."""
         yield from super().problems()
         if self.is_window or self.so_far or self.late is not None or self.offset is not None:
             # imported only for sites with time windows
@@ -129,6 +142,13 @@ class VirtualTag(Tag):
         if self.write is not None:
             problem = "write on a calculated tag"
             yield Problem(("write",), problem, "write only on a tag that is read from a device")
+
+
+class BooleanTag(VirtualTag):
+    """A calculated tag that is a boolean because its `type_source` is."""
+
+    def value_type(self) -> ValueType:
+        return ValueType.BOOL
 
 
 class SuppliedTag(Tag):

@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.batch import Batch, columns_of
+from gateway.core.expression_tokens import NAMES
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import (
     BAD,
@@ -25,7 +26,7 @@ from gateway.core.quality import (
 )
 from gateway.core.values.raw_conversion import INTEGER_MAX, INTEGER_MIN, RawConversion, as_element
 from gateway.pipeline.flow.conversion.raw_values import BlockConversions
-from gateway.pipeline.translate.expressions.expression import NAMES, Expression, compile_block
+from gateway.pipeline.translate.expressions.expression import Expression, compile_block
 
 CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
     ValueType.BOOL: bool,

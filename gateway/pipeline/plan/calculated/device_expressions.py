@@ -9,12 +9,12 @@ import msgspec
 
 from gateway.config.site import TagSpec
 from gateway.core.errors import Problem
+from gateway.core.expression_tokens import NAMES
 from gateway.core.point import DevicePoints, Layout, SharedPoints, Value, ValueType
 from gateway.core.values.raw_conversion import RawConversion
 from gateway.pipeline.flow.conversion.expressions import BlockExpressions, TagExpression, Write
 from gateway.pipeline.translate.expressions.expression import (
     KIND_OF,
-    NAMES,
     Expression,
     ExpressionError,
     Kind,

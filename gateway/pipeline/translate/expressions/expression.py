@@ -24,10 +24,12 @@ from typing import Any, Final, NoReturn, TypeAlias
 import msgspec
 
 from gateway.core.aggregates.time_spans import NUMERIC_FUNCTIONS
+from gateway.core.expression_tokens import NAMES
 from gateway.core.formatting import format_count, truncate
 from gateway.core.point import ValueType
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.translate.errors import did_you_mean
+from gateway.pipeline.translate.expressions.decimal_sums import add, total
 from gateway.pipeline.translate.expressions.expression_elements import (
     ELEMENT_FUNCTION,
     ElementCalls,
@@ -58,7 +60,6 @@ SHIFT_MAX: Final = 63
 DIGITS_MAX: Final = 15  # largest `digits` in round(x, digits)
 ARGUMENTS_MAX: Final = 1000  # for variadic functions
 DETECTED_MAX: Final = 64  # tags that one detector analyses together; it stores their covariances
-NAMES: Final = ("value", "prev", "dt", "now")
 Function: TypeAlias = Callable[..., Any]
 
 
@@ -120,12 +121,8 @@ def _bit(value: int, number: int) -> bool:
     return bool(value >> number & 1)
 
 
-def _sum(*values: float) -> float:
-    return sum(values)
-
-
 def _mean(*values: float) -> float:
-    return sum(values) / len(values)
+    return total(*values) / len(values)
 
 
 def _any(*values: bool) -> bool:
@@ -143,7 +140,7 @@ def _count(*values: bool) -> int:
 def median(*values: float) -> float:
     """Return the median."""
     ordered, middle = sorted(values), len(values) // 2
-    return ordered[middle] if len(values) % 2 else (ordered[middle - 1] + ordered[middle]) / 2
+    return ordered[middle] if len(values) % 2 else add(ordered[middle - 1], ordered[middle]) / 2
 
 
 def _vote(*values: bool) -> bool:
@@ -159,7 +156,7 @@ FUNCTIONS: Final[dict[str, tuple[Function, int, int, Kind | None]]] = {
     "abs": (abs, 1, 1, None),
     "min": (min, 2, ARGUMENTS_MAX, None),
     "max": (max, 2, ARGUMENTS_MAX, None),
-    "sum": (_sum, 1, ARGUMENTS_MAX, None),
+    "sum": (total, 1, ARGUMENTS_MAX, None),
     "mean": (_mean, 1, ARGUMENTS_MAX, Kind.FLOAT),
     "any": (_any, 1, ARGUMENTS_MAX, Kind.BOOL),
     "all": (_all, 1, ARGUMENTS_MAX, Kind.BOOL),
@@ -197,6 +194,7 @@ _BITWISE: Final = (ast.BitAnd, ast.BitOr, ast.BitXor)
 _DIVIDES: Final = (ast.Div, ast.FloorDiv, ast.Mod)
 _EQUALITY: Final = (ast.Eq, ast.NotEq)
 _ORDER: Final = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
+_ADD_FUNCTION: Final = "_add"
 _START: Final[Mapping[str, Any]] = {"lineno": 1, "col_offset": 0}  # the position of generated nodes
 
 
@@ -521,6 +519,7 @@ def _rewrite(node: Any, indices: Mapping[str, bytes]) -> Any:
     """Return a copy of a tree that is ready for `compile`, with each name in `indices` as `values[index]`.
 
     `a ** b` becomes float `pow(a, b)`, which avoids huge integers and complex roots of negative numbers.
+    `a + b` and `a - b` become calls of `add`.
     """
     if isinstance(node, list):
         return [_rewrite(item, indices) for item in node]
@@ -534,6 +533,10 @@ def _rewrite(node: Any, indices: Mapping[str, bytes]) -> Any:
     if isinstance(node, ast.BinOp) and isinstance(node.op, ast.Pow):
         arguments = _rewrite([node.left, node.right], indices)
         return ast.Call(ast.Name("pow", ast.Load(), **_START), arguments, [], **_START)
+    if isinstance(node, ast.BinOp) and isinstance(node.op, ast.Add | ast.Sub):
+        right = node.right if isinstance(node.op, ast.Add) else ast.UnaryOp(ast.USub(), node.right)
+        arguments = _rewrite([node.left, right], indices)
+        return ast.Call(ast.Name(_ADD_FUNCTION, ast.Load(), **_START), arguments, [], **_START)
     return type(node)(*[_rewrite(getattr(node, name), indices) for name in node._fields], **_START)
 
 
@@ -587,6 +590,6 @@ def _lambda(body: ast.expr, names: tuple[str, ...]) -> Function:
     lambda_tree = ast.Expression(ast.Lambda(arguments, body, **_START))
     code: CodeType = compile(lambda_tree, "<expression>", "eval")
     space: dict[str, Any] = {name: signature[0] for name, signature in FUNCTIONS.items()}
-    space["__builtins__"], space[ELEMENT_FUNCTION] = {}, element
+    space["__builtins__"], space[ELEMENT_FUNCTION], space[_ADD_FUNCTION] = {}, element, add
     function: Function = eval(code, space)  # noqa: S307  # all nodes are validated: see the module docstring
     return function

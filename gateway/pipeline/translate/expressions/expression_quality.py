@@ -12,11 +12,11 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from gateway.core.expression_tokens import AGGREGATES
 from gateway.core.point import Value
 from gateway.core.quality import BAD, GOOD, INVALID, OVERFLOW, REPLACED, Quality, is_good, worst
 
 QUALITY_FUNCTIONS: Final = ("good", "fallback", "usable")
-AGGREGATES: Final = ("sum", "mean", "min", "max", "any", "all", "count", "median", "vote")
 EVALUATION: Final = "_evaluation"  # the only parameter of a rewritten expression
 
 Operand: TypeAlias = Callable[[], Any]

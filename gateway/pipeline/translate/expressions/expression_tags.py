@@ -16,13 +16,13 @@ from typing import Final
 import msgspec
 
 from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS, NUMERIC_FUNCTIONS
+from gateway.core.expression_tokens import RESERVED_WORDS, SPECIAL_NAMES, TOKEN
 from gateway.core.matching.pattern import glob
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.expressions.expression import (
     ARGUMENTS_MAX,
     FUNCTIONS,
-    NAMES,
     NODES_MAX,
     SOURCE_CHARACTERS_MAX,
     Expression,
@@ -30,21 +30,8 @@ from gateway.pipeline.translate.expressions.expression import (
     Kind,
     compile_text,
 )
-from gateway.pipeline.translate.expressions.expression_quality import AGGREGATES, QUALITY_FUNCTIONS
+from gateway.pipeline.translate.expressions.expression_quality import QUALITY_FUNCTIONS
 
-SPECIAL_NAMES: Final = tuple(name for name in NAMES if name != "value")
-_RESERVED_WORDS: Final = frozenset({"and", "or", "not", "if", "else", "True", "False", *SPECIAL_NAMES})
-_PATTERN_FUNCTIONS: Final = (*AGGREGATES, "unusual", "good", "usable")
-_NAME: Final = r"[^\W_][\w.\-]*"
-_PATTERN: Final = r"(?=[\w.\-/]*\*)[\w.\-*]+/[\w.\-*]+"
-_TOKEN: Final = re.compile(
-    rf"""(?P<text>'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
-    rf"""|(?P<before>\bprev\s*\(\s*(?P<of>{_NAME}(?:/{_NAME})?)\s*\))"""
-    rf"""|(?P<over>\b(?:{"|".join(_PATTERN_FUNCTIONS)})\s*\(\s*)(?P<pattern>{_PATTERN})(?=\s*\))"""
-    rf"""|(?P<tag>{_NAME}/{_NAME}(?:/{_NAME})*)"""
-    r"""|(?P<number>0[xX][0-9a-fA-F]+|0[bB][01]+|(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"""
-    rf"""(?![\w.])|(?P<name>{_NAME})"""
-)
 _PLACEHOLDER: Final = re.compile(r"_(\d+)_")  # no name starts with _
 
 
@@ -83,7 +70,7 @@ def compile_over_tags(
         expected = f"at most {SOURCE_CHARACTERS_MAX}"
         raise ExpressionError(f"{len(source)} characters, ending", expected, position=len(source))
     rewriter = _TagRewriter(source, device, kinds, value, tag, calculated)
-    text = _TOKEN.sub(rewriter.replace_token, source)
+    text = TOKEN.sub(rewriter.replace_token, source)
     name_kinds: dict[str, Kind | ValueForm] = {"prev": result, "dt": Kind.FLOAT, "now": Kind.FLOAT}
     name_kinds |= {f"_{index}_": kinds[tag_input.tag] for index, tag_input in enumerate(rewriter.inputs)}
     try:
@@ -100,12 +87,12 @@ def replace_references(source: str, replace: Callable[[str], str]) -> str:
     def rewrite(match: re.Match[str]) -> str:
         group = next((group for group in ("of", "pattern", "tag", "name") if match[group]), None)
         is_call = source[match.end() :].lstrip().startswith("(")
-        if group is None or (group == "name" and (is_call or match[0] in _RESERVED_WORDS)):
+        if group is None or (group == "name" and (is_call or match[0] in RESERVED_WORDS)):
             return match[0]
         start, end = match.span(group)
         return source[match.start() : start] + replace(match[group]) + source[end : match.end()]
 
-    return _TOKEN.sub(rewrite, source)
+    return TOKEN.sub(rewrite, source)
 
 
 @functools.lru_cache(maxsize=1024)
@@ -151,7 +138,7 @@ class _TagRewriter:
         if match["tag"] is not None:
             return self._substitute(match, Input(self._resolve(match["tag"], match.start())))
         name = match["name"]
-        if name is None or name in _RESERVED_WORDS:
+        if name is None or name in RESERVED_WORDS:
             return match[0]
         is_call = self._source[match.end() :].lstrip().startswith("(")
         if is_call and name in QUALITY_FUNCTIONS:
@@ -243,6 +230,6 @@ class _TagRewriter:
         return (
             part in {"/", "-"}
             or part.isdecimal()
-            or part in _RESERVED_WORDS
+            or part in RESERVED_WORDS
             or self._full_name(part) in self._kinds
         )

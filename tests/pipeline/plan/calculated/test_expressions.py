@@ -40,6 +40,10 @@ def compile_config(tmp_path: Path, tag: str) -> CompiledSite:
         ("type: int16, expr: value > 5, result: bool", ValueType.BOOL),
         ("type: int16, expr: \"'on' if value > 0 else 'off'\", result: string", ValueType.STRING),
         ("type: string, length: 4, expr: value == 'on', result: bool", ValueType.BOOL),
+        ("type: int16, expr: value > 5", ValueType.BOOL),
+        ("type: int16, expr: 'bit(value, 3)'", ValueType.BOOL),
+        ("type: int16, expr: value & 1", ValueType.FLOAT),
+        ("type: string, length: 4, expr: value == 'on'", ValueType.BOOL),
         ("type: bool, bit: 3, expr: not value", ValueType.BOOL),
         ("type: int16, convert: {from: psi, to: bar}", ValueType.FLOAT),
     ],
@@ -60,7 +64,7 @@ def test_the_point_has_the_type_of_the_result(tmp_path: Path, tag: str, kind: Va
         ),
         ("type: int16, expr: 10**10**10 + value", "which cannot be evaluated"),
         (
-            "type: int16, expr: value > 5",
+            "type: int16, expr: value > 5, result: float",
             "an expression that returns a boolean, expected a number, or a different type under result:",
         ),
         (

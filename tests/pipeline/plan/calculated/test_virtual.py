@@ -352,8 +352,8 @@ def test_nothing_is_put_under_storage_back_pressure(tmp_path: Path) -> None:
         (("a: {expr: value / 2}",), ("'value' is the device's value and exists only for a tag with "
         "an address")),
         (("a: {expr: pump-1/on + 1}",), "a boolean ('pump-1/on') at character 1, expected a number"),
-        (("a: {expr: pump-1/u > 1}",), ("returns a boolean, expected a number, or a different type "
-        "under result:")),
+        (("a: {expr: pump-1/u > 1, result: float}",), ("returns a boolean, expected a number, or a "
+        "different type under result:")),
         (("a: {expr: sum(pomp-*/u)}",), "'pomp-*/u', which matches 0 at character 5"),
         (("a: {expr: pump-1/u, write: {}}",), "write on a calculated tag"),
         (("a: {expr: pump-1/u, start: 1}",), "start without prev in the expression"),

@@ -7,9 +7,10 @@ import textwrap
 from pathlib import Path
 
 from gateway.config.load import load
+from gateway.core.expression_tokens import NAMES
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.translate.expressions.expression import DETECTORS, FUNCTIONS, NAMES
+from gateway.pipeline.translate.expressions.expression import DETECTORS, FUNCTIONS
 from gateway.pipeline.translate.units import QUANTITIES
 
 TEXT = (Path(__file__).parents[4] / "docs/connect/tags.md").read_text()
