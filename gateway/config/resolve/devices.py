@@ -278,7 +278,7 @@ class Devices:
         if not is_linked and before is not None and before.driver == WITHOUT_LINK:
             return DeviceLink("", WITHOUT_LINK, is_sound=True)
         if not is_linked and tags.items:
-            keys = self._tags.allowed_keys(WITHOUT_LINK)
+            keys = partial(self._tags.allowed_keys, WITHOUT_LINK)
             if all(
                 as_virtual(tag, self._templates.default_node_ids, driver_keys=keys)
                 for tag in tags.items.values()

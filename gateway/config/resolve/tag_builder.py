@@ -142,7 +142,8 @@ class TagBuilder:
         return self._checked[key]
 
     def _validate_tag(self, driver: str, node: Node, position: FilePosition) -> _Checked:
-        virtual = as_virtual(node, self._templates.default_node_ids, driver_keys=self.allowed_keys(driver))
+        defaults = self._templates.default_node_ids
+        virtual = as_virtual(node, defaults, driver_keys=lambda: self.allowed_keys(driver))
         model: Tag | None
         if virtual is not None:
             model, errors = validate(VirtualTag, virtual, to_python(virtual), position)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from collections.abc import Set as AbstractSet
 from typing import Annotated, ClassVar, Final
 
@@ -212,16 +212,20 @@ VIRTUAL_KEYS: Final = keys_of(VirtualTag)
 INHERITED_VIRTUAL_KEYS: Final = VIRTUAL_KEYS - _DRIVER_ONLY_DEFAULTS
 
 
-def as_virtual(node: Node, defaults: AbstractSet[int], *, driver_keys: frozenset[str]) -> Node | None:
+def as_virtual(
+    node: Node, defaults: AbstractSet[int], *, driver_keys: Callable[[], frozenset[str]]
+) -> Node | None:
     """Return the node to validate as a virtual tag, or None unless it has `expr` and no driver keys of its
     own.
 
     `defaults` holds the ids of nodes inherited from `defaults`. Inherited keys that do not apply are removed.
+    `driver_keys` may import every driver, so it is called only for a key that calculated tags do not have.
     """
     if not isinstance(node, Mapping) or "expr" not in node.items:
         return None
-    of_device = (driver_keys - VIRTUAL_KEYS) | _DRIVER_ONLY_DEFAULTS
+    of_driver = {key for key in node.items if key not in VIRTUAL_KEYS and key in driver_keys()}
+    of_device = of_driver | _DRIVER_ONLY_DEFAULTS
     explicit_keys = {key for key, child in node.items.items() if id(child) not in defaults}
-    if explicit_keys & (driver_keys - VIRTUAL_KEYS):
+    if explicit_keys & of_driver:
         return None
     return without(node, *[key for key in node.items if key in of_device and key not in explicit_keys])

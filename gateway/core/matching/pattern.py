@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 EXCLUDE: Final = "!"
@@ -12,6 +12,13 @@ EXCLUDE: Final = "!"
 def glob(text: str) -> re.Pattern[str]:
     """Compile a glob pattern to a regular expression for `fullmatch`."""
     return re.compile(".*".join(re.escape(part) for part in re.split(r"\*+", text)), re.DOTALL)
+
+
+def matching_names(pattern: str, names: Collection[str]) -> Iterable[str]:
+    """Return the names that match a glob pattern. One without `*` is only looked up."""
+    if "*" in pattern:
+        return filter(glob(pattern).fullmatch, names)
+    return [pattern] if pattern in names else []
 
 
 ANY: Final = glob("*").pattern

@@ -48,7 +48,8 @@ def compile_bridges(
     """Return the bridge plan and the configuration problems found."""
     problems: list[Problem] = []
     inverses = _inverses(site, problems)
-    problems += _cycle_problems(site, virtual)
+    if site.bridge:
+        problems += _cycle_problems(site, virtual)
     layout_index, field_points = LayoutIndex(layouts), FieldPoints(site)
     streams: list[Stream] = []
     bridges: list[Bridge] = []

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from gateway.config.tags.device_tags import filter_tags, per_template
 from gateway.config.tags.virtual import VirtualTag, is_over_time
 from gateway.core.consumption import MeterFacts
-from gateway.core.matching.pattern import glob
+from gateway.core.matching.pattern import matching_names
 from gateway.core.point import INTERNAL_PREFIX, NUMBER_TYPES
 
 if TYPE_CHECKING:
@@ -77,17 +77,11 @@ def _overlapped(site: Site, name: str) -> Iterator[str]:
 def matching_numbers(site: Site, reference: str) -> Iterator[TagSpec]:
     """Yield the numeric tags that a `device/tag` name or pattern of an expression refers to."""
     device_part, _, tag_part = reference.partition("/")
-    for device in _matching_names(site.devices, device_part):
+    for device in matching_names(device_part, site.devices):
         if not device.startswith(INTERNAL_PREFIX):
             tags = site.devices[device].tags
-            specs = [tags[name] for name in _matching_names(tags, tag_part)]
+            specs = [tags[name] for name in matching_names(tag_part, tags)]
             yield from (spec for spec in specs if spec.point.type in NUMBER_TYPES)
-
-
-def _matching_names(names: Mapping[str, object], pattern: str) -> list[str]:
-    if "*" in pattern:
-        return list(filter(glob(pattern).fullmatch, names))
-    return [pattern] if pattern in names else []
 
 
 def _meters(site: Site) -> Iterator[TagSpec]:

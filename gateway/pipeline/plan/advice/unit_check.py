@@ -15,7 +15,7 @@ from gateway.config.tags.device_tags import DeviceTags, filter_tags
 from gateway.config.tags.virtual import VirtualTag, is_calculated
 from gateway.core.errors import Problem
 from gateway.core.formatting import first_few
-from gateway.core.matching.pattern import glob
+from gateway.core.matching.pattern import matching_names
 from gateway.core.point import INTERNAL_PREFIX, NUMBER_TYPES
 from gateway.pipeline.plan.advice.unit_inference import Operand, UnitInference
 from gateway.pipeline.plan.calculated.linear_terms import linear_terms
@@ -165,11 +165,12 @@ class UnitCheck:
         if written is None or not (patterns := _summed_patterns(written)):
             return
         used = {tag.point.device for name in written.references for tag in self.inputs(spec, name)}
+        used.add(spec.point.device)
         for pattern in patterns:
             device_part, _, tag_part = pattern.partition("/")
             matched = self.inputs(spec, pattern)
-            names = set(filter(glob(device_part).fullmatch, self.site.devices)) - used - {spec.point.device}
-            others = [device for name, device in self.site.devices.items() if name in names and device.link]
+            named = [self.site.devices[name] for name in matching_names(device_part, self.site.devices)]
+            others = [device for device in named if device.link and device.name not in used]
             if omitted := self._meters_among(others, matched, is_any_device=device_part == "*"):
                 yield Problem(
                     (*spec.path, "expr"),

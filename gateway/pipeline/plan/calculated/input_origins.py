@@ -7,7 +7,7 @@ its formula and the origins of its inputs. Names and units are not part of it.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -16,7 +16,7 @@ from gateway.config.resolve.outlines import discovered_address
 from gateway.config.tag import Tag
 from gateway.config.tags.device_tags import DeviceTags
 from gateway.config.tags.virtual import VirtualTag
-from gateway.core.matching.pattern import glob
+from gateway.core.matching.pattern import matching_names
 from gateway.core.point import INTERNAL_PREFIX, Point
 from gateway.core.values.scale import Scale
 from gateway.pipeline.flow.calculated.virtual_plan import AT_PLACE, complete_origin
@@ -92,20 +92,22 @@ class InputOrigins:
     def _resolve(self, target: str) -> _Origin:
         """Compute an origin after those of its inputs. A chain may be too long for recursion."""
         pending, inputs = [target], dict[str, dict[str, list[str]]]()
+        found: dict[str, _Origin] = {}
         while pending:
             name = pending.pop()
-            if self._cached(name) is not None:
-                continue
-            if name not in inputs:
+            origin = self._cached(name)
+            if origin is None and name not in inputs:
                 inputs[name] = self._inputs(name)
                 pending += [
                     name,
-                    *(tag for tags in inputs[name].values() for tag in tags if tag not in inputs),
+                    *[tag for tags in inputs[name].values() for tag in tags if tag not in inputs],
                 ]
                 continue
-            origin = self._build(name, inputs[name])
-            self._origins[self._shared_key(name) if origin.places is None else name] = origin
-        return origin
+            if origin is None:
+                origin = self._build(name, inputs[name], found)
+                self._origins[self._shared_key(name) if origin.places is None else name] = origin
+            found[name] = origin
+        return found[target]
 
     def _inputs(self, name: str) -> dict[str, list[str]]:
         """Return the tags that each reference in a tag's expression stands for."""
@@ -118,17 +120,19 @@ class InputOrigins:
             inputs[text] = [tag for tag in tags if not tag.startswith(INTERNAL_PREFIX)]
         return inputs
 
-    def _build(self, name: str, inputs: Mapping[str, list[str]]) -> _Origin:
+    def _build(self, name: str, inputs: Mapping[str, list[str]], found: Mapping[str, _Origin]) -> _Origin:
         spec = self._points.tag(name)
         if spec is None:  # a driver adds it
             return _Origin("", None)
         if isinstance(spec.model, VirtualTag):
-            return self._calculated(name, spec.model, inputs)
+            return self._calculated(name, spec.model, inputs, found)
         device = self._points.devices[name.partition("/")[0]]
         address = discovered_address(device, spec) or spec.model.field_address()
         return _Origin(digest(f"{address} {tuple(scaling_of(spec.model))}"), None)
 
-    def _calculated(self, name: str, model: VirtualTag, inputs: Mapping[str, list[str]]) -> _Origin:
+    def _calculated(
+        self, name: str, model: VirtualTag, inputs: Mapping[str, list[str]], found: Mapping[str, _Origin]
+    ) -> _Origin:
         from gateway.pipeline.translate.expressions.expression_tags import replace_references
 
         is_local = not name.startswith(INTERNAL_PREFIX) and not any("/" in text for text in inputs)
@@ -136,7 +140,7 @@ class InputOrigins:
         for text, tags in inputs.items():
             matches = []
             for tag in tags:
-                if (origin := self._cached(tag)) is not None:  # None in a cycle, which the compiler rejects
+                if (origin := found.get(tag)) is not None:  # None in a cycle, which the compiler rejects
                     is_local = is_local and origin.places is None
                     matches.append((origin.settings, origin.places or (self.place(tag.partition("/")[0]),)))
             matches.sort()
@@ -162,12 +166,6 @@ def matching_tags(points: FieldPoints, pattern: str) -> list[str]:
     device, _, tag = pattern.partition("/")
     return [
         f"{owner}/{name}"
-        for owner in _matching(device, points.devices)
-        for name in _matching(tag, points.devices[owner].tags)
+        for owner in matching_names(device, points.devices)
+        for name in matching_names(tag, points.devices[owner].tags)
     ]
-
-
-def _matching(pattern: str, names: Mapping[str, object]) -> Iterable[str]:
-    if "*" in pattern:
-        return filter(glob(pattern).fullmatch, names)
-    return [pattern] if pattern in names else []

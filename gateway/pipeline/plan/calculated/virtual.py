@@ -12,7 +12,7 @@ from gateway.config.keys.zones import load_zone
 from gateway.config.resolve.calculated import CalculatedTag, InstantaneousTag
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.site import ScanClass, Site, TagSpec
-from gateway.config.tags.device_tags import filter_tags
+from gateway.config.tags.device_tags import filter_tags, per_template
 from gateway.config.tags.virtual import VirtualTag, is_calculated, is_instantaneous
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import Problem
@@ -25,7 +25,7 @@ from gateway.pipeline.flow.conversion.expressions import TagExpression
 from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.calculated.signatures import Signatures, digest
 from gateway.pipeline.translate.expressions.expression import DETECTORS, KIND_OF, ExpressionError, Kind
-from gateway.pipeline.translate.expressions.expression_tags import Calculation, compile_over_tags
+from gateway.pipeline.translate.expressions.expression_tags import Calculation, TagKinds, compile_over_tags
 
 if TYPE_CHECKING:  # not imported at run time unless the site has detectors
     from gateway.pipeline.flow.calculated.detection import DetectorSettings
@@ -149,13 +149,13 @@ def _compile_tags(site: Site, problems: list[Problem]) -> dict[str, _CompiledTag
     compiled_tags: dict[str, _CompiledTag] = {}
     if not specs:
         return compiled_tags
-    kinds = {
-        spec.point.name: kind
-        for device in site.devices.values()
-        for spec in device.tags.values()
-        if (kind := KIND_OF.get(spec.point.type) or _array_form(spec))
-        and not device.name.startswith(INTERNAL_PREFIX)
-    }
+    kinds = TagKinds(
+        {
+            name: per_template(device.tags, _kinds)
+            for name, device in site.devices.items()
+            if not name.startswith(INTERNAL_PREFIX)
+        }
+    )
     calculated = {
         spec.point.name
         for device in site.devices.values()
@@ -168,6 +168,14 @@ def _compile_tags(site: Site, problems: list[Problem]) -> dict[str, _CompiledTag
     return compiled_tags
 
 
+def _kinds(specs: Mapping[str, TagSpec]) -> dict[str, Kind | ValueForm]:
+    return {
+        name: kind
+        for name, spec in specs.items()
+        if (kind := KIND_OF.get(spec.point.type) or _array_form(spec))
+    }
+
+
 def _array_form(spec: TagSpec) -> ValueForm | None:
     """Return the form of a tag's values if they are arrays whose elements an expression can use."""
     raw, keys = spec.model.raw_form(), spec.model.value_keys()
@@ -178,7 +186,7 @@ def _array_form(spec: TagSpec) -> ValueForm | None:
 def _compile_tag(
     device: str,
     spec: TagSpec,
-    kinds: Mapping[str, Kind | ValueForm],
+    kinds: TagKinds,
     calculated: Container[str],
     site: Site,
     problems: list[Problem],

@@ -10,14 +10,14 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Final
 
 import msgspec
 
 from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS, NUMERIC_FUNCTIONS
 from gateway.core.expression_tokens import RESERVED_WORDS, SPECIAL_NAMES, TOKEN
-from gateway.core.matching.pattern import glob
+from gateway.core.matching.pattern import matching_names
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.expressions.expression import (
@@ -50,11 +50,39 @@ class Calculation(msgspec.Struct, frozen=True):
     inputs: tuple[Input, ...]
 
 
+class TagKinds:
+    """The types of the tags that expressions can use, by device and tag."""
+
+    def __init__(self, by_device: Mapping[str, Mapping[str, Kind | ValueForm]]) -> None:
+        self._by_device: Final = by_device
+
+    def __contains__(self, name: str) -> bool:
+        device, _, tag = name.partition("/")
+        return tag in self._by_device.get(device, ())
+
+    def __getitem__(self, name: str) -> Kind | ValueForm:
+        device, _, tag = name.partition("/")
+        return self._by_device[device][tag]
+
+    def __iter__(self) -> Iterator[str]:
+        return (f"{device}/{tag}" for device, tags in self._by_device.items() for tag in tags)
+
+    def matching(self, pattern: str) -> list[str]:
+        """Return the tags that match `device/tag`, without arrays."""
+        devices, _, tags = pattern.partition("/")
+        return [
+            f"{device}/{tag}"
+            for device in matching_names(devices, self._by_device)
+            for tag in matching_names(tags, self._by_device[device])
+            if isinstance(self._by_device[device][tag], Kind)
+        ]
+
+
 def compile_over_tags(
     source: str,
     *,
     device: str,
-    kinds: Mapping[str, Kind | ValueForm],
+    kinds: TagKinds,
     result: Kind,
     tag: str = "",
     value: str = "",
@@ -62,8 +90,8 @@ def compile_over_tags(
 ) -> Calculation:
     """Compile the expression of a tag of `device`. `prev` has the type `result`.
 
-    `kinds` has the types of the available tags by device/tag. `tag` is the calculated tag, which patterns
-    never match. `value` is the tag, if any, to which the name `value` refers. A pattern in `good` skips the
+    `tag` is the calculated tag, which patterns never match.
+    `value` is the tag, if any, to which the name `value` refers. A pattern in `good` skips the
     `calculated` tags of a device if it matches other tags of that device. Raises `ExpressionError`.
     """
     if len(source) > SOURCE_CHARACTERS_MAX:
@@ -110,7 +138,7 @@ class _TagRewriter:
         self,
         source: str,
         device: str,
-        kinds: Mapping[str, Kind | ValueForm],
+        kinds: TagKinds,
         value: str,
         tag: str,
         calculated: Container[str],
@@ -172,10 +200,7 @@ class _TagRewriter:
         return f"prev({tag_input.tag})" if tag_input.is_before else tag_input.tag
 
     def _expand_pattern(self, pattern: str, start: int, function: str) -> str:
-        matches = glob(pattern).fullmatch
-        names = [
-            name for name in self._kinds if name != self._tag and matches(name) and self._is_single(name)
-        ]
+        names = [name for name in self._kinds.matching(pattern) if name != self._tag]
         if function.startswith("good"):  # yesterday's total stays good although its device is lost
             read = {name.partition("/")[0] for name in names if name not in self._calculated}
             names = [
@@ -187,9 +212,6 @@ class _TagRewriter:
         if len(names) == 1 and function.startswith(("min", "max", "median", "vote", "unusual")):
             names *= 2  # these functions need at least two arguments
         return ", ".join([self._placeholder_for(Input(name)) for name in names])
-
-    def _is_single(self, name: str) -> bool:
-        return isinstance(self._kinds[name], Kind)
 
     def _placeholder_for(self, tag_input: Input) -> str:
         index = self._indices.setdefault(tag_input, len(self.inputs))

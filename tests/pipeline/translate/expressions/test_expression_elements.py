@@ -9,12 +9,13 @@ from gateway.core.point import ValueType
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.translate.expressions.expression import ExpressionError, Kind, compile_block
 from gateway.pipeline.translate.expressions.expression_tags import compile_over_tags
+from tests.pipeline.translate.expressions.tag_kinds import tag_kinds
 
 KINDS = {"d/a": ValueForm(ValueType.FLOAT, (0,)), "d/g": ValueForm(ValueType.INT, (2, 2)), "d/x": Kind.INT}
 
 
 def compiled(source):
-    return compile_over_tags(source, device="d", kinds=KINDS, result=Kind.FLOAT).expression
+    return compile_over_tags(source, device="d", kinds=tag_kinds(KINDS), result=Kind.FLOAT).expression
 
 
 def test_elements_of_current_and_previous_values():

@@ -7,6 +7,7 @@ from gateway.core.quality import describe, parse
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.translate.expressions.expression import ExpressionError, Kind, compile_expression
 from gateway.pipeline.translate.expressions.expression_tags import compile_over_tags, replace_references
+from tests.pipeline.translate.expressions.tag_kinds import tag_kinds
 
 READINGS = {
     "d/good": (2, "good"),
@@ -22,7 +23,7 @@ REPLACED = "uncertain/substituted+partial"
 
 
 def compiled(source):
-    return compile_over_tags(source, device="d", kinds=KINDS, result=Kind.FLOAT)
+    return compile_over_tags(source, device="d", kinds=tag_kinds(KINDS), result=Kind.FLOAT)
 
 
 @pytest.mark.parametrize(

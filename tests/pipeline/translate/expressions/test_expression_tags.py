@@ -16,7 +16,13 @@ from gateway.pipeline.translate.expressions.expression import (
     Kind,
     compile_expression,
 )
-from gateway.pipeline.translate.expressions.expression_tags import Calculation, Input, compile_over_tags
+from gateway.pipeline.translate.expressions.expression_tags import (
+    Calculation,
+    Input,
+    TagKinds,
+    compile_over_tags,
+)
+from tests.pipeline.translate.expressions.tag_kinds import tag_kinds
 
 KINDS = {
     "pump-1/power": Kind.FLOAT,
@@ -34,7 +40,7 @@ KINDS = {
 
 
 def over(source: str, **more: Any) -> Calculation:
-    return compile_over_tags(source, device="h", kinds=KINDS, result=Kind.FLOAT, **more)
+    return compile_over_tags(source, device="h", kinds=tag_kinds(KINDS), result=Kind.FLOAT, **more)
 
 
 @pytest.mark.parametrize(
@@ -93,12 +99,26 @@ def test_misused_names_are_reported_with_a_hint(source: str, fault: str) -> None
 
 def test_a_pattern_excludes_the_tag_itself_and_may_match_many() -> None:
     many = {f"d/t{number}": Kind.FLOAT for number in range(1000)}
-    calculation = compile_over_tags("sum(d/*)", device="d", kinds=many, result=Kind.FLOAT, tag="d/t7")
+    calculation = compile_over_tags(
+        "sum(d/*)", device="d", kinds=tag_kinds(many), result=Kind.FLOAT, tag="d/t7"
+    )
     assert len(calculation.inputs) == 999 > NODES_MAX
     assert Input("d/t7") not in calculation.inputs
     assert calculation.expression.call(*[1.0] * 999) == 999
     with pytest.raises(ExpressionError, match="which matches 1001"):
-        compile_over_tags("sum(d/*)", device="e", kinds=many | {"d/x": Kind.FLOAT}, result=Kind.FLOAT)
+        compile_over_tags(
+            "sum(d/*)", device="e", kinds=tag_kinds(many | {"d/x": Kind.FLOAT}), result=Kind.FLOAT
+        )
+
+
+def test_a_pattern_that_names_its_device_visits_no_other_device() -> None:
+    class Unlisted(dict[str, Any]):
+        def __iter__(self) -> Any:
+            pytest.fail("all devices were searched")
+
+    kinds = TagKinds(Unlisted(d={"b": Kind.FLOAT, "a": Kind.FLOAT}, d2={"a": Kind.FLOAT}))
+    calculation = compile_over_tags("sum(d/*)", device="e", kinds=kinds, result=Kind.FLOAT)
+    assert calculation.inputs == (Input("d/b"), Input("d/a"))
 
 
 # --- random sources -----------------------------------------------------------------------------------------
