@@ -232,7 +232,7 @@ class Source:
     def add_stored_events(self, batch: Batch) -> None:
         """Add events that do not replace the current value."""
         if batch.source_time_ns is not None:
-            for event in self._events(batch, batch.monotonic_ns):
+            for event in sorted(self._events(batch, batch.monotonic_ns), key=_event_time):
                 self._add_late_event(*event)
 
     def _add_late_event(self, happened_ns: int, column: int, value: Value, quality: Quality) -> None:
@@ -252,7 +252,7 @@ class Source:
         return bool(self._rows) and self._rows[len(self._rows) // 2].from_ns <= old_ns
 
     def _events(self, batch: Batch, now_ns: int) -> list[tuple[int, int, Value, Quality]]:
-        """Return (time, column, value, quality) in time order. A column may occur several times."""
+        """Return (time, column, value, quality) for each used row. A column may occur several times."""
         times = batch.source_time_ns
         events = []
         for row, column in enumerate(range(len(batch.values)) if batch.columns is None else batch.columns):
@@ -262,19 +262,19 @@ class Source:
                 happened_ns = now_ns if time_ns is None else min(time_ns - self.clock_offset_ns, now_ns)
                 quality = batch.quality[row] if isinstance(batch.quality, tuple) else batch.quality
                 events.append((happened_ns, column, batch.values[row], quality))
-        events.sort(key=_event_time)
         return events
 
     def _add_events(self, batch: Batch, now_ns: int) -> None:
-        outages = self._outages
-        for happened_ns, column, value, quality in self._events(batch, now_ns):
+        """Add events that the hub made current, each no earlier than the value that it replaced."""
+        outages, events = self._outages, []
+        for dated_ns, column, value, quality in self._events(batch, now_ns):
             latest_ns = self._latest_ns(column)
-            if happened_ns < latest_ns:
-                self._add_late_event(happened_ns, column, value, quality)
-                continue
+            # The replaced value keeps a nanosecond, so that an outage still marks its span.
+            self._newest_ns[column] = happened_ns = dated_ns if dated_ns >= latest_ns else latest_ns + 1
             if outages is not None and (quality or outages.open or latest_ns == LONG_AGO_NS):
                 outages.record_value(column, happened_ns, quality, previous_ns=latest_ns)
-            self._newest_ns[column] = happened_ns
+            events.append((happened_ns, column, value, quality))
+        for happened_ns, column, value, quality in sorted(events, key=_event_time):
             is_new = all(tag.begins_ns <= happened_ns for tag in self.columns[column])
             if batch.is_repeated:
                 is_new = False

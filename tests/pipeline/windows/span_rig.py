@@ -53,6 +53,7 @@ class SpanSite:
     """The meters `a`, `b` and `c`, and further tags, given as {device/tag: keys}."""
 
     engine = TimeWindows
+    meter_keys = ""
 
     def __init__(self, directory: Path, tags: dict[str, str]) -> None:
         self._directory = directory
@@ -73,7 +74,11 @@ class SpanSite:
         for device, lines in devices.items():
             unit = self.stations.get(device)
             link = (
-                f"link: plc, unit: {unit}, " if device in METERS else "link: s7, " if device == "s7" else ""
+                f"link: plc, unit: {unit}, {self.meter_keys}"
+                if device in METERS
+                else "link: s7, "
+                if device == "s7"
+                else ""
             )
             text += f"  {device}: {{{link}tags: {{{', '.join(lines)}}}}}\n"
         (self._directory / "gateway.yaml").write_text(text)

@@ -81,7 +81,8 @@ def test_out_of_order_values_are_in_their_own_span(tmp_path: Path, late: str) ->
     site.put_events(("u", 1, START))
     site.wait(200)
     site.put_events(("u", 3, START + 100 * SECOND))
-    site.put_events(("u", 90, START + 50 * SECOND))  # from another buffer of the same device
+    # from another buffer of the same device, so the hub passes it on as an older event
+    site.put_events(("u", 90, START + 50 * SECOND), cause=BatchCause.HISTORY)
     site.wait(100)
     results = {
         name: site.published[f"hall/{name}"][0][0] for name in ("count", "max", "last", "mean", "delta")

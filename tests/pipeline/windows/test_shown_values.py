@@ -1,0 +1,83 @@
+"""A window sees exactly the values that its tag showed, whatever times they have."""
+
+from __future__ import annotations
+
+import random
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from gateway.core.batch import BatchCause, BatchKind
+from gateway.core.quality import PARTIAL, UNCERTAIN
+from gateway.pipeline.windows.engine import TimeWindows
+from tests.pipeline.windows.span_rig import ORIGIN_S, SpanSite
+from tests.support.data_checks import data_check
+
+SPAN_S = 10
+FUNCTIONS = ("mean", "min", "max")
+INPUTS = {"read": "a/load", "calculated": "site/sum"}
+
+
+class Stations(SpanSite):
+    """Meters that report only changes, with their own times."""
+
+    meter_keys = "defaults: {scan: 1d}, "
+
+    def _connect(self, counts: Any, before: TimeWindows | None = None) -> None:
+        self.compiled.windows = replace(self.compiled.windows, holds_ns={})
+        super()._connect(counts, before)
+
+    def events(self, meter: str, values: list[int], ages_s: list[float]) -> None:
+        self._put(
+            meter,
+            values=tuple(values),
+            columns=(self._meters[meter].index["load"],) * len(values),
+            kind=BatchKind.EVENT,
+            cause=BatchCause.EVENT,
+            source_time_ns=tuple(round((ORIGIN_S + self.now_s - age) * 1e9) for age in ages_s),
+        )
+
+
+@pytest.mark.parametrize("seed", range(6))
+@data_check()
+def test_a_span_in_which_a_tag_stood_still_has_its_value(tmp_path: Path, seed: int) -> None:
+    rng = random.Random(seed)
+    windows = {
+        f"site/{name}-{function}": f"expr: {function}({tag}), every: {SPAN_S}s"
+        for name, tag in INPUTS.items()
+        for function in FUNCTIONS
+    }
+    site = Stations(tmp_path, {"site/sum": "expr: a/load + b/load", **windows})
+    for meter in "ab":
+        site.read(meter, {"load": 0})
+    for start_s in range(0, 40 * SPAN_S, 2 * SPAN_S):
+        site.wait_until(start_s + SPAN_S - 4)
+        for _ in range(rng.randint(1, 4)):
+            site.wait_until(site.now_s + rng.uniform(0, 0.9))
+            meter, count = rng.choice("ab"), rng.randrange(3)
+            if count:
+                ages_s = [rng.uniform(0, 2) for _ in range(count)]
+                site.events(meter, rng.sample(range(100), count), ages_s)
+            else:
+                site.read(meter, {"load": rng.randrange(100)})
+        shown = {name: site.current(tag) for name, tag in INPUTS.items()}
+        site.wait_until(start_s + 2 * SPAN_S)
+        for name, value in shown.items():
+            assert site.current(INPUTS[name]) == value
+            assert [site.current(f"site/{name}-{function}") for function in FUNCTIONS] == [value] * 3
+
+
+def test_an_event_from_before_an_outage_ends_it_but_does_not_hide_it(tmp_path: Path) -> None:
+    site = Stations(tmp_path, {"site/mean": f"expr: mean(a/load), every: {SPAN_S}s"})
+    site.read("a", {"load": 30})
+    site.wait_until(12)
+    site.read("a", None)
+    site.wait_until(16)
+    site.events("a", [0], [5])
+    site.wait_until(30)
+    assert [(value == 0, quality) for _, value, quality in site.series("site/mean")[-2:]] == [
+        (False, UNCERTAIN | PARTIAL),
+        (True, 0),
+    ]
