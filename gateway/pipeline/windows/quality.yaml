@@ -61,6 +61,13 @@ counters:
     when: "If the very first reading of a meter is a wrong 0, its step to the real reading counts as consumption, which a window gives as exact. So does a wrong reading of a meter that still shows 0, or a second one within a dropout to 0, as an estimate."
     remedy: "Set `invalid: [0]` on a counter that is never really 0."
     why: "a new counter that starts with a burst has the same readings, and so has one that counts a batch in one step and is then reset"
+  a window with late holds the current value:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If a value becomes current although it is dated before the previous one, a window with `late` keeps the previous value, as good, until the tag is reported again."
+    remedy: "Synchronise the device's clock, or omit `late`."
+    why: "such a window orders its values by their times, like the history"
   several wrong readings in a row are recognised:
     status: todo
     kind: defect
