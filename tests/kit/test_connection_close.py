@@ -24,7 +24,7 @@ def test_a_link_whose_close_hangs_can_be_restarted():
         async with Supervisor() as supervisor:
             for _ in range(2):
                 connection = ClientConnection("plc", "127.0.0.1:1", connect, clock=LoopClock())
-                supervisor.spawn("link plc", connection.keep)
+                supervisor.spawn("link plc", connection.keep_open)
                 await connection.first_attempt()
                 await supervisor.stop("link plc")
 

@@ -45,9 +45,9 @@ def report(size: int) -> bytes:
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (
-        "pipeline.translate.document",
+        "pipeline.translate.documents.document",
         "features.documents.translation",
-        "features.documents.split_files",
+        "features.documents.delivery.split_files",
     ):
         monkeypatch.setattr(f"gateway.{module}.DOCUMENT_BYTES_MAX", LIMIT)
     for module in (
