@@ -47,7 +47,7 @@ from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedC
 
 log = logging.getLogger("gateway.flow.gatekeeper")
 
-# Limit (Commands): Wait of a command without a `ttl` while no other command on its link is answered.
+# Limit (Commands): Wait of a command without a `ttl` while the queue of its link stands still.
 # Beyond: The command is `expired`.
 DEADLINE_NS: Final = 10_000_000_000
 _LINK_STALLED: Final = Rejection(
@@ -195,7 +195,8 @@ class Admission:
 
     def is_repeatable(self, command: Command) -> bool:
         """Return whether a command only sets a value, unlike a double command, a step or a pulse."""
-        traits = self.points[command.target].traits
+        writable = self.points.get(command.target)  # a reload may have removed it while the command waited
+        traits = None if writable is None else writable.traits
         return command.action.operation is Operation.SET and (traits is None or traits.is_repeatable)
 
     def check_target_and_value(self, command: Command, route: CommandTarget | None) -> Rejection | None:
@@ -253,7 +254,9 @@ class Admission:
     def take_turn(self, entry: QueueEntry) -> asyncio.Future[None]:
         """Queue the first command of a point for its device and link, once. Return the end of that wait."""
         if entry.turn is None:
-            entry.turn = self.pacing.enter(entry.command.device)
+            command = entry.command
+            is_switch = isinstance(command.value, bool) or not self.is_repeatable(command)
+            entry.turn = self.pacing.enter(command.device, is_urgent=is_switch)
             if not entry.turn.ready.done():
                 entry.waits_for = entry.waits_for or "earlier commands"
         return entry.turn.ready
@@ -278,11 +281,11 @@ class Admission:
         return max(entry.command.deadline_monotonic_ns - self._clock.monotonic_ns(), 0)
 
     def _move_deadline(self, entry: QueueEntry) -> bool:
-        """Count the deadline from the last answered command on the link. Return whether that moves it."""
-        answered_ns = None if entry.has_fixed_deadline else self.pacing.answered_ns(entry.command.device)
-        if answered_ns is None or answered_ns + DEADLINE_NS <= entry.command.deadline_monotonic_ns:
+        """Count the deadline from the last progress of the link. Return whether that moves it."""
+        moved_ns = None if entry.has_fixed_deadline else self.pacing.moved_ns(entry.command.device)
+        if moved_ns is None or moved_ns + DEADLINE_NS <= entry.command.deadline_monotonic_ns:
             return False
-        entry.set_deadline(answered_ns + DEADLINE_NS)
+        entry.set_deadline(moved_ns + DEADLINE_NS)
         return True
 
     def recheck(self, entry: QueueEntry, route: CommandTarget) -> Rejection | None:
@@ -297,17 +300,14 @@ class Admission:
     def free_link(self, entry: QueueEntry) -> None:
         """Let the link take other commands, because the device has confirmed or accepted this one."""
         if entry.turn is not None:
-            self.pacing.leave_link(entry.turn, was_answered=True)
+            self.pacing.leave_link(entry.turn)
 
     def leave(self, entry: QueueEntry, result: CommandResult | None = None) -> None:
         """Remove a command from all queues. `result` is None if it has none."""
         self.queues.leave(entry)
         turn, entry.turn = entry.turn, None
         if turn is not None:
-            was_answered = result is not None and (
-                result.outcome.is_confirmed or result.cause is RejectionCause.DEVICE
-            )
-            self.pacing.leave(turn, was_answered=was_answered)
+            self.pacing.leave(turn, result)
 
     def recheck_after_audit(self, command: Command) -> Rejection | None:
         """Recheck inhibition and the deadline after the audit write, which can be slow."""

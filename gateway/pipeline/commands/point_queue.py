@@ -19,9 +19,9 @@ IN_FLIGHT_MAX: Final = 4096
 # Limit (Commands): Commands queued for one tag.
 # Beyond: The command is rejected, and health warns.
 WAITING_MAX: Final = 512
-# Limit (Commands): Commands queued for one tag before a sender without a response replaces its own.
-# Beyond: That sender's oldest one is rejected.
-UNANSWERED_MAX: Final = 16
+# Limit (Commands): Wait of a command without a response before a newer one of its sender replaces it.
+# Beyond: It is rejected.
+UNANSWERED_NS: Final = 5_000_000_000
 
 RUNNING: Final = QueueLimit(
     noun="command_running",
@@ -45,6 +45,7 @@ class QueueEntry(msgspec.Struct, eq=False):
     command: Command
     # resolves to None when the command is the first of its point, or to its rejection
     begun: asyncio.Future[Rejection | None]
+    entered_s: float  # the event loop's time
     waits_for: str = ""  # "the command ID" or "earlier commands"; "" if it started immediately
     has_response: bool = True  # as in `Arrival`
     has_fixed_deadline: bool = True  # otherwise it moves while the command's link makes progress
@@ -93,10 +94,13 @@ class PointQueues:
     def enter(self, command: Command, queue: Queue, *, has_response: bool = True) -> QueueEntry:
         """Enqueue a command that has passed `check`. The caller must always call `leave` afterwards."""
         entries = self._by_target.setdefault(command.target, [])
-        if queue is Queue.LATEST or len(entries) > UNANSWERED_MAX:
-            older = _replaceable(entries, command, queue, has_response=has_response)
-            _supersede(entries, older if queue is Queue.LATEST else older[:1], command)
-        entry = QueueEntry(command, asyncio.get_running_loop().create_future(), has_response=has_response)
+        loop = asyncio.get_running_loop()
+        entry = QueueEntry(command, loop.create_future(), loop.time(), has_response=has_response)
+        if len(entries) > 1 and (older := _replaceable(entries, command, queue, has_response=has_response)):
+            if queue is not Queue.LATEST:  # a burst is written whole, but a slider must not fall far behind
+                overdue = [old for old in older if entry.entered_s - old.entered_s > UNANSWERED_NS / 1e9]
+                older = overdue or older[: len(entries) > WAITING_MAX]
+            _supersede(entries, older, command)
         if entries:
             entry.waits_for = f"the command {entries[-1].command.id}"
         else:

@@ -10,7 +10,6 @@ from tests.pipeline.commands.service_rig import Service, compiled_site, in_virtu
 from tests.support.declared_limits import reaches
 
 
-@reaches("gateway.pipeline.commands.point_queue.UNANSWERED_MAX")
 @pytest.mark.parametrize("write_s", [0.3, 0.55, 0.6, 0.7, 4])
 @pytest.mark.parametrize("source", ["json", "raw", "sparkplug"])
 @in_virtual_time
@@ -26,6 +25,27 @@ async def test_the_last_value_of_a_slider_reaches_the_device(source, write_s):
     await service.finish()
     assert service.writes == sorted(service.writes)
     assert service.writes[-1] == ("sp", 40)
+
+
+@in_virtual_time
+async def test_a_burst_without_responses_is_whole_if_the_device_keeps_up():
+    service = Service(write_s=0.02)
+    for value in range(300):
+        service.publish("json/oven/sp", value / 2)
+    await service.finish()
+    assert service.writes == [("sp", value / 2) for value in range(300)]
+
+
+@reaches("gateway.pipeline.commands.point_queue.UNANSWERED_NS")
+@in_virtual_time
+async def test_a_stream_without_responses_never_falls_far_behind():
+    service = Service(write_s=0.6)
+    for value in range(250):
+        service.publish("json/oven/sp", value)
+        await asyncio.sleep(0.2)
+        assert value - service.writes[-1][1] < 6 / 0.2
+    await service.finish()
+    assert service.writes[-1] == ("sp", 249)
 
 
 @in_virtual_time

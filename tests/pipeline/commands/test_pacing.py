@@ -27,7 +27,12 @@ class Plant(GatekeeperRig):
         self.queued = Counter()
         self.written = []
         names = [target.split("/") for target in targets]
-        points = [Point(device=device, tag=tag, type=ValueType.INT, writable=True) for device, tag in names]
+        points = [
+            Point(
+                device=device, tag=tag, type=ValueType.BOOL if tag == "run" else ValueType.INT, writable=True
+            )
+            for device, tag in names
+        ]
         self.gatekeeper.use_points({point.name: Writable(point=point, queue=Queue.EVERY) for point in points})
         self.gatekeeper.pacing.links = {device: device.partition("-")[0] for device, _ in names}
         self.route.execute = self.write
@@ -108,11 +113,26 @@ async def test_a_burst_delays_neither_another_link_nor_long_another_device():
     assert neighbour == (Outcome.SENT, pytest.approx(0.5))
 
 
-@pytest.mark.parametrize("at_once", [1, DRIVER_QUEUE])
 @in_virtual_time
-async def test_dead_devices_in_a_burst_fail_alone(at_once):
+async def test_a_switching_command_overtakes_a_burst_but_not_the_commands_for_its_device():
+    own = [f"a-150/sp{number}" for number in range(9)]
+    targets = [*devices(200), *own]
+    plant = Plant([*targets, "a-150/run"], write_s=0.1)
+    burst = asyncio.ensure_future(plant.burst(targets))
+    await asyncio.sleep(1)
+    outcome, at_s = await plant.set("a-150/run", value=True)
+    await burst
+    assert (outcome, at_s < 4) == (Outcome.SENT, True)
+    written = [target for target, _ in plant.written if target.startswith("a-150/")]
+    assert written == ["a-150/sp", *own, "a-150/run"]
+
+
+@pytest.mark.parametrize("at_once", [1, DRIVER_QUEUE])
+@pytest.mark.parametrize("which", [slice(None, None, 5), slice(4, 40)])
+@in_virtual_time
+async def test_dead_devices_in_a_burst_fail_alone(which, at_once):
     targets = devices(100)
-    dead = {target.partition("/")[0] for target in targets[::5]}
+    dead = {target.partition("/")[0] for target in targets[which]}
     plant = Plant(targets, write_s=0.05, at_once=at_once, dead=dead)
     await plant.burst(targets)
     assert {target.partition("/")[0] for target, _ in plant.written} == set(
@@ -123,15 +143,15 @@ async def test_dead_devices_in_a_burst_fail_alone(at_once):
 @reaches("gateway.pipeline.commands.admission.DEADLINE_NS")
 @in_virtual_time
 async def test_a_queue_that_stands_expires_after_ten_seconds():
-    targets = devices(100)
+    targets = BURSTS["300 tags"]
     plant = Plant(targets, write_s=0.1)
     burst = asyncio.ensure_future(plant.burst(targets))
     await asyncio.sleep(1.95)
     plant.dead.update(plant.gatekeeper.pacing.links)
     results = await burst
     assert len(plant.written) == 20
-    assert results[-1] == (Outcome.EXPIRED, pytest.approx(12))
-    assert plant.now_s() < 12 + TIMEOUT_S
+    assert results[-1] == (Outcome.EXPIRED, pytest.approx(2 + TIMEOUT_S + 10))
+    assert plant.now_s() <= results[-1][1] + TIMEOUT_S
 
 
 @in_virtual_time

@@ -25,7 +25,6 @@ from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.commands.receipts import Interruptions, Receipts, digest_of
 from gateway.features.redundancy.ports import NotActiveError, Pair
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.commands.point_queue import UNANSWERED_MAX
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.translate.commands.command import ParsedCommand
 from gateway.pipeline.translate.commands.command_group import ParsedGroup
@@ -36,6 +35,7 @@ _log = logging.getLogger("gateway.redundancy")
 # Beyond: Further ones are left to the partner, with a warning.
 HELD_MAX: Final = 4096
 HOLD_NS: Final = 15 * NS_PER_S  # covers a failover, and the longest planned switch
+_BATCH: Final = 16  # of the messages that have piled up during a takeover
 _FRESH_NS: Final = NS_PER_S  # the receipt of a younger message may still be on its way
 _CONNECT_NS: Final = 5 * NS_PER_S  # after a takeover: for links to connect, and for held messages to run
 _WARNING_NS: Final = 60 * NS_PER_S
@@ -180,7 +180,7 @@ class MessageTurns:
             return self._held[:]
         batch: list[_Held] = []
         busy = self._dispatcher.busy_devices()
-        for held in self._held[:UNANSWERED_MAX]:
+        for held in self._held[:_BATCH]:
             devices = self._devices_of(held.message)
             has_waited = held.term is None or self._now_ns() - held.arrived_ns > _PACE_S * NS_PER_S
             if any(map(self._dispatcher.offline_reason, devices)) or (has_waited and devices & busy):
