@@ -171,11 +171,21 @@ class Admission:
             or check_age(command, arrival, policy, self._clock)
             or self._check_held(command, arrival, policy)
             or self.check_point_state(
-                command, queue or self.points[command.target].queue, has_response=arrival.has_response
+                command, queue or self._queue(command), has_response=arrival.has_response
             )
             or self._check_deadline(command)
             or self.check_online(command)
             or self._check_partner_writes(command)
+        )
+
+    def _queue(self, command: Command) -> Queue:
+        """Return the point's queue mode. "Off" may follow an "on" that waits for an interrupted pulse."""
+        writable = self.points[command.target]
+        can_pulse = writable.traits is not None and writable.traits.can_pulse
+        return (
+            Queue.EVERY
+            if command.value is False and can_pulse and self.is_repeatable(command)
+            else writable.queue
         )
 
     def _check_held(self, command: Command, arrival: Arrival, policy: Policy) -> Rejection | None:

@@ -42,6 +42,7 @@ devices:
       jog: {at: "co:1", write: {queue: every}}
       inverted: {at: "co:2", enum: {0: "On", 1: "Off"}, write: {queue: every}}
       horn: {at: "co:3", write: {pulse: 500ms, latch: true, queue: every}}
+      lamp: {at: "co:4", write: {pulse: 500ms, latch: true}}
   bay:
     link: bay
     common_address: 1

@@ -48,6 +48,19 @@ async def test_a_stream_without_responses_never_falls_far_behind():
     assert service.writes[-1] == ("sp", 249)
 
 
+@pytest.mark.parametrize(
+    ("tag", "values", "written"), [("lamp", [1, 0], [1, 0]), ("lamp", [0, 1], [0]), ("start", [1, 0], [1])]
+)
+@in_virtual_time
+async def test_only_off_waits_for_a_busy_output_that_can_pulse(tag, values, written):
+    service = Service(write_s=3)
+    for value in values:
+        service.publish(f"json/oven/{tag}", bool(value))
+        await asyncio.sleep(1)
+    await service.finish()
+    assert service.writes == [(tag, value) for value in written]
+
+
 @in_virtual_time
 async def test_a_slider_does_not_replace_commands_that_get_a_response():
     service = Service()
@@ -98,7 +111,7 @@ async def test_failures_of_devices_selections_and_bridges_are_listed():
 
 def test_check_recommends_queue_for_home_assistant_and_sparkplug():
     warnings = [(problem.path, problem.found.partition(":")[0]) for problem in dead_ends(compiled_site())]
-    assert warnings == [(("commands", index), "oven/start without queue") for index in (0, 4)]
+    assert warnings == [(("commands", index), "oven/start, oven/lamp without queue") for index in (0, 4)]
 
 
 @in_virtual_time
