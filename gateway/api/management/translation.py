@@ -18,7 +18,7 @@ from gateway.config.document_models import DocumentsSpec
 from gateway.config.files import MAIN_FILE
 from gateway.config.mapfiles.document_maps import DocumentMaps
 from gateway.config.mapfiles.documents import load_document_map
-from gateway.config.mapfiles.maps import Maps, RawData, load_map
+from gateway.config.mapfiles.maps import Maps, RawData, load_map, once_if_built_in
 from gateway.core.documents.document import Document
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
@@ -185,21 +185,15 @@ class TranslationResource:
 
     def _list_entries(self, kind: Kind, paths: Mapping[str, Path]) -> Iterator[MapView]:
         for name, path in paths.items():
-            about, cases, error_text, notes = "", 0, "", tuple[str, ...]()
-            try:
-                if kind == "device":
-                    device = load_map(path)
-                    about, cases = f"{device.about.maker} {device.about.model}", len(device.cases)
-                    notes = tuple(device.about.notes)
-                else:
-                    document = load_document_map(path)
-                    about, cases = f"documents of type {document.read.type}", len(document.cases)
-            except ConfigError as error:
-                error_text = str(error).splitlines()[0]
-            is_own = path.is_relative_to(self._config_dir)
-            yield MapView(
-                name=name, kind=kind, about=about, is_own=is_own, cases=cases, notes=notes, fault=error_text
+            view = MapView(
+                name=name, kind=kind, about="", is_own=path.is_relative_to(self._config_dir), cases=0
             )
+            try:
+                about, cases, notes = (_device_summary if kind == "device" else _document_summary)(path)
+            except ConfigError as error:
+                yield msgspec.structs.replace(view, fault=str(error).splitlines()[0])
+            else:
+                yield msgspec.structs.replace(view, about=about, cases=cases, notes=notes)
 
     def _cases(self, request: Request) -> CasesView:
         name = request.variables["name"]
@@ -281,6 +275,19 @@ class TranslationResource:
         return [
             _message_view("", message.topic.decode(), message.document.data or b"") for message in messages
         ]
+
+
+@once_if_built_in
+def _device_summary(path: Path) -> tuple[str, int, tuple[str, ...]]:
+    """Return a map's title, its number of cases and its notes."""
+    device = load_map(path)
+    return f"{device.about.maker} {device.about.model}", len(device.cases), tuple(device.about.notes)
+
+
+@once_if_built_in
+def _document_summary(path: Path) -> tuple[str, int, tuple[str, ...]]:
+    document = load_document_map(path)
+    return f"documents of type {document.read.type}", len(document.cases), ()
 
 
 def _parse_registers(data: str | list[int]) -> RawData:

@@ -8,8 +8,9 @@ and the configuration version treat them like inline templates.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import cache, wraps
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 from pydantic import Field, PlainValidator
@@ -31,6 +32,8 @@ from gateway.config.values import fault, is_name
 from gateway.core.errors import ConfigError, Problem
 from gateway.core.point import Value
 
+T = TypeVar("T")
+
 SITE_MAPS_DIRECTORY: Final = "maps"
 """Directory of a site's own maps, next to its gateway.yaml."""
 FLEET_DIRECTORY: Final = "fleet-maps"
@@ -51,6 +54,20 @@ def installed_maps() -> tuple[Path, ...]:
     package = Path(__file__).parents[2]
     candidates = (package.parent / INSTALLED, package / "share" / INSTALLED)
     return tuple(candidate for candidate in candidates if candidate.is_dir())[:1]
+
+
+def once_if_built_in(describe: Callable[[Path], T]) -> Callable[[Path], T]:
+    """Keep a function's results for built-in maps, which change only with the program.
+
+    Reading them all takes a second.
+    """
+    cached = cache(describe)
+
+    @wraps(describe)
+    def describe_once(path: Path) -> T:
+        return cached(path) if any(map(path.is_relative_to, installed_maps())) else describe(path)
+
+    return describe_once
 
 
 class Source(Model):
@@ -440,13 +457,18 @@ def read_map(path: Path, errors: Collector, sources: Sources | None = None) -> M
     return MapFile(path.stem, path, about, node.places["template"], template, cases)
 
 
+@cache
+def _built_in_maps() -> Maps:
+    return Maps(installed_maps())
+
+
 def _read_with_base(path: Path, errors: Collector, read_file: Callable[[Path], bytes]) -> Mapping | None:
     node = read_sections(path, SECTIONS, errors, what="a map", read_file=read_file)
     template = None if node is None else node.items.get("template")
     if node is None or not isinstance(template, Mapping) or (use := template.items.get("use")) is None:
         return node
     # Only built-in maps are on every gateway that a backup or the fleet may take this one to.
-    built_in, name = Maps(installed_maps()), to_python(use)
+    built_in, name = _built_in_maps(), to_python(use)
     base_path = built_in.paths.get(name) if isinstance(name, str) else None
     if base_path is None:
         errors.add((use.place, format_value(name), f"the name of a built-in map{built_in.suggest(name)}"))

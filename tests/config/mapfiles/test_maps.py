@@ -9,7 +9,7 @@ import pytest
 
 from gateway.config.kinds import Kinds
 from gateway.config.load import check, load
-from gateway.config.mapfiles.maps import Maps, is_equal, load_map
+from gateway.config.mapfiles.maps import Maps, installed_maps, is_equal, load_map, once_if_built_in
 from gateway.config.secrets.inventory import read_inventory
 from gateway.core.errors import ConfigError
 from tests.config.kinds import kinds
@@ -165,3 +165,12 @@ def test_comparison_with_the_expected_value() -> None:
     assert not is_equal(True, 1)
     assert not is_equal(0.0, None)
     assert not is_equal(None, 0)
+
+
+def test_only_the_descriptions_of_built_in_maps_are_kept(tmp_path: Path) -> None:
+    describe = once_if_built_in(load_map)
+    built_in, own = Maps(installed_maps()).paths["eastron-sdm630"], tmp_path / "eastron-sdm630.yaml"
+    assert describe(built_in) is describe(built_in)
+    for maker in ("Acme", "Other"):
+        own.write_text(MAP.replace("Acme", maker))
+        assert describe(own).about.maker == maker

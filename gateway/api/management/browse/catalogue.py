@@ -11,7 +11,7 @@ from gateway.api.request import ApiError
 from gateway.config.draft import Draft
 from gateway.config.editing.operations import Operation
 from gateway.config.mapfiles.kinds import missing_main_values
-from gateway.config.mapfiles.maps import MapFile, Maps, installed_maps, load_map
+from gateway.config.mapfiles.maps import Maps, installed_maps, load_map, once_if_built_in
 from gateway.config.plugins.packages import PluginError
 from gateway.core.contracts.map_discovery import MapDiscovery
 from gateway.core.errors import ConfigError
@@ -103,22 +103,22 @@ def device_catalogue(main_file: Path) -> DeviceCatalogue:
             catalogue.errors.append(str(error))
     for name, path in Maps.of_site(main_file, installed_maps()).paths.items():
         try:
-            map_file = load_map(path)
+            catalogue.maps.append(_device_type(path))
         except ConfigError as error:
             catalogue.errors.append(f"the map {name} is invalid: {str(error).replace(str(path), path.name)}")
-            continue
-        catalogue.maps.append(_device_type(map_file))
     return catalogue
 
 
-def _device_type(map_file: MapFile) -> DeviceType:
+@once_if_built_in
+def _device_type(path: Path) -> DeviceType:
+    map_file = load_map(path)
     about = map_file.about
     title = about.model if about.maker in {"any", "unknown"} else f"{about.maker} {about.model}"
     return DeviceType(
         name=map_file.name,
         driver=about.driver,
         title=title[:1].upper() + title[1:],
-        about=_summary(map_file.path),
+        about=_summary(path),
         aliases=about.search_words(),
         notes=about.notes,
         settings=dict(about.settings),

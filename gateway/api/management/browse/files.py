@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from gateway.api.management.browse.bodies import ImportedTag, MapChoice, valid_name
 from gateway.api.request import ApiError
-from gateway.config.mapfiles.maps import Maps, installed_maps, load_map
+from gateway.config.mapfiles.maps import Maps, installed_maps, load_map, once_if_built_in
 from gateway.config.parsing.reader import read
 from gateway.config.parsing.tree import Mapping, Node, to_python
 from gateway.core.errors import ConfigError
@@ -26,24 +26,31 @@ def map_choices(main_file: Path, driver: str) -> list[MapChoice]:
     choices = []
     for name, path in Maps.of_site(main_file, installed_maps()).paths.items():
         try:
-            map_file = load_map(path)
+            map_driver, choice = _map_choice(path)
         except ConfigError as error:
             _log.warning("device map is not offered", extra={"map": name, "reason": str(error)})
             continue
-        if (about := map_file.about).driver == driver and about.replaced_by is None:
-            template = to_python(map_file.template)
-            choices.append(
-                MapChoice(
-                    name=name,
-                    maker=about.maker,
-                    model=about.model,
-                    aliases=about.search_words(),
-                    notes=about.notes,
-                    tags=[str(tag) for tag in _dict(template.get("tags"))],
-                    defaults=_dict(template.get("defaults")),
-                )
-            )
+        if map_driver == driver and choice is not None:
+            choices.append(choice)
     return choices
+
+
+@once_if_built_in
+def _map_choice(path: Path) -> tuple[str, MapChoice | None]:
+    """Return a map's driver and its entry in the list. A map that has been replaced has none."""
+    map_file = load_map(path)
+    about, template = map_file.about, to_python(map_file.template)
+    if about.replaced_by is not None:
+        return about.driver, None
+    return about.driver, MapChoice(
+        name=map_file.name,
+        maker=about.maker,
+        model=about.model,
+        aliases=about.search_words(),
+        notes=about.notes,
+        tags=[str(tag) for tag in _dict(template.get("tags"))],
+        defaults=_dict(template.get("defaults")),
+    )
 
 
 def imported_tags(folder: Path, scans: Collection[str]) -> list[ImportedTag]:
