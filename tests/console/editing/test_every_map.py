@@ -1,6 +1,7 @@
 """Every shipped device map, from adding a simulated device to its dashboard. One gateway has all devices.
 
 The API does this for all maps, and a browser for one of each kind. Set `SCREENSHOTS` to a folder to see them.
+The connection test takes a process for each map, so it is `long` except for one of each kind and driver.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ ONE_OF_EACH_KIND = {
     for name, map_file in reversed(MAPS.items())
     if map_file.about.replaced_by is None
 }
+ONE_OF_EACH_DRIVER = {map_file.about.driver: name for name, map_file in MAPS.items()}
 PLACEHOLDER = re.compile(r"\{n\}|\{index\}<|%7Bn%7D|>\s*(None|undefined|NaN)\s*<")
 ROW = re.compile(r'<tr class="([^"]*)"[^>]* data-name="[^"/]*/([^"]*)".*?"quality">([^<]*)', re.DOTALL)
 NEVER = 1e30  # a limit that raises no alarm
@@ -92,20 +94,32 @@ def console(plant, simulated, tmp_path_factory):  # it stops before its devices 
 
 
 @pytest.fixture(scope="module")
-def test_results(console, simulated):
-    """The result of Test in the form of each new device, and the values that it read."""
+def test_results(console, simulated, request):
+    """The result of Test in the form of each new device whose test is selected. Each takes a process."""
+    erik = console.client("erik")
+    names = [
+        item.callspec.params["name"]
+        for item in request.session.items
+        if getattr(item, "function", None) is test_a_new_device_passes_its_test
+    ]
+    return {
+        name: erik("POST", "config/test", {"path": ["devices", name], "operations": simulated[1][name]}).json
+        for name in names
+    }
+
+
+@pytest.fixture(scope="module")
+def samples(console, simulated):
+    """The values that the form of each new device reads."""
     erik = console.client("erik")
     return {
-        name: (
-            erik("POST", "config/test", {"path": ["devices", name], "operations": operations}).json,
-            erik("POST", "device-types/sample", {"device": name, "operations": operations}).json,
-        )
+        name: erik("POST", "device-types/sample", {"device": name, "operations": operations}).json
         for name, operations in simulated[1].items()
     }
 
 
 @pytest.fixture(scope="module")
-def erik(console, simulated, test_results):
+def erik(console, simulated, test_results, samples):
     """An engineer who has added all devices, each with an alarm."""
     client, (site, additions) = console.client("erik"), simulated
     edit(client, [operation for operations in additions.values() for operation in operations])
@@ -121,16 +135,25 @@ def erik(console, simulated, test_results):
     return client
 
 
-@pytest.mark.parametrize("name", MAPS)
-def test_a_device_passes_its_test_and_has_a_page_an_alarm_and_a_dashboard(
-    name, erik, simulated, test_results
-):
-    result, sample = test_results[name]
+@pytest.mark.parametrize(
+    "name",
+    [
+        name
+        if name in {*ONE_OF_EACH_KIND.values(), *ONE_OF_EACH_DRIVER.values()}
+        else pytest.param(name, marks=pytest.mark.long)
+        for name in MAPS
+    ],
+)
+def test_a_new_device_passes_its_test(name, test_results):
+    result = test_results[name]
     # On a CAN bus, the test checks only that there is traffic.
-    assert result["outcome"] == ("incomplete" if MAPS[name].about.driver == "can" else "passed"), result[
-        "summary"
-    ]
-    assert [value for value in sample["values"] if value["problem"]] == []
+    expected = "incomplete" if MAPS[name].about.driver == "can" else "passed"
+    assert result["outcome"] == expected, result["summary"]
+
+
+@pytest.mark.parametrize("name", MAPS)
+def test_a_device_is_read_and_has_a_page_an_alarm_and_a_dashboard(name, erik, simulated, samples):
+    assert [value for value in samples[name]["values"] if value["problem"]] == []
     tags = simulated[0].devices[name].tags
 
     def unhealthy_rows():
