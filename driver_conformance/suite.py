@@ -79,7 +79,8 @@ def applicable_laws(sheet: Path, section: str = "conformance") -> list[str]:
 
     Raises `ValueError` if the section names an unknown law, or exempts one without a reason.
     """
-    entries = yaml.safe_load(sheet.read_text()).get(section) or {}
+    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # ten times as fast
+    entries = yaml.load(sheet.read_text(), loader).get(section) or {}  # noqa: S506 - both loaders are safe
     exempt = set(_OPT_IN.difference(entries))
     for name, entry in entries.items():
         if name not in LAWS:

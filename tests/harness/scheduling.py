@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import re
 import shlex
 import sys
 from collections.abc import Generator, Sequence
@@ -17,6 +18,8 @@ from tests.harness.cost_table import TABLE, read_costs
 
 # Its many short tests share no fixture. They are distributed singly at the end, so that no worker is idle.
 DIVIDED_FILE: Final = "tests/matrix/test_plant_matrix.py"
+# These wait for minutes in real time, for the timeouts of threads. At the end, the cores would be idle.
+_WAITING_TESTS: Final = re.compile(rf"{DIVIDED_FILE}::test_cell\[recipient/\w+-(hang|trickle)-")
 # What a new user does first is tested first.
 WALK_THROUGHS: Final = ("tests/system/test_walkthroughs.py", "tests/system/test_tutorials.py")
 _SLOW_S: Final = 40.0
@@ -45,7 +48,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if hasattr(config, "workerinput"):
         ranks = {name: rank for rank, name in enumerate(first_files())}
         ranks[DIVIDED_FILE] = sys.maxsize
-        items.sort(key=lambda item: ranks.get(item.nodeid.partition("::")[0], len(ranks)))
+
+        def rank(item: pytest.Item) -> int:
+            is_waiting = _WAITING_TESTS.match(item.nodeid)
+            return len(WALK_THROUGHS) if is_waiting else ranks.get(item.nodeid.partition("::")[0], len(ranks))
+
+        items.sort(key=rank)
 
 
 def pytest_xdist_setupnodes(specs: Sequence[Any]) -> None:
