@@ -82,7 +82,8 @@ def test_ci_runs_both_tiers_and_fails_for_a_missing_tool(checkout: Path) -> None
     assert "parts: 7 passed, 0 failed" in output
     assert "== proto FAILED" in output
     assert "warning" not in output
-    assert read_costs(checkout / ".built/costs/integration").keys() == {"(set-up)", "(proto)", "(appliance)"}
+    parts = {"(set-up)", "(bytecode)", "(proto)", "(appliance)"}
+    assert read_costs(checkout / ".built/costs/integration").keys() == parts
 
 
 def test_ci_stops_if_the_first_tier_fails(checkout: Path) -> None:
