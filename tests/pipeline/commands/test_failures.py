@@ -111,7 +111,8 @@ async def test_failures_of_devices_selections_and_bridges_are_listed():
 
 def test_check_recommends_queue_for_home_assistant_and_sparkplug():
     warnings = [(problem.path, problem.found.partition(":")[0]) for problem in dead_ends(compiled_site())]
-    assert warnings == [(("commands", index), "oven/start, oven/lamp without queue") for index in (0, 4)]
+    tags = {0: "oven/start, oven/lamp", 1: "oven/lamp", 4: "oven/start, oven/lamp"}
+    assert warnings == [(("commands", index), f"{tags[index]} without queue") for index in tags]
 
 
 @in_virtual_time
