@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import combinations_with_replacement
+
 import pytest
 
 from gateway.api.management.file_inspection import inspect_file
@@ -30,6 +32,42 @@ def table(words):
 def test_a_few_words_identify_a_code_page_among_many_lines_of_ascii(encoding):
     text = table([*["Voltage"] * 500, *OTHERS[encoding].split("|")])
     assert decode_file(text.encode(encoding), "a") == (text, encoding, 501)
+
+
+def test_a_list_with_only_the_signs_of_units_is_western():
+    units = [
+        "°C",
+        "ºC",
+        "m³",
+        "Nm³/h",
+        "ft³",
+        "W/m²",
+        "A²s",
+        "µS/cm",
+        "µg/m³",
+        "±1\xa0°",
+        "€/kWh",
+        "N·m",
+        "‰",
+    ]
+    for pair in combinations_with_replacement(units, 2):
+        text = table(pair)
+        assert decode_file(text.encode("cp1252"), "a") == (text, "cp1252", 1)
+
+
+@pytest.mark.parametrize(
+    ("encoding", "words"),
+    [
+        ("cp1252", "Außentemperatur|°C|Rücklauf|Zählerstand|m³"),
+        ("cp1252", "Défaut pompe|m³|m³/h|°C"),
+        ("cp1252", "Fremløb|°C|Spænding|Strøm"),
+        ("cp1250", "Przepływ|Sygnał awarii|Ciepło|°C"),
+        ("cp1251", "кВт|Voltage|°C"),
+    ],
+)
+def test_words_decide_beside_the_signs_of_units(encoding, words):
+    text = table(words.split("|"))
+    assert decode_file(text.encode(encoding), "a") == (text, encoding, 1)
 
 
 @pytest.mark.parametrize("encoding", OTHERS)

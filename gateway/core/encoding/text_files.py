@@ -7,6 +7,7 @@ other functions never guess. Only they may decode a file that a running site rea
 from __future__ import annotations
 
 import codecs
+import contextlib
 import re
 from typing import Final, NamedTuple
 
@@ -20,6 +21,14 @@ _MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8-sig"),
 )
 _WESTERN: Final = "cp1252"
+# The signs of units in Windows-1252: € ‰ ° ± ² µ · ³ º and the no-break space. Beside another byte outside
+# ASCII, they may be half of a character. Beside a vowel, the last two signs may be the letters ł and ş.
+_UNIT_SIGNS: Final = re.compile(
+    rb"(?<![\x80-\xff])"
+    rb"(?:[\x80\x89\xa0\xb0-\xb2\xb5\xb7]|(?<![aeiouy])[\xb3\xba](?![aeiouy]))+"
+    rb"(?![\x80-\xff])"
+)
+_CELL: Final = re.compile(rb"[^,;\t\r\n]+")
 
 
 class DecodedText(NamedTuple):
@@ -113,13 +122,21 @@ def decode_as(data: bytes, file: str, encoding: str) -> str:
 def _guess_code_page(data: bytes, position: str) -> str:
     import chardet  # lazy import: a running site needs it only for an import
 
-    # In a table, the lines of plain ASCII would outweigh the few words that tell code pages apart.
-    lines = b"\n".join(line for line in data.splitlines() if not line.isascii())
+    # chardet knows languages, so it gets only words. Plain ASCII would outweigh the few that tell code pages
+    # apart, and it would take the signs of units for letters.
+    cells = (cell[0] for cell in _CELL.finditer(_UNIT_SIGNS.sub(b"", data)))
+    words = b"".join(cell for cell in cells if not cell.isascii())
+    if not words:
+        return _WESTERN
     # A few words fit too many of the older code pages, such as those of DOS.
-    guess = chardet.detect(lines, encoding_era=chardet.EncodingEra.MODERN_WEB, compat_names=False)["encoding"]
-    if guess is None:
-        raise FileContentError(FoundExpectedError("bytes in no known encoding", "UTF-8 text", position))
-    return guess
+    era = chardet.EncodingEra.MODERN_WEB
+    for guess in chardet.detect_all(words, ignore_threshold=True, encoding_era=era, compat_names=False):
+        if encoding := guess["encoding"]:
+            with contextlib.suppress(UnicodeDecodeError):  # the rest of the file rules it out
+                data.decode(encoding)
+                is_western = words.decode(encoding) == words.decode(_WESTERN, "replace")
+                return _WESTERN if is_western else encoding  # é and ü are in cp1250 too, but ³ is not
+    raise FileContentError(FoundExpectedError("bytes in no known encoding", "UTF-8 text", position))
 
 
 def _line_of(error: UnicodeDecodeError) -> int:
