@@ -13,10 +13,11 @@ if TYPE_CHECKING:
 def has_system_alarms(site: Site) -> bool:
     """Return whether the gateway raises system alarms about itself.
 
-    It does so only if a user can see them, if it is in a pair, or if a destination may miss documents.
+    It does so only if a user can see them, if it is in a pair, or if documents need attention: a
+    destination may miss them, or they wait for a lookup table.
     """
     is_watched = site.sections & {"alarms", "console", "redundancy"} or notify_section(site) is not None
-    return bool(is_watched or _has_optional_destination(site)) and has_loss_alarm(site)
+    return bool(is_watched or _has_documents_at_risk(site)) and has_loss_alarm(site)
 
 
 def lacks_connection_alarms(site: Site) -> bool:
@@ -33,13 +34,16 @@ def linked_devices(site: Site) -> list[str]:
     return [name for name, device in site.devices.items() if device.link in site.links]
 
 
-def _has_optional_destination(site: Site) -> bool:
+def _has_documents_at_risk(site: Site) -> bool:
     if "documents" not in site.sections:
         return False
     from gateway.config.document_models import DocumentsSpec
 
     documents = site.section(DocumentsSpec)
-    return documents is not None and any(spec.model.optional for spec in documents.destinations.values())
+    if documents is None:
+        return False
+    is_optional = any(spec.model.optional for spec in documents.destinations.values())
+    return is_optional or bool(documents.unusable_tables)
 
 
 def has_loss_alarm(site: Site) -> bool:

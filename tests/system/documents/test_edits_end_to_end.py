@@ -165,7 +165,7 @@ def test_documents_wait_for_a_table_in_an_unknown_encoding(tmp_path, make_gatewa
         "import gateway.runtime.file_monitor as m; m.EVERY_NS = m.REPAIR_EVERY_NS = 0\n"
         "from gateway.cli.main import main; main()"
     )
-    rig = DocumentEditRig(tmp_path, partial(make_gateway, program=("-c", impatient)), alarms={"own": True})
+    rig = DocumentEditRig(tmp_path, partial(make_gateway, program=("-c", impatient)))
     gateway, table = rig.gateway, rig.gateway.config_dir / "t.csv"
     table.write_bytes("old,new\nOLD,NEW\nS,Süd\n".encode("cp1252"))
     checked = run_main("check", str(gateway.config_dir / "gateway.yaml"))
@@ -177,6 +177,7 @@ def test_documents_wait_for_a_table_in_an_unknown_encoding(tmp_path, make_gatewa
     gateway.start()
     rig.send([1], "OLD")
     rig.wait_for("archive", expected([1], "OLD"))
+    gateway.await_log("not UTF-8 in t.csv:3:1")
     gateway.await_log("the lookup table t.csv is unusable")
     (files,) = (item for item in gateway.status()["components"] if item["name"] == "files")
     assert "lookup t.csv is stopped" in files["reason"]
@@ -189,3 +190,4 @@ def test_documents_wait_for_a_table_in_an_unknown_encoding(tmp_path, make_gatewa
     drop(table.parent, table.name, "old,new\nOLD,NEW\nS,Süd\n".encode())
     rig.wait_for("out", expected([1], "NEW"))
     assert "is stopped" not in str(gateway.status()["health"])
+    until(lambda: b"service files" not in gateway.get("/v1/alarms").body, "the end of the alarm")
