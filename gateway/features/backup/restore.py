@@ -223,6 +223,7 @@ def restore(
         missing=missing,
         warnings=(
             *warnings,
+            *checked.warnings,
             *plan.warnings,
             *(fleet_warnings(manifest) + _document_warnings(manifest) if scope is Scope.FULL else ()),
         ),

@@ -49,6 +49,7 @@ class StartCheck(msgspec.Struct, frozen=True, kw_only=True):
     """Result of the start check. `has_console` and `has_fleet` are None if the configuration has errors."""
 
     errors: tuple[str, ...] = ()  # as `gateway check` prints them
+    warnings: tuple[str, ...] = ()  # about parts that would stay stopped
     has_console: bool | None = None  # whether the console is served with TLS on a non-loopback address
     has_fleet: bool | None = None  # whether the gateway is a member of a fleet
     has_storage: bool = False
@@ -190,13 +191,21 @@ def _run_check(request: _CheckRequest, root: Path) -> StartCheck:
 
     view = _View(request, root)
     try:
-        site = load(view.map_path(Path(request.config)), kinds(state=view.map_path(Path(request.state))))
-        compile_site(site)
+        site = load(
+            view.map_path(Path(request.config)),
+            kinds(state=view.map_path(Path(request.state))),
+            may_stop=lambda connection: connection.kind == "lookup",
+        )
+        stopped = compile_site(site).stopped
     except ConfigErrors as config_errors:
         return StartCheck(errors=tuple(error.replace(str(root), "") for error in config_errors.errors))
     listen_error = _listen_error(site.http.host, site.http.port, starts_now=request.starts_now)
     return StartCheck(
         errors=(listen_error,) if listen_error else (),
+        warnings=tuple(
+            f"the documents that need {connection} will wait: {item.reason}".replace(str(root), "")
+            for connection, item in stopped.items()
+        ),
         has_console=site.console.tls == "auto" and site.console.listen.host not in _LOOPBACK,
         has_fleet=_is_fleet_member(view.map_path(Path(request.config))),
         has_storage="storage" in site.sections,

@@ -274,6 +274,23 @@ def test_start_check_uses_the_restored_files(old: Machine, *, in_place: bool) ->
 
 
 @pytest.mark.integration
+def test_an_unusable_lookup_table_is_restored_with_a_warning(old: Machine) -> None:
+    documents = """documents:
+  sources: {his: {driver: hl7, listen: "127.0.0.1:2575"}}
+  destinations: {lab: {driver: hl7, host: "127.0.0.1:2576"}}
+  routes: [{from: his, to: lab, edit: [{lookup: {PV1-3.1: wards.csv}}]}]
+"""
+    old.write({"config/gateway.yaml": MINIMAL_CONFIG + documents})
+    (table := old.config / "wards.csv").write_bytes(content := "old,new\nS,Süd\n".encode("cp1252"))
+    file = old.save()
+    table.unlink()
+    done = old.restore(file, check=Check.STARTS)
+    assert (done.errors, table.read_bytes()) == ((), content)
+    cause = f"lookup wards.csv will wait: cannot read {table}: found text that is not UTF-8"
+    assert any(cause in warning for warning in done.warnings), done.warnings
+
+
+@pytest.mark.integration
 def test_restore_command_accepts_missing_secrets_but_rejects_other_errors(
     old: Machine, spare: Machine
 ) -> None:
