@@ -58,12 +58,12 @@ maps:
   two stray quotes in a CSV table:
     status: exempt
     risk: lost
-    when: "In any CSV table, a cell that starts with a stray quote and a later cell that ends with one, such as `5\"`, form one valid cell. The rows between them become part of its text."
+    when: "In any CSV table, a cell that starts with a stray quote and a later cell that ends with one, such as `5\"`, form one valid cell. That is not detected if the rows differ in length or have spaces after their separators, or if no separator lies between the quotes. The rows are then joined."
     remedy: "Save the table with a spreadsheet program, which quotes such cells, or compare the number of imported rows."
   the guessed code page of an imported file:
     status: exempt
     risk: wrong
-    when: "Any import guesses the code page of a file that is not Unicode. With few words outside ASCII, the guess can be wrong, and names and units are garbled: `m³` becomes `mł`."
+    when: "Any import guesses the code page of a file that is not Unicode. With few words outside ASCII, the guess can be wrong, and names and units are garbled: `Velocità` becomes `Velocitą`."
     remedy: "Check the guess that the import names. Correct it with [`--encoding`](commissioning-tables.md#csv-files), or save the file as UTF-8."
   import from other programs; everything omitted is reported with its location: {status: done, proof: [tests/drivers/modbus/tools/test_importing.py, tests/drivers/modbus/tools/test_importing_tables.py, tests/drivers/modbus/tools/test_importing_homeassistant.py]}
   maps tested with real devices:

@@ -1,6 +1,7 @@
 """One rule for separators, quotes and invisible characters, in every reader of CSV tables."""
 
 import time
+from itertools import product
 
 import pytest
 from click.testing import CliRunner
@@ -96,10 +97,32 @@ def test_every_reader_gets_the_same_cells(reader, tmp_path):
 
 @pytest.mark.parametrize("reader", READERS)
 def test_every_reader_rejects_an_unclosed_quote(reader, tmp_path):
-    for cells in (["a", '"open'], ["a", '"open', "b"], ["a", '"open', '"b"', "c"]):
+    for cells in (["a", '"open'], ["a", '"open', "b"], ["a", '"open', '"b"', "c"], ["a", '"open', '5" b']):
         with pytest.raises((GatewayError, ValueError), match="an unclosed quote") as error:
             read(reader, tmp_path, cells, separator=";")
         assert "t.csv:3:1" in str(error.value)
+
+
+@pytest.mark.parametrize("reader", READERS)
+def test_every_reader_rejects_rows_that_two_stray_quotes_join(reader, tmp_path):
+    for cells in (["a", '"open', 'pipe 2"', "b"], ["a", '"open', "b", 'pipe 2" '], ["a", '"', '"']):
+        for separator in ",;":
+            with pytest.raises((GatewayError, ValueError), match="line 4 looks like a row") as error:
+                read(reader, tmp_path, cells, separator=separator)
+            assert "t.csv:3:1" in str(error.value)
+
+
+@pytest.mark.parametrize("rows", ['1;"a;b;c\n2;d";e;f', '1;"a;b;c\n2;d;e;f"', '1;a;b;"c\n2;d";e;f'])
+def test_stray_quotes_join_rows_in_any_columns(rows):
+    with pytest.raises(ConfigError, match=r"t\.csv:2:1: found an unclosed quote, because line 3"):
+        rows_of(f"w;x;y;z\n{rows}")
+
+
+@pytest.mark.parametrize("text", ["Mode\n0=off, 1=on, 2=auto", "0=off,\n1=on,\n2=auto", "a\nb"])
+def test_a_cell_of_several_lines_may_contain_separators(text):
+    for cells in (["1", "a", text], ["1", text, "a"], [text, "1", "a"]):
+        row = ",".join(f'"{cell}"' for cell in cells)
+        assert rows_of(f"x,y,z\n{row}")[1].cells == cells
 
 
 @pytest.mark.parametrize(
@@ -128,6 +151,16 @@ def test_quotes_that_are_text_leave_the_other_cells_alone():
     assert rows_of('"a,""b""",, "c" d,"e" ')[0].cells == ['a,"b"', "", '"c" d', "e"]
 
 
+@pytest.mark.parametrize("separator", ",;\t|")
+def test_a_cell_is_read_alike_beside_any_other(separator):
+    cells = CELLS | {'"0=off\r\n1=on"': "0=off\n1=on", ' "a, b\n""c""; d\n" \xa0': 'a, b\n"c"; d'}
+    for pair in product(cells, repeat=2):
+        row = separator.join(pair)
+        first, last = rows_of(f"sep={separator}\n{row}\nend")
+        assert first.cells == [cells[cell] for cell in pair]
+        assert (last.number, last.line, last.cells) == (3, 3 + row.count("\n"), ["end"])
+
+
 @pytest.mark.parametrize("word", ["می\u200cروم", "👩\u200d🔧"])
 def test_joiners_that_belong_to_the_spelling_stay(word):
     assert rows_of(f"a,\u200d{word}\u200c")[0].cells == ["a", word]
@@ -144,3 +177,19 @@ def test_a_long_line_with_stray_quotes_takes_linear_time(piece):
     with pytest.raises(ConfigError):
         rows_of('"a" b,"' + piece * 200_000 + "x" * 140_000)
     assert time.process_time() - start < 5  # quadratic work would take minutes
+
+
+@pytest.mark.parametrize(
+    ("cell", "text"),
+    [
+        ('the $"main$" pump, left', 'the "main" pump, left'),
+        ('pipe 5$"', 'pipe 5"'),
+        ('5$"", as a spreadsheet saves it', '5", as a spreadsheet saves it'),
+        ("cost in $$", "cost in $"),
+        ("cost in $", "cost in $"),
+    ],
+)
+def test_an_escaped_quote_of_studio_5000_does_not_end_its_cell(cell, text):
+    export = f'TYPE,SCOPE,NAME,DESCRIPTION,DATATYPE\r\nTAG,,Flow,"{cell}","REAL"\r\n'
+    (tag,) = parse_csv(export.encode(), "t.csv").tags
+    assert (tag.description, tag.type) == (text, "REAL")

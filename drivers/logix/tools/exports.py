@@ -288,8 +288,14 @@ def _rows(data: bytes, file: str, export: Export) -> Iterator[tuple[int, list[st
         for _, rows in read_sheets(data, file, None, rows_max=_SHEET_ROWS_MAX).sheets:
             yield from ((row.number, list(map(clean_cell, row.cells))) for row in rows)
     else:
-        table = read_table(_decode(data, file, export), file, _has_header)
+        table = read_table(_without_escaped_quotes(_decode(data, file, export)), file, _has_header)
         yield from ((row.line, row.cells) for row in table.rows)
+
+
+def _without_escaped_quotes(text: str) -> str:
+    """Write `$"` in a quoted cell as `$Q`, which means the same, and does not end a cell of CSV."""
+    cell = r'(?<=[,\t])"(?:\$.|[^"$\n])*"(?=[,\t]"|\r?$)'
+    return re.sub(cell, lambda match: match[0][:-1].replace('$"', "$Q") + '"', text, flags=re.MULTILINE)
 
 
 def _headings(cells: list[str]) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from itertools import count
 from typing import Final, NamedTuple
 
@@ -100,6 +100,21 @@ class _Lines:
     def start_row(self) -> None:
         self.first, self.of_row = self.first + len(self.of_row), []
 
+    def check_joined_rows(self, cells: list[str], width_above: int) -> None:
+        """Reject the row if two stray quotes, as in `"Main` and `5"`, have made one cell of several rows.
+
+        That is valid CSV, but its first line and a later one each look like a whole row. A separator before a
+        space is taken for punctuation.
+        """
+        separator = self._separator
+        if any("\n" in cell and separator in cell for cell in cells):
+            first, *later = (1 + line.count(separator) - line.count(f"{separator} ") for line in self.of_row)
+            if first > 1 and first in (len(cells), width_above) and first in later:
+                raise self._error(
+                    f"an unclosed quote, because line {self.first + 1 + later.index(first)} looks like a row",
+                    f"a closing quote, or a space after each {separator!r} within a cell of several lines",
+                )
+
     def too_wide(self) -> FileContentError:
         expected = "at most that many: check the file's line endings"
         return self._error(f"more than {COLUMNS_MAX} columns", expected)
@@ -116,8 +131,9 @@ class _Lines:
 
 def _rows(text: str, separator: str, file: str, *, is_sample: bool = False) -> Iterator[Row]:
     """Yield the rows. A sample may be cut off or have the wrong separator, so its quotes may stay open."""
-    lines = _Lines(text, separator, file)
-    parser = _parser(lines, separator)
+    lines = _Lines(_with_regular_quotes(text, separator), separator, file)
+    parser = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
+    width = 0  # of the last row that is not empty
     for number in count(1):
         lines.start_row()
         try:
@@ -125,33 +141,36 @@ def _rows(text: str, separator: str, file: str, *, is_sample: bool = False) -> I
         except StopIteration:
             return
         except csv.Error:
-            if len(lines.of_row) == 1 and (cells := _with_literal_quotes(lines.of_row[0], separator)):
-                records = [cells]
-            elif is_sample:
-                records = [line.replace('"', "").split(separator) for line in lines.of_row]
-            else:
+            if not is_sample:
                 raise lines.invalid() from None
+            records = [line.replace('"', "").split(separator) for line in lines.of_row]
         for cells in records:
             if len(cells) > COLUMNS_MAX:
                 raise lines.too_wide()
+            if len(lines.of_row) > 1 and not is_sample:
+                lines.check_joined_rows(cells, width)
             if any(cleaned := list(map(_unmarked, cells))):
+                width = len(cells)
                 yield Row(number, cleaned, lines.first - number)
 
 
-def _parser(lines: Iterable[str], separator: str) -> Iterator[list[str]]:
-    return csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
+def _with_regular_quotes(text: str, separator: str) -> str:
+    """Rewrite the cells that go on after their closing quote, which the strict parser would reject.
 
-
-def _with_literal_quotes(line: str, separator: str) -> list[str] | None:
-    """Parse a line with a cell such as `"Main" pump`, whose quotes are text. Return None if it is invalid."""
-
-    def quoted(cell: re.Match[str]) -> str:
-        text = cell[0].strip()
-        return '"' + text.replace('"', '""') + '"' if cell[1].strip() else text
-
+    Spaces there are padding. Other characters make the quotes text, as in `"Main" pump`, but only within one
+    line: a quote on a later line, as in `5" pipe`, must not hide that an earlier one is unclosed.
+    """
     other = f"[^{re.escape(separator)}\n]"
-    line = re.sub(f'(?<!{other}) *"[^"]*(?:""[^"]*)*"(?!")({other}*)', quoted, line)
-    try:
-        return next(_parser([line], separator))
-    except csv.Error:
-        return None
+    padding = "" if separator == " " else " *"
+    regular, copied = io.StringIO(), 0
+    for cell in re.finditer(f'(?<!{other}){padding}("[^"]*(?:""[^"]*)*")(?!")({other}*)', text):
+        quoted, rest = cell.groups()
+        if rest.isspace():
+            rewritten = quoted
+        elif rest and "\n" not in quoted:
+            rewritten = '"' + (quoted + rest).replace('"', '""') + '"'
+        else:
+            continue
+        regular.write(text[copied : cell.start()] + rewritten)
+        copied = cell.end()
+    return regular.getvalue() + text[copied:]

@@ -35,13 +35,20 @@ def rows(data: bytes) -> None:
 
 
 def written_cells(data: bytes) -> None:
-    """Whatever cells a CSV writer has saved, they come back as clean cells."""
+    """Whatever cells a CSV writer has saved, they come back as clean cells, unless one looks like rows."""
     cells = ["first", *(clean_cell(text(chunk)) for chunk in split_chunks(data))]
     for separator in ",;\t|":
         file = io.StringIO()
         csv.writer(file, delimiter=separator).writerows([cells, cells])
         table = read_table(f"sep={separator}\n{file.getvalue()}", "a", any)
-        assert [row.cells for row in table.rows] == [list(map(clean_cell, cells))] * 2
+        try:
+            found = [row.cells for row in table.rows]
+        except ConfigError as error:
+            if "looks like a row" not in str(error):
+                raise
+            assert any("\n" in cell and separator in cell for cell in cells)
+        else:
+            assert found == [list(map(clean_cell, cells))] * 2
 
 
 ENTRIES = [

@@ -24,6 +24,7 @@ _TITLES: Final = {
     "connection": ("connection", "verbindung"),
 }
 _FIELDS: Final = {title: field for field, titles in _TITLES.items() for title in titles}
+_QUOTED_BLOCK: Final = re.compile(r'(?<![\w" ])"(\w[\w -]*)"(?=\.\w)')  # the cell `"DB".x` is `DB.x`
 _ADDRESS: Final = re.compile(r"%?[A-Z]{1,3} *[0-9]+(?:\.\w+)*(?::P)?", re.IGNORECASE)
 _FIRST_ROWS: Final = 50  # searched for the header
 _EXPECTED: Final = (
@@ -66,7 +67,7 @@ def read_text(text: str, file: str) -> list[TableTag]:
             for number, row in enumerate(text.split("\n"), 1)
             if clean_cell(row)
         ]
-    text = "\n".join(map(_escape_quotes, text.split("\n")))
+    text = _QUOTED_BLOCK.sub(r"\1", "\n".join(map(_escape_quotes, text.split("\n"))))
     rows = read_table(text, file, lambda sample: bool(_columns(list(islice(sample, _FIRST_ROWS))))).rows
     first_rows = list(islice(rows, _FIRST_ROWS))
     if columns := _columns(first_rows):

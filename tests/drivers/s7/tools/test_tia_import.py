@@ -52,6 +52,10 @@ def test_offsets_of_a_data_block():
     assert (elements["alarms_16"], elements["samples_-1"]) == ("DB10.DBX44.0", "DB10.DBW92")
 
 
+def test_the_quotes_of_a_block_are_not_part_of_a_name():
+    assert addresses('Name;Data Type;Address\n"DB".x;Bool;%I0.0\n') == {"DB.x": "I0.0"}
+
+
 def test_a_step_7_source_has_numbers_and_code():
     text = """
 FUNCTION FC 1 : VOID
