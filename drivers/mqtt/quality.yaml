@@ -72,6 +72,12 @@ writing:
     why: "devices that sleep rely on the broker's queue, and without a read-back nothing would report a lost command"
     proof:
       - tests/drivers/mqtt/test_mqtt_driver_mosquitto.py::test_a_device_that_returns_late_gets_only_commands_without_expiry
+  a command that a frozen broker has received expires:
+    status: exempt
+    risk: write
+    when: "A broker that is frozen when a command reaches its machine delivers the command when it resumes, however late."
+    remedy: "Have a watchdog restart a broker that does not respond. After an `unknown` outcome, send the value that the output should have."
+    why: "the expiry starts when the broker reads the command, and Mosquitto reads it even after the connection was reset"
 
 tools:
   probe and simulate: {status: done, proof: [tests/drivers/mqtt/test_mqtt_tools.py]}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 import msgspec
 
@@ -23,6 +24,10 @@ from gateway.kit.mqtt.wire.terms import PACKET_BYTES_MAX, Version
 from gateway.pipeline.flow.uplink import Counters, UplinkReport
 from gateway.uplink.bandwidth import BandwidthEstimate
 from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl
+
+# More than the commands that can be in progress. The rest of a burst would wait in the broker, which hides
+# their age and drops what it cannot queue.
+_RECEIVE_MAXIMUM: Final = 8192
 
 
 class BrokerConnection(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,6 +84,7 @@ def create_session(
             username=model.username or username,
             password=access.password,
             will=will,
+            receive_maximum=_RECEIVE_MAXIMUM,
             in_flight_max=model.max_in_flight,
             outgoing_packet_size_max=model.max_packet_bytes or PACKET_BYTES_MAX,
             is_paced=True,

@@ -124,12 +124,13 @@ commands:
   MQTT 5.0 response topic and correlation data: {status: todo, kind: not-planned, why: "responses go to the rule's `reply` topic"}
   a command that a stalled connection may have held expires:
     status: done
-    proof: [tests/kit/mqtt/wire/test_mqtt_stalls.py, tests/simulation/gateway/test_held_commands.py, tests/system/cuts/test_held_command.py]
-  a slow, lossy or full line is no stall: {status: done, proof: [tests/uplink/mqtt/test_fresh_commands.py]}
+    proof: [tests/kit/mqtt/wire/test_mqtt_stalls.py, tests/kit/mqtt/wire/test_mqtt_backlogs.py, tests/simulation/gateway/test_held_commands.py, tests/system/cuts/test_held_command.py]
+  a burst of commands does not wait in the broker: {status: done, how: "with MQTT 5", proof: [tests/uplink/mqtt/test_command_bursts.py]}
+  a slow, lossy or full line is no stall: {status: done, how: "unless repeated losses silence it for over 10 s, which looks like a frozen broker", proof: [tests/uplink/mqtt/test_fresh_commands.py]}
   a command that is delayed without a silence expires:
     status: exempt
     risk: write
-    when: "A command is executed late if it was delayed before it reached the gateway's connection, or while the broker still responded. With a `budget`, a stall also goes unnoticed while the gateway awaits no response, for up to `keep_alive`."
+    when: "A command is executed late if it was delayed before it reached the gateway's connection, or while the broker still responded, as in a backlog that takes longer to deliver than the silence before it. With a `budget`, a stall also goes unnoticed while the gateway awaits no response, for up to `keep_alive`."
     remedy: "Add [`rule: {ttl: 5s}`](../send/commands.md#age) to the command rule, and have the sender put its time in each command, as `t`."
     proof:
       - tests/system/test_commands_end_to_end.py::test_age_is_verified_if_the_rule_requires_it

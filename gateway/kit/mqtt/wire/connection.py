@@ -241,6 +241,8 @@ class ClientConnection:
         if not self._out:
             return []
         self._keep_alive.sent(now_ns)
+        if (stall := self._keep_alive.stall) is not None:
+            stall.on_send(now_ns, is_unacknowledged=self._incoming.is_unacknowledged)
         if self._outgoing.unsent:
             self._draining += self._outgoing.unsent
             self._outgoing.unsent.clear()

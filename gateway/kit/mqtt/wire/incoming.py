@@ -61,6 +61,11 @@ class Incoming:
         self._aliases: Final[dict[int, str]] = {}
         self._known_properties: Final[dict[bytes, Properties]] = {}  # by their encoding, with its length
 
+    @property
+    def is_unacknowledged(self) -> bool:
+        """Whether a received message still occupies the server's window."""
+        return bool(self._lanes[1].order or self._on_this_link)
+
     def open(self, *, session_present: bool) -> None:
         """Start a connection, discarding QoS 2 state if the server has no session."""
         if not session_present:

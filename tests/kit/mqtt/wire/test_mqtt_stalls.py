@@ -75,30 +75,23 @@ def test_a_short_silence_is_no_stall():
     assert connection.pings_s == [3]
 
 
-def test_a_backlog_is_suspect_until_the_response_to_a_later_ping():
+def test_a_backlog_is_suspect_until_a_ping_after_a_pause_finds_no_message():
     connection = Connection()
     assert connection.receive(28, PINGRESP + COMMAND) == [28]
     assert connection.receive(29, PINGRESP * 8 + COMMAND) == [29]
-    assert connection.pings_s[8:] == [27, 28]
-    assert connection.receive(30, COMMAND + PINGRESP + COMMAND) == [30, 0]
+    assert connection.pings_s[8:] == [27, 28.5]
+    assert connection.receive(30, PINGRESP + COMMAND + PINGRESP + COMMAND) == [30, 30]
+    assert connection.receive(31, PINGRESP + COMMAND) == [0]
 
 
 def test_after_lost_packets_each_response_dates_the_messages_behind_it():
-    assert Connection().receive(11, COMMAND + PINGRESP + COMMAND + PINGRESP + COMMAND) == [11, 8, 5]
+    assert Connection().receive(10, COMMAND + PINGRESP + COMMAND + PINGRESP + COMMAND) == [10, 7, 4]
 
 
 def test_a_second_silence_keeps_the_start_of_the_first():
     connection = Connection()
     assert connection.receive(7, COMMAND) == [7]
     assert connection.receive(14, COMMAND) == [14]
-
-
-def test_messages_behind_a_full_window_are_suspect_although_a_ping_overtakes_them():
-    commands = [b"\x32\6\0\1c\0%c1" % number for number in range(1, 23)]
-    connection = Connection()
-    connection.receive(11, b"".join(commands[:20]))
-    assert connection.receive(12, PINGRESP * 3 + commands[20]) == [12]
-    assert connection.receive(15, PINGRESP + commands[21]) == [0]
 
 
 @pytest.mark.parametrize("is_timer_first", [True, False])
