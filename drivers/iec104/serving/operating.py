@@ -23,8 +23,10 @@ from gateway.core.values.conversion import ConversionError, step_operation
 from gateway.core.values.point_kind import DOUBLE_OFF, PointKind
 
 TOO_MANY_COMMANDS: Final = "too many commands"
-# limit on one client's commands in progress, and on its selections; further ones are rejected
-IN_PROGRESS_MAX: Final = 32
+# Limit (IEC 104): Commands of one control centre that wait or are in progress, and its selections.
+# Beyond: The command gets a negative confirmation, and health warns.
+IN_PROGRESS_MAX: Final = 1024
+_AUDITED_MAX: Final = 256  # rejections above that limit that wait for the audit; others are only counted
 _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
 
 Reply: TypeAlias = Callable[..., None]
@@ -78,7 +80,7 @@ class CommandHandler:
         """Handle an activation or deactivation for an object that accepts this command type."""
         if asdu.cause == Cause.DEACTIVATION:
             self._deactivate(asdu, served)
-        elif self.in_progress >= IN_PROGRESS_MAX or len(self._selections) >= IN_PROGRESS_MAX:
+        elif self.in_progress >= IN_PROGRESS_MAX + _AUDITED_MAX:
             self._reject(asdu, TOO_MANY_COMMANDS)
         else:
             self._activate(asdu, served)
@@ -86,11 +88,14 @@ class CommandHandler:
     def _activate(self, asdu: Asdu, served: ServedObject) -> None:
         conversion = served.conversion
         sent, action = _decode(asdu)
+        if max(self.in_progress, len(self._selections)) >= IN_PROGRESS_MAX:
+            reason = f"{IN_PROGRESS_MAX} commands of this client are already in progress"
+            self._reject_audited(asdu, served, reason, RejectionCause.CROWDED)
+            return
         try:
             value = conversion.from_wire(sent, action)
         except ConversionError as error:
-            self.in_progress += 1
-            self._launch("iec104 reject", self._audit_rejection(asdu, served, sent, action, str(error)))
+            self._reject_audited(asdu, served, str(error), conversion.refusal_cause())
             return
         action = conversion.action_from_wire(action)
         if asdu.test:  # a test command is confirmed but not executed
@@ -100,10 +105,14 @@ class CommandHandler:
         else:
             self._execute(asdu, served, value, action)
 
+    def _reject_audited(self, asdu: Asdu, served: ServedObject, reason: str, cause: RejectionCause) -> None:
+        self.in_progress += 1
+        self._launch("iec104 reject", self._audit_rejection(asdu, served, reason, cause))
+
     async def _audit_rejection(
-        self, asdu: Asdu, served: ServedObject, sent: Value, action: Action, reason: str
+        self, asdu: Asdu, served: ServedObject, reason: str, cause: RejectionCause
     ) -> None:
-        point, cause = served.point, served.conversion.refusal_cause()
+        point, (sent, action) = served.point, _decode(asdu)
         try:
             if not asdu.test:
                 await self._command_service.reject(
@@ -260,6 +269,7 @@ _REASONS: Final[Mapping[RejectionCause, str]] = MappingProxyType(
         RejectionCause.INHIBITED: "inhibited",
         RejectionCause.STANDBY: "gateway not active",
         RejectionCause.OFFLINE: "device offline",
+        RejectionCause.CROWDED: TOO_MANY_COMMANDS,
     }
 )
 """The labels under which negative confirmations are counted.

@@ -41,7 +41,7 @@ from gateway.pipeline.commands.checks import (
     seconds,
 )
 from gateway.pipeline.commands.pacing import Pacing
-from gateway.pipeline.commands.point_queue import PointQueues, QueueEntry
+from gateway.pipeline.commands.point_queue import PointQueues, QueueEntry, superseded_by
 from gateway.pipeline.commands.selections import Selections
 from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 
@@ -50,6 +50,9 @@ log = logging.getLogger("gateway.flow.gatekeeper")
 # Limit (Commands): Wait of a command without a `ttl` while the queue of its link stands still.
 # Beyond: The command is `expired`.
 DEADLINE_NS: Final = 10_000_000_000
+_QUEUE_LOST: Final = (
+    "accepted commands were not sent, because their link stalled or their device went offline"
+)
 _LINK_STALLED: Final = Rejection(
     Outcome.EXPIRED, "expired while waiting for earlier commands on its link", RejectionCause.BUSY
 )
@@ -179,14 +182,37 @@ class Admission:
         )
 
     def _queue(self, command: Command) -> Queue:
-        """Return the point's queue mode. "Off" may follow an "on" that waits for an interrupted pulse."""
+        """Return the point's queue mode. A command that has not been sent must not block its own reversal."""
         writable = self.points[command.target]
-        can_pulse = writable.traits is not None and writable.traits.can_pulse
-        return (
-            Queue.EVERY
-            if command.value is False and can_pulse and self.is_repeatable(command)
-            else writable.queue
-        )
+        if writable.queue is Queue.NEVER and self.is_repeatable(command):
+            can_pulse = writable.traits is not None and writable.traits.can_pulse
+            # Its driver may hold an "on" until an interrupted pulse has ended.
+            if (can_pulse and command.value is False) or self._replaceable(command) is not None:
+                return Queue.EVERY
+        return writable.queue
+
+    def _replaceable(self, command: Command) -> QueueEntry | None:
+        """Return the command for the same point that only waits for its link, if `command` may replace it."""
+        first = self.queues.first(command.target)
+        if first is None or first.turn is None or first.turn.ready.done():
+            return None
+        is_single = not (command.group or first.command.group or first.command.selection)
+        return first if is_single and self.is_repeatable(first.command) else None
+
+    def enter(self, command: Command, arrival: Arrival, policy: Policy) -> QueueEntry:
+        """Queue a single command that has passed `check`. The caller must always call `leave` afterwards."""
+        queue = self.points[command.target].queue
+        if queue is not Queue.EVERY and (older := self._replaceable(command)) is not None:
+            assert older.turn is not None
+            older.outdated = superseded_by(command)
+            self.pacing.leave(older.turn, None)
+            older.turn.ready.set_result(None)
+        entry = self.queues.enter(command, queue, has_response=arrival.has_response)
+        # A switch must not move long after its sender has stopped waiting.
+        entry.has_fixed_deadline = policy.ttl_ns is not None or not self.is_repeatable(command)
+        if not entry.waits_for:
+            self.take_turn(entry)
+        return entry
 
     def _check_held(self, command: Command, arrival: Arrival, policy: Policy) -> Rejection | None:
         if (rejected := check_held(command, arrival, policy, self._clock)) is not None:
@@ -275,7 +301,10 @@ class Admission:
         """Wait until a command is the first of its point. Reject it if it is superseded or expires."""
         while True:
             rejected = await self.queues.wait(entry, within_ns=self._left_ns(entry))
-            if not self._move_deadline(entry) or entry.begun.done():
+            first = None if entry.begun.done() else self.queues.first(entry.command.target)
+            if first is not None and first.command.group and not entry.has_fixed_deadline:
+                entry.set_deadline(self._clock.monotonic_ns() + DEADLINE_NS)  # a recipe moves on other links
+            elif not self._move_deadline(entry) or entry.begun.done():
                 return rejected
 
     async def wait_for_link(self, entry: QueueEntry) -> Rejection | None:
@@ -284,6 +313,7 @@ class Admission:
         while not ready.done():
             await asyncio.wait([ready], timeout=self._left_ns(entry) / 1e9)
             if not self._move_deadline(entry) and not ready.done():
+                self._warn(_QUEUE_LOST)
                 return entry.outdated or _LINK_STALLED
         return None
 
@@ -300,12 +330,13 @@ class Admission:
 
     def recheck(self, entry: QueueEntry, route: CommandTarget) -> Rejection | None:
         """Check a command again after a wait, as the configuration or the device's state may have changed."""
-        return (
-            entry.outdated
-            or self.check_target_and_value(entry.command, route)
-            or self._check_inhibit(entry.command)
-            or self.check_online(entry.command, is_queued=True)
+        command = entry.command
+        rejected = (
+            entry.outdated or self.check_target_and_value(command, route) or self._check_inhibit(command)
         )
+        if rejected is None and (rejected := self.check_online(command, is_queued=True)) and entry.turn:
+            self._warn(_QUEUE_LOST)
+        return rejected
 
     def free_link(self, entry: QueueEntry) -> None:
         """Let the link take other commands, because the device has confirmed or accepted this one."""

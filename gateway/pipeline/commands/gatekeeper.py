@@ -215,13 +215,7 @@ class Gatekeeper:
             return await ledger.reject(command, result)
         known = KnownCommand(key=key, request=request, result=command.result(Outcome.ACCEPTED))
         ledger.start(known)
-        queue_entry = self._queues.enter(
-            command, admission.points[command.target].queue, has_response=arrival.has_response
-        )
-        # A switch must not move long after its sender has stopped waiting.
-        queue_entry.has_fixed_deadline = policy.ttl_ns is not None or not admission.is_repeatable(command)
-        if not queue_entry.waits_for:
-            admission.take_turn(queue_entry)
+        queue_entry = admission.enter(command, arrival, policy)
         selected = self._selections.consume(command)
         try:
             if (unclaimed := await ledger.claim(known, queue_entry.command, arrival)) is not None:

@@ -167,6 +167,10 @@ class PointQueues:
         elif not entries[0].begun.done():
             entries[0].begun.set_result(None)
 
+    def first(self, target: str) -> QueueEntry | None:
+        """Return the command that the point's other commands wait for."""
+        return entries[0] if (entries := self._by_target.get(target)) else None
+
     def busy_devices(self) -> set[str]:
         """Return the devices that have a command in flight."""
         return {entries[0].command.device for entries in self._by_target.values()}
@@ -188,10 +192,15 @@ def _replaceable(
     return [entry for entry in waiting if not entry.has_response and entry.command.issuer == command.issuer]
 
 
-def _supersede(entries: list[QueueEntry], older: list[QueueEntry], command: Command) -> None:
+def superseded_by(command: Command) -> Rejection:
+    """Return the result of a waiting command that `command` replaces."""
     reason = f"superseded by the newer command {command.id} before it was sent"
+    return rejection(reason, RejectionCause.OVERTAKEN)
+
+
+def _supersede(entries: list[QueueEntry], older: list[QueueEntry], command: Command) -> None:
     for entry in older:
-        entry.begun.set_result(rejection(reason, RejectionCause.OVERTAKEN))
+        entry.begun.set_result(superseded_by(command))
         entries.remove(entry)
 
 

@@ -146,6 +146,15 @@ async def test_each_start_raises_the_alarm_until_it_has_lasted_a_minute(crashes_
 
 
 @in_virtual_time
+async def test_a_set_point_waits_for_a_long_recipe_on_another_link():
+    service = Service()
+    values = [{"device": "bay", "tag": "tap", "v": "raise"}] * 30 + [{"device": "oven", "tag": "sp", "v": 1}]
+    service.publish("recipe", {"id": "r", "values": values})
+    await service.request("json/oven/sp", {"id": "newer", "v": 2})
+    assert service.writes[-2:] == [("sp", 1), ("sp", 2)]
+
+
+@in_virtual_time
 async def test_later_commands_neither_overtake_nor_replace_a_value():
     service = Service()
     service.publish("recipe", recipe(BAKE))

@@ -33,7 +33,12 @@ class Plant(GatekeeperRig):
             )
             for device, tag in names
         ]
-        self.gatekeeper.use_points({point.name: Writable(point=point, queue=Queue.EVERY) for point in points})
+        self.gatekeeper.use_points(
+            {
+                point.name: Writable(point=point, queue=Queue.NEVER if point.tag == "run" else Queue.EVERY)
+                for point in points
+            }
+        )
         self.gatekeeper.pacing.links = {device: device.partition("-")[0] for device, _ in names}
         self.route.execute = self.write
         self.start_s = asyncio.get_running_loop().time()
@@ -125,6 +130,29 @@ async def test_a_switching_command_overtakes_a_burst_but_not_the_commands_for_it
     assert (outcome, at_s < 4) == (Outcome.SENT, True)
     written = [target for target, _ in plant.written if target.startswith("a-150/")]
     assert written == ["a-150/sp", *own, "a-150/run"]
+
+
+@in_virtual_time
+async def test_a_stop_replaces_the_start_that_still_waits_for_the_link():
+    targets = [f"a-{number}/run" for number in range(200)]
+    plant = Plant(targets, write_s=0.1)
+    starts = asyncio.gather(*(plant.set(target, value=True) for target in targets))
+    await asyncio.sleep(1.5)
+    assert (await plant.set("a-150/run", value=False))[0] is Outcome.SENT
+    assert (await starts)[150] == (Outcome.REJECTED, pytest.approx(1.5))
+    assert dict(plant.written) == {target: target != "a-150/run" for target in targets}
+    assert len(plant.written) == 200
+
+
+@in_virtual_time
+async def test_health_warns_if_a_reload_or_an_outage_ends_a_burst():
+    plant = Plant(devices(100), write_s=0.1)
+    burst = asyncio.ensure_future(plant.burst(devices(100)))
+    await asyncio.sleep(1)
+    assert not plant.gatekeeper.failures.warnings()
+    plant.offline = "a reload is closing its link"
+    await burst
+    assert "accepted commands were not sent" in str(plant.gatekeeper.failures.warnings())
 
 
 @pytest.mark.parametrize("at_once", [1, DRIVER_QUEUE])
