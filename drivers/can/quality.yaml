@@ -135,8 +135,7 @@ commands:
     remedy: "Let that sender repeat its message, or inhibit all writable tags of the message."
     why: "a CAN node cannot be asked for the values that it has received"
   a frame that has not reached an adapter on TCP is discarded with its command: {status: done, proof: [tests/drivers/can/bus/test_bus_over_tcp.py]}
-  cyclic frames that have not reached an adapter on TCP are discarded after a second: {status: done, how: "tested with a simulated connection", proof: [tests/drivers/can/bus/test_bus_over_tcp.py]}
-  cyclic frames over TCP with a round trip above 0.8 s: {status: todo, kind: not-planned, why: "they expire on their way, so the link keeps reconnecting; see drivers/can/README.md"}
+  cyclic frames to an adapter on TCP are skipped during a cut, and a short cut or a slow line keeps the connection: {status: done, how: "tested with a simulated connection", proof: [tests/drivers/can/bus/test_bus_over_tcp.py]}
   a frame that the adapter holds can be withdrawn:
     status: exempt
     risk: write

@@ -151,6 +151,9 @@ class Transmitter:
         if self._is_silent or self._bus_send is None or not self._has_space(len(frames)):
             self._dropped_ns = now_ns
             return False
+        is_cyclic = any(isinstance(frame, RepeatedFrame) for frame in frames)
+        if is_cyclic and self._device_socket is not None and self._device_socket.is_stalled():
+            return False  # they would arrive in a burst
         for frame in frames:
             is_withdrawn = frame.is_withdrawn if isinstance(frame, WithdrawableFrame) else None
             self._add(_QueuedFrame(frame, now_ns + RESPONSE_TIMEOUT_NS, None, is_withdrawn))
@@ -193,11 +196,11 @@ class Transmitter:
         return attempt.is_acknowledged()
 
     def _limit_repetitions(self, now_ns: int) -> None:
-        """Let the next cyclic frames expire on their way to an adapter on TCP, as they do in the queue."""
+        """Let the next cyclic frames expire on their way to an adapter on TCP, as those of a command do."""
         if self._device_socket is None or now_ns < self._repetitions_until_ns:
             return
         self._repetitions_until_ns = now_ns + round(_REPETITIONS_S * 1e9)
-        attempt, loop = Attempt(RESPONSE_TIMEOUT_NS / 1e9), asyncio.get_running_loop()
+        attempt, loop = Attempt(TCP_TIMEOUT_NS / 1e9), asyncio.get_running_loop()
         attempt.start(self._device_socket)
         loop.call_later(2 * _REPETITIONS_S, attempt.mark_written)  # a thread writes the frames
         loop.call_later(attempt.timeout_s, attempt.end)

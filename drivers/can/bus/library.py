@@ -143,6 +143,8 @@ class LibraryBus:
         self._interface: Final = interface
         self._loop: Final = asyncio.get_running_loop()
         self._connection: Final = _tcp_socket(bus)
+        if self._connection is not None:  # otherwise the frames of a round trip leave together
+            self._connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.device_socket: Final = (
             None if self._connection is None else DeviceSocket.of(self._connection, self._on_reset)
         )

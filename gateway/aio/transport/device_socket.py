@@ -75,6 +75,11 @@ class DeviceSocket:
         with self._lock:
             return 0 if self._kernel is None else self._kernel.acknowledged_bytes()
 
+    def is_stalled(self) -> bool:
+        """Return whether new bytes would have to wait behind some that are overdue."""
+        with self._lock:
+            return self._kernel is not None and self._kernel.is_stalled()
+
     @property
     def is_open(self) -> bool:
         """Whether the connection has been neither closed nor reset."""

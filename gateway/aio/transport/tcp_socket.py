@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, Protocol
 
 from gateway.aio.transport import keepalive
 
-_TCP_INFO: Final = struct.Struct("2xB5xI32xI72xQ")  # the fields of `_Info`, linux/tcp.h
+_TCP_INFO: Final = struct.Struct("2xBxB3xI32xI72xQ")  # the fields of `_Info`, linux/tcp.h
 _INT: Final = struct.Struct("i")
 _LINGER: Final = struct.Struct("ii")
 _UNSPECIFIED_ADDRESS: Final = bytes(16)  # a `struct sockaddr` with the family AF_UNSPEC
@@ -37,6 +37,10 @@ class KernelConnection(Protocol):
         """Return the position in the stream up to which the peer has acknowledged."""
         ...
 
+    def is_stalled(self) -> bool:
+        """Return whether an acknowledgement is overdue, by the round-trip time of this connection."""
+        ...
+
     def reset(self) -> None:
         """End the connection now, and discard its unacknowledged data."""
         ...
@@ -50,6 +54,7 @@ class _Info(NamedTuple):
     """The fields of `struct tcp_info` that are used here."""
 
     retransmits: int  # of the oldest unacknowledged segment; each has doubled the RTO
+    backoff: int  # also counts the attempts to send while there is no route, or the peer's window is closed
     rto_us: int
     last_data_sent_ms: int  # ago
     bytes_acked: int
@@ -97,6 +102,12 @@ class TcpSocket:
     def acknowledged_bytes(self) -> int:
         """As `KernelConnection.acknowledged_bytes`."""
         return self._info().bytes_acked
+
+    def is_stalled(self) -> bool:
+        """As `KernelConnection.is_stalled`."""
+        info = self._info()
+        # The backoff outlasts a recovery, until new data is acknowledged.
+        return bool(info.retransmits or (info.backoff and self.unacknowledged_bytes()))
 
     def _info(self) -> _Info:
         size = _TCP_INFO.size

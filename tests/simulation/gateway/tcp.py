@@ -267,6 +267,9 @@ class SocketHandle:
             self.tcp.timeout_s = DEAD_PEER_S if timeout_s is None else self._earlier_loss_s + timeout_s
             self.tcp.resets_on_close = timeout_s is not None
 
+    def is_stalled(self) -> bool:
+        return self.tcp.lost_s > 0
+
     def unacknowledged_bytes(self) -> int:
         return self.tcp.written_bytes - self.tcp.acknowledged_bytes()
 

@@ -25,7 +25,7 @@ class Adapter:
 
     def __init__(self):
         self.written = self.acknowledged = 0
-        self.was_reset = False
+        self.was_reset = self.is_overdue = False
         self.transmitter = Transmitter(LoopClock(), is_silent=False)
         self.transmitter.open(self._write, None, DeviceSocket(self))
 
@@ -38,6 +38,9 @@ class Adapter:
 
     def acknowledged_bytes(self):
         return self.acknowledged
+
+    def is_stalled(self):
+        return self.is_overdue
 
     def reset(self):
         self.was_reset = True
@@ -64,22 +67,26 @@ def test_a_command_waits_for_its_own_frame_but_not_for_later_cyclic_ones():
     run(main())
 
 
-@pytest.mark.parametrize(("delay_s", "cut_s", "reset_s"), [(0.6, 9, None), (0, 2, 3)])
-def test_cyclic_frames_are_discarded_a_second_after_a_cut_but_not_on_a_slow_line(delay_s, cut_s, reset_s):
+@pytest.mark.parametrize(("round_trip_s", "cut_s"), [(0.6, 0), (2, 0), (0, 0.5), (0, 5), (0, 12)])
+def test_cyclic_frames_pause_during_a_cut_and_only_a_long_one_ends_the_connection(round_trip_s, cut_s):
     async def main():
         adapter, loop, frame = Adapter(), asyncio.get_running_loop(), RepeatedFrame(CYCLIC)
-        frame.is_withdrawn, started_s = lambda: False, loop.time()
-        for cycle in range(250):
+        frame.is_withdrawn, skipped, held = lambda: False, 0, 0
+        for cycle in range(150):
             if adapter.was_reset:
-                return loop.time() - started_s
-            if cycle < 110:  # until its `for` ends
-                adapter.transmitter.send_soon([frame])
-            if loop.time() - started_s < cut_s:
-                loop.call_later(delay_s, setattr, adapter, "acknowledged", adapter.written)
-            await asyncio.sleep(0.02)
-        return None
+                break
+            is_cut = 20 <= cycle < 20 + 10 * cut_s
+            adapter.is_overdue = is_cut and cycle >= 23
+            skipped += not adapter.transmitter.send_soon([frame])
+            if is_cut:
+                held = adapter.unacknowledged_bytes()
+            else:
+                loop.call_later(round_trip_s, setattr, adapter, "acknowledged", adapter.written)
+            await asyncio.sleep(0.1)
+        assert (held, adapter.was_reset) == (3 if cut_s else 0, cut_s > 10)
+        assert skipped == pytest.approx(max(0, 10 * min(cut_s, 10) - 3), abs=1)
 
-    assert run(main()) == pytest.approx(reset_s, abs=0.25)
+    run(main())
 
 
 @reaches("drivers.can.bus.keys.TCP_TIMEOUT_NS")
