@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from gateway.api.ports import Configuration
-from gateway.features.backup.restore import restore
+from gateway.features.backup.restore import Check, restore
 from gateway.features.backup.save import save
 from gateway.features.backup.scope import Scope
 from tests.change.write_rig import A, B, play, plc, text
@@ -191,5 +191,26 @@ def test_a_restore(tmp_path, machine, scope):
         await site.start()
         assert await inhibited(site) == ["a/sp"] * (machine == "same")
         assert any("a/sp" in warning for warning in result.warnings) == (machine == "same")
+
+    play(tmp_path, story)
+
+
+def test_a_restore_names_the_tags_of_a_backup_that_does_not_describe_its_writes(tmp_path, monkeypatch):
+    async def story(site):
+        with monkeypatch.context() as patch:  # as 0.6.0
+            patch.setattr("gateway.pipeline.plan.changes.change_facts.write_facts", lambda _site: None)
+            await site.begin(text({"a": plc(A), "b": plc(B)}, bridge=[{"from": "a/sp", "to": "b/sp"}]))
+            await site.stop()
+        save(tmp_path / "backup", config=site.config, state=site.state, with_secrets=True, version="1")
+        site.configure(text({"a": read_only(A), "b": read_only(B)}))
+        await site.start()
+        await asyncio.sleep(5)
+        await site.stop()
+        result = restore(
+            tmp_path / "backup", config=site.config, state=site.state, force=True, check=Check.STARTS
+        )
+        await site.start()
+        assert await inhibited(site) == ["a/sp"]
+        assert any("back: a/sp. " in warning for warning in result.warnings)
 
     play(tmp_path, story)

@@ -207,7 +207,7 @@ def restore(
             _switch(state, intent, staging)
             if OUTLINE_MEMBER in units:
                 with user.acting():
-                    warnings += attach_restored_outline(bytes(outline), state)
+                    warnings += attach_restored_outline(bytes(outline), state, checked.writes)
             missing = tuple(still_missing(layout, head, checked, placeholders))
     except OSError as error:
         raise BackupError(

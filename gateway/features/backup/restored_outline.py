@@ -16,15 +16,19 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import OUTLINE
 from gateway.features.backup.layout import STATE
 from gateway.pipeline.plan.changes.holds import read_holds
-from gateway.pipeline.plan.changes.returning_writes import returning_writes, write_consequences
+from gateway.pipeline.plan.changes.returning_writes import WriteFacts, returning_writes, write_consequences
 
 OUTLINE_MEMBER: Final = f"{STATE}/{OUTLINE}"
+_UNNAMED: Final = (
+    "a `write` that the backup brings back is inhibited: after the start, `gateway release` lists such tags"
+)
 
 
-def attach_restored_outline(member: bytes, state: Path) -> list[str]:
+def attach_restored_outline(member: bytes, state: Path, writes: WriteFacts | None) -> list[str]:
     """Mark the outline in `state` as restored, with the backup's if that has stopped bridges.
 
-    `member` is empty if the backup has no outline. Return any warnings.
+    `member` is empty if the backup has no outline. `writes` are from the restored files, if they could be
+    checked. Return any warnings.
     """
     file = AtomicFile(RealFileSystem(), state / OUTLINE)
     saved = member.partition(b"\n")[2]  # without the checksum of `AtomicFile`: the backup has its own
@@ -34,7 +38,10 @@ def attach_restored_outline(member: bytes, state: Path) -> list[str]:
         if read_holds(saved).bridges:
             holds = msgspec.structs.replace(holds, restored=saved)
         file.write(local.removesuffix(appended_to(local)) + msgspec.msgpack.encode(holds))
-        names = returning_writes(Change(unpack(local), unpack(saved)), holds.detached) if saved else []
+        change = Change(unpack(local), unpack(saved)) if saved else None
+        if change is None or not (writes or change.new(WriteFacts)):
+            return [_UNNAMED]
+        names = returning_writes(change, holds.detached, writes)
     except (StorageError, ValueError, msgspec.MsgspecError) as error:
         risks = (
             "bridges that were stopped at the time of the backup may start, and a removed `write` may return"

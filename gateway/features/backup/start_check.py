@@ -32,6 +32,7 @@ from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.root_reads import STEP, is_root_controlled
 from gateway.features.backup.archive import BackupError
 from gateway.features.backup.root_writes import descriptor_path, pinned_path, read_file
+from gateway.pipeline.plan.changes.returning_writes import WriteFacts, write_facts
 
 CHECK_TIMEOUT_S: Final = 240.0  # within the time that systemd allows for a start
 _LOOPBACK: Final = frozenset({"127.0.0.1", "::1", "localhost"})
@@ -54,6 +55,7 @@ class StartCheck(msgspec.Struct, frozen=True, kw_only=True):
     has_fleet: bool | None = None  # whether the gateway is a member of a fleet
     has_storage: bool = False
     lacking: tuple[str, ...] = ()  # missing files, see `Files.lacking`
+    writes: WriteFacts | None = None
 
     @property
     def lacks_only_files(self) -> bool:
@@ -210,6 +212,7 @@ def _run_check(request: _CheckRequest, root: Path) -> StartCheck:
         has_fleet=_is_fleet_member(view.map_path(Path(request.config))),
         has_storage="storage" in site.sections,
         lacking=tuple(line.replace(str(root), "") for line in _missing_files(site)),
+        writes=write_facts(site),
     )
 
 

@@ -30,9 +30,12 @@ def write_facts(site: Site) -> WriteFacts:
     return WriteFacts(sorted(exempt), dict(served))
 
 
-def returning_writes(change: Change, detached: Collection[str]) -> list[str]:
-    """Return the tags to inhibit after a rollback or restore. `detached` is as in `Holds`."""
-    succession, old, new = change.succession, change.old(WriteFacts), change.new(WriteFacts)
+def returning_writes(change: Change, detached: Collection[str], new: WriteFacts | None = None) -> list[str]:
+    """Return the tags to inhibit after a rollback or restore.
+
+    `detached` is as in `Holds`. `new` replaces the facts of the new description, which a backup may lack.
+    """
+    succession, old, new = change.succession, change.old(WriteFacts), new or change.new(WriteFacts)
     if new is None:
         return []
     predecessors, removed = {now: name for name, now in succession.tags.items()}, set(detached)
