@@ -1,8 +1,7 @@
 """Notices a program download by the lengths of the data blocks, if the CPU reports them.
 
-A length is stored under a digest of the variables that a device has in the block, and the first one is
-accepted. An edit of these tags therefore confirms them, a rename does not, and undoing the edit brings the
-doubt back. The last reported length is stored too, so that a doubt needs no new response after a restart.
+A tag is in doubt while its block has another length than the one in `TagLengths`. The last reported length is
+stored too, so that a doubt needs no new response after a restart.
 """
 
 from __future__ import annotations
@@ -19,6 +18,7 @@ from drivers.s7.address import variable_at
 from drivers.s7.client import NoResponseError, S7Client
 from drivers.s7.errors import ControllerError
 from drivers.s7.link_plan import LinkPlan
+from drivers.s7.tag_lengths import TagKey, TagLengths
 from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.contracts.address_doubts import AddressDoubt
@@ -26,7 +26,7 @@ from gateway.core.contracts.resume import SHARED_KEY, ResumePositions
 from gateway.core.point import Layout
 from gateway.kit.reading import Reading
 
-_PERIOD_NS: Final = NS_PER_S * 9 // 10  # a scan of one second may be early
+_PERIOD_NS: Final = NS_PER_S * 9 // 10  # between checks while their cost is unknown
 _RECENT_NS: Final = NS_PER_S // 10  # a read-back relies on the check before its write
 _REFUSED_NS: Final = 600 * NS_PER_S
 _LINE_SHARE: Final = 20  # the checks of scans take at most 1/20 of the connection's time
@@ -38,10 +38,15 @@ class _BlockTags:
 
     device: str
     db: int
-    columns: dict[Layout, set[int]] = field(default_factory=dict)
-    key: str = ""
-    reason: str = ""  # why they are in doubt
+    columns: dict[Layout, dict[int, TagKey]] = field(default_factory=dict)
+    key: str = ""  # of the last confirmation that this gateway has applied; with `SHARED_KEY`, of the newest
+    doubtful: dict[Layout, set[int]] = field(default_factory=dict)
+    reason: str = ""  # why those are in doubt
+    compared: int | None = None  # the length from which both follow
     since_ns: int = 0
+
+    def members(self) -> Iterator[TagKey]:
+        return (tag for columns in self.columns.values() for tag in columns.values())
 
 
 class BlockLengths:
@@ -60,8 +65,13 @@ class BlockLengths:
             self._by_db.setdefault(tags.db, []).append(tags)
             for layout in tags.columns:
                 self._by_layout[layout].append(tags)
+        self._accepted: Final = {
+            db: TagLengths(positions, db, (tag for tags in block for tag in tags.members()))
+            for db, block in self._by_db.items()
+        }
         self._lengths: Final[dict[int, int]] = {}  # the last that the CPU has reported
         self._checked_ns: Final[dict[int, int]] = {}  # on this connection
+        self._taken: Final[set[int]] = set()  # the blocks whose new tags have got their length
         self._present: Final[set[int]] = set()  # the blocks with a length on this connection
         self._refused_until_ns: Final[dict[int, int]] = {}  # of the blocks without a stored length
         self._first_request: Final = asyncio.Lock()
@@ -86,7 +96,7 @@ class BlockLengths:
             self._checked_ns,
             _LINE_SHARE * self._request_ns,
         )
-        age_ns = max(_PERIOD_NS, cost_ns * len(self._by_db)) if columns is None else _RECENT_NS
+        age_ns = (cost_ns * len(self._by_db) or _PERIOD_NS) if columns is None else _RECENT_NS
         blocks = [db for db in self.blocks_of(layout, columns) if now_ns - checked.get(db, -age_ns) >= age_ns]
         if columns is not None or not all(db in checked for db in blocks):
             return blocks
@@ -101,7 +111,7 @@ class BlockLengths:
             tags.db
             for tags in self._by_layout[layout]
             if now_ns >= max(self._paused_until_ns, self._refused_until_ns.get(tags.db, 0))
-            if columns is None or not tags.columns[layout].isdisjoint(columns)
+            if columns is None or not tags.columns[layout].keys().isdisjoint(columns)
         ]
 
     async def check(self, client: S7Client, db: int) -> None:
@@ -122,7 +132,7 @@ class BlockLengths:
             length = None if is_missing else await client.block_length(db, reconnects=not self._request_ns)
         except NoResponseError as error:
             self._drops += 1
-            has_reported = any(map(self._has_stored_length, self._by_db))
+            has_reported = bool(self._lengths)
             self._paused_until_ns = started_ns + NS_PER_S * 10**self._drops if has_reported else math.inf
             if error.reconnect_error is not None:
                 raise error.reconnect_error from None
@@ -133,28 +143,29 @@ class BlockLengths:
         if length is not None:
             self._present.add(db)
             self._take(db, length)
-        elif not self._has_stored_length(db):
+        elif db not in self._lengths:
             self._refused_until_ns[db] = now_ns + _REFUSED_NS
         self._checked_ns[db] = now_ns
 
     def _take(self, db: int, length: int) -> None:
-        keys = [tags.key for tags in self._by_db[db] if self._stored_length(tags) is None]
-        if self._lengths.get(db) != length:
-            keys.append(f"DB{db}")
-            if db in self._lengths:  # the download may have changed other blocks
+        if self._lengths.get(db) != length or db not in self._taken:
+            if self._lengths.get(db, length) != length:  # the download may have changed other blocks
                 self._checked_ns.clear()
-        if keys:
-            self._positions.put_all((), dict.fromkeys(keys, length.to_bytes(2)))
-        self._lengths[db] = length
+            accepted = self._accepted[db]
+            new = [tag for tags in self._by_db[db] for tag in tags.members() if accepted.get(tag) is None]
+            accepted.accept(dict.fromkeys(new, length), {f"DB{db}": length.to_bytes(2)})
+            self._lengths[db] = length
+            self._taken.add(db)
         self._compare(db)
 
     def reason(self, layout: Layout, column: int) -> str:
         """Return why a tag's address is in doubt, or ""."""
-        return next((tags.reason for tags in self._by_layout[layout] if column in tags.columns[layout]), "")
+        blocks = self._by_layout[layout]
+        return next((tags.reason for tags in blocks if column in tags.doubtful.get(layout, ())), "")
 
     def marked(self, layout: Layout, reading: Reading) -> Reading:
         """Return a reading in which the values from changed blocks are uncertain."""
-        changed = [tags.columns[layout] for tags in self._by_layout[layout] if tags.reason]
+        changed = [tags.doubtful[layout] for tags in self._by_layout[layout] if layout in tags.doubtful]
         if not (changed and reading.values):
             return reading
         cells = {
@@ -165,35 +176,40 @@ class BlockLengths:
         return reading.with_cells(cells)
 
     def doubts(self) -> Iterator[AddressDoubt]:
-        """Yield the tags of each block that has changed."""
+        """Yield the unconfirmed tags of each block that has changed."""
         for tags in (tags for block in self._by_db.values() for tags in block if tags.reason):
             names = [
-                layout.points[at].name for layout, columns in tags.columns.items() for at in sorted(columns)
+                layout.points[at].name for layout, columns in tags.doubtful.items() for at in sorted(columns)
             ]
             yield AddressDoubt(
                 names, tags.reason, tags.since_ns, partial(self._confirm, tags, self._lengths[tags.db])
             )
 
     def _confirm(self, tags: _BlockTags, length: int) -> None:
-        self._positions.put_all((), {SHARED_KEY + tags.key: length.to_bytes(2)})
+        confirmation = length.to_bytes(2) + self._clock.wall_ns().to_bytes(8)  # each one differs
+        self._positions.put_all((), {SHARED_KEY + tags.key: confirmation})
         self._compare(tags.db)
 
-    def _stored_length(self, tags: _BlockTags) -> bytes | None:
-        """Prefer the confirmed length. The first is not shared: a new partner's would count as confirmed."""
-        return self._positions.get(SHARED_KEY + tags.key) or self._positions.get(tags.key)
-
-    def _has_stored_length(self, db: int) -> bool:
-        return any(map(self._stored_length, self._by_db[db]))
-
     def _compare(self, db: int) -> None:
-        length = self._lengths[db]
+        """Update the doubts. A pair shares only confirmations: a new partner accepts whatever it finds."""
+        length, accepted = self._lengths[db], self._accepted[db]
         for tags in self._by_db[db]:
-            stored, reason = self._stored_length(tags), ""
-            if stored is not None and (known := int.from_bytes(stored)) != length:
-                change = f"from {known} to {length} bytes"
-                reason = f"DB{db} has changed its length {change}, so its tags may have moved"
-            if reason != tags.reason:
-                tags.reason, tags.since_ns = reason, self._clock.wall_ns()
+            confirmation = self._positions.get(SHARED_KEY + tags.key)
+            if confirmation and confirmation != self._positions.get(tags.key):
+                confirmed = dict.fromkeys(tags.members(), int.from_bytes(confirmation[:2]))
+                accepted.accept(confirmed, {tags.key: confirmation})
+            elif tags.compared == length:
+                continue
+            doubtful, reason = dict[Layout, set[int]](), ""
+            for layout, columns in tags.columns.items():
+                for column, tag in columns.items():
+                    if (known := accepted.get(tag, length)) != length:
+                        doubtful.setdefault(layout, set()).add(column)
+                        change = f"from {known} to {length} bytes"
+                        reason = f"DB{db} has changed its length {change}, so its tags may have moved"
+            tags.compared = length
+            if (doubtful, reason) != (tags.doubtful, tags.reason):
+                tags.doubtful, tags.reason, tags.since_ns = doubtful, reason, self._clock.wall_ns()
                 for layout in tags.columns:
                     self._scan_again(layout)
 
@@ -214,11 +230,9 @@ def _block_tags(plan: LinkPlan) -> Iterator[_BlockTags]:
             if variable.db and column not in covered:
                 if (key := (layout.device, variable.db)) not in blocks:
                     blocks[key] = _BlockTags(*key)
-                blocks[key].columns.setdefault(layout, set()).add(column)
+                tag = TagKey.of(layout.points[column].name, variable)
+                blocks[key].columns.setdefault(layout, {})[column] = tag
     for tags in blocks.values():
-        members = (plan.variables[layout][at] for layout, columns in tags.columns.items() for at in columns)
-        extents = sorted(
-            {(variable.byte, variable.bit, variable.size, variable.type) for variable in members}
-        )
-        tags.key = f"DB{tags.db} {hashlib.sha256(repr(extents).encode()).hexdigest()[:16]}"  # a stored format
+        variables = b"".join(sorted({tag.variable for tag in tags.members()}))
+        tags.key = f"DB{tags.db} {hashlib.sha256(variables).hexdigest()[:16]}"  # a stored format
         yield tags

@@ -64,12 +64,20 @@ class S7Driver(VariableController[S7Client, Scan, Variable]):
         """Return the tags of the data blocks that have changed. Implements `AddressCheckingDriver`."""
         return () if self._lengths is None else self._lengths.doubts()
 
+    def doubt_reason(self, device: str, tag: str) -> str:
+        """Return why a writable tag may have moved, or "". Implements `AddressCheckingDriver`."""
+        if (target := self._parts.targets.get((device, tag))) is None:
+            return ""
+        reason = "" if self._lengths is None else self._lengths.reason(target.layout, target.column)
+        return reason or self._expectations.last_mismatch(
+            self._parts.expected_for(target.layout, target.column)
+        )
+
     def report(self, now_ns: int) -> LinkReport:
         """Return the link's status, which is degraded while a data block is in doubt."""
-        warnings = [
-            f"{doubt.reason}: correct their addresses, or confirm them with `gateway release {doubt.tags[0]}`"
-            for doubt in self.address_doubts()
-        ]
+        # It names no tag, because the release of one that somebody has inhibited would lift that inhibit.
+        remedy = "correct their addresses, and confirm the others, which `gateway release` lists"
+        warnings = [f"{doubt.reason}: {remedy}" for doubt in self.address_doubts()]
         return super().report(now_ns).with_losses(*warnings)
 
     def connect(self) -> AbstractAsyncContextManager[S7Client]:

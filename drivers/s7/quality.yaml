@@ -71,9 +71,17 @@ program downloads:
   no value is good between a download and the next check of the length:
     status: exempt
     risk: wrong
-    when: "After a download that changes the length of a data block, its values stay good until the next check: for about a second, or longer with many blocks or a slow line. Writes are always checked first."
+    when: "After a download that changes the length of a data block, its values stay good until the next check, and bridges pass them on. A scan checks first, unless that would take more than 5 % of the connection's time. Writes are always checked first."
     remedy: "Use [`expect`](../../drivers/s7/README.md#a-version-word), which is checked before and after each reading."
     why: "a check around every reading would multiply the requests of a fast scan"
+  lengths are checked if the first block that a gateway ever asks for is missing on a Snap7 server:
+    status: todo
+    kind: defect
+    why: "its response is malformed, as if it reported no lengths, so the link reconnects once and checks none until it restarts"
+  the link stays up if a block is deleted on a Snap7 server during a connection:
+    status: todo
+    kind: defect
+    why: "its response to the next request for that length is malformed, so the link drops once"
 
 tools:
   import of tag tables and data block sources: {status: done, proof: [tests/drivers/s7/tools/test_tia_import.py]}

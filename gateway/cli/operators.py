@@ -108,7 +108,7 @@ def response_lines(method: str, tag: str | None, response: InterventionList) -> 
     lines = [override.describe() for override in response.interventions]
     if method == "DELETE":
         return [
-            "released all manual overrides" if tag == "*/*" else f"released the manual overrides of {tag}",
+            "released all manual overrides" if tag == "*/*" else f"released {tag}",
             *lines,
         ]
     return lines or ["no manual overrides"]

@@ -87,6 +87,10 @@ class Expectations:
         """Return whether the last check on this connection has passed."""
         return entry in self._met
 
+    def last_mismatch(self, entries: Iterable[ExpectedWords]) -> str:
+        """Return the first of `entries` whose last check has shown another layout, or ""."""
+        return next(filter(None, map(self._mismatches.get, entries)), "")
+
     async def first_failure(self, read: ReadWords, entries: Iterable[ExpectedWords]) -> FailedCheck | None:
         """Check `entries` now, as a write requires."""
         for entry in entries:

@@ -49,6 +49,10 @@ class VariableOutput(msgspec.Struct, frozen=True, kw_only=True):
 class _LayoutError(Exception):
     """The variable of a write may have moved, or the controller lacks it."""
 
+    def result(self, command: Command) -> CommandResult:
+        """Return the rejection. A bridge keeps its value until the address is right again."""
+        return command.result(Outcome.REJECTED, str(self), is_transient=True)
+
 
 class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Generic[ClientT, ScanT, V]):
     """A `PulsingDriver` and `BusyTarget` whose tags each refer to one variable of the controller."""
@@ -169,7 +173,7 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
                     if failure := await self._send(command, partial(self._precheck, target, checked)):
                         return failure
                 except _LayoutError as error:
-                    return command.result(Outcome.REJECTED, str(error))
+                    return error.result(command)
         return None
 
     async def layout_error(self, client: ClientT, target: VariableTarget[V], checked: set[Hashable]) -> str:
@@ -256,7 +260,7 @@ class VariableController(PolledController[ClientT, ScanT, VariableTarget[V]], Ge
         try:
             return await super().operate(command, target, None)
         except _LayoutError as error:
-            return command.result(Outcome.REJECTED, str(error))
+            return error.result(command)
 
     def _output_of(self, device: str, tag: str) -> VariableOutput | None:
         plan = self._variable_plan

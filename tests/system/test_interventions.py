@@ -103,7 +103,7 @@ def test_overrides_survive_a_kill_and_are_released_immediately(
         assert gateway.points()["d1/sp"]["value"] == 1500
 
         station.heard.clear()
-        assert run_command("release", "d1/sp") == "released the manual overrides of d1/sp\n"
+        assert run_command("release", "d1/sp") == "released d1/sp\n"
         published("d1/sp", "good", 7)
         published("hall/twice", "good", 14.0)
         assert run_command("release", "--all") == "released all manual overrides\n"

@@ -22,3 +22,7 @@ class AddressCheckingDriver(Protocol):
     def address_doubts(self) -> Iterable[AddressDoubt]:
         """Return the current doubts."""
         ...
+
+    def doubt_reason(self, device: str, tag: str) -> str:
+        """Return why a writable tag may have moved, according to the last checks, or ""."""
+        ...

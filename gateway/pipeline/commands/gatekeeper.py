@@ -18,6 +18,7 @@ from gateway.core.command import (
     RejectionCause,
 )
 from gateway.core.contracts.abilities import implements
+from gateway.core.contracts.address_doubts import AddressCheckingDriver
 from gateway.core.contracts.pulses import BusyTarget
 from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import CommandTarget
@@ -281,6 +282,9 @@ class Gatekeeper:
         if rejected is None and implements(route, BusyTarget):
             busy = route.busy_reason(command.device, command.tag)
             rejected = rejection(busy, RejectionCause.BUSY) if busy else None
+        if rejected is None and implements(route, AddressCheckingDriver):
+            doubt = route.doubt_reason(command.device, command.tag)
+            rejected = rejection(doubt, RejectionCause.INHIBITED) if doubt else None
         if rejected is not None:
             return await self._reject_automatic(command, rejected.result(command, is_transient=True))
         queue_entry = self._queues.enter(command, queue)

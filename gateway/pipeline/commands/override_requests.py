@@ -87,11 +87,19 @@ def override_view(
     )
 
 
-def doubt_views(doubts: Iterable[AddressDoubt], by: str) -> Iterator[InterventionView]:
+def doubt_views(
+    doubts: Iterable[AddressDoubt], targets: OverrideTargets, by: str
+) -> Iterator[InterventionView]:
     """List the tags whose addresses are in doubt as inhibited, because they are released in the same way."""
     for doubt in doubts:
-        why, since = f"{doubt.reason}. A release confirms all of them.", format_time(doubt.since_ns)
+        since = format_time(doubt.since_ns)
         for name in doubt.tags:
+            effect = (
+                "removes its other override instead"
+                if targets.releasable_as(name)
+                else "confirms all of them"
+            )
+            why = f"{doubt.reason}. A release of this tag {effect}."
             yield InterventionView(tag=name, kind=Kind.INHIBITED.value, by=by, why=why, since=since)
 
 

@@ -289,7 +289,10 @@ class ManualOverrides(MonitoredPart):
 
     def active_interventions(self) -> InterventionList:
         """Return all active overrides, and the tags whose addresses are in doubt."""
-        return InterventionList(interventions=(*self.status(), *doubt_views(self._address_doubts(), GATEWAY)))
+        return InterventionList(interventions=(*self.status(), *self._doubt_views()))
+
+    def _doubt_views(self) -> Iterable[InterventionView]:
+        return doubt_views(self._address_doubts(), self._targets, GATEWAY)
 
     def execute(
         self,
@@ -328,9 +331,7 @@ class ManualOverrides(MonitoredPart):
             raise
         else:
             views = [self._view(override, request.tag) for override in self.for_tag(request.tag)]
-            views += [
-                view for view in doubt_views(self._address_doubts(), GATEWAY) if view.tag == request.tag
-            ]
+            views += [view for view in self._doubt_views() if request.tag in {view.tag, EVERY_TAG}]
             done(override_response(request, views, is_pair=self.sharing is not None and self.sharing.is_pair))
 
     async def _add(self, request: OverrideRequest) -> None:
@@ -393,6 +394,8 @@ class ManualOverrides(MonitoredPart):
                 if request.tag == EVERY_TAG
                 else f"{request.tag} has no manual override"
             )
+            if request.tag == EVERY_TAG and (doubt := next(iter(self._address_doubts()), None)):
+                reason = f"nothing was released: {doubt.reason}. To confirm them, release one by its name"
             raise OverrideRejectedError(404, reason)
         return released
 

@@ -89,6 +89,7 @@ def test_the_release_of_other_overrides_confirms_nothing(tmp_path):
             await cell.request("PUT", "/v1/interventions/mixer/speed?do=inhibit")
             assert (await release(cell, tag))[0] == 200
             assert await is_blocked(cell)
+        assert f"nothing was released: {REASON}" in json.dumps((await release(cell, "*/*")).json())
 
     play(tmp_path, story)
 
@@ -104,23 +105,110 @@ def test_a_recipe_writes_nothing_just_after_a_download(tmp_path):
     play(tmp_path, story)
 
 
-def test_an_edit_confirms_the_tags_but_neither_a_rename_nor_its_rollback(tmp_path):
+def test_an_edit_confirms_only_the_tags_that_it_moves(tmp_path):
     async def story(cell):
         mixer = cell.site["devices"]["mixer"]
         tags = mixer["tags"]
+
+        async def doubtful():
+            await cell.apply()
+            listed = {item["tag"] for item in (await cell.get("/v1/interventions"))["interventions"]}
+            names = {name for name in tags if cell.read(f"mixer/{name}")[1] == DOUBTFUL}
+            assert listed == {f"mixer/{name}" for name in names}
+            assert (await write(cell)).startswith("rejected" if "speed" in names else "sent")
+            return names
+
         cell.plc.download()
         cell.site["links"] = {"line": cell.site["links"]["plc"]}
         mixer["link"], tags["siren"], tags["other"]["at"] = "line", tags.pop("horn"), "DB3.DBW0"
-        await cell.apply()
-        assert await is_blocked(cell)
-        tags["speed"]["at"] = "DB1.DBW6"
-        await cell.apply()
-        assert not await is_blocked(cell)
-        tags["speed"]["at"] = "DB1.DBW2"
-        await cell.apply()
-        assert await is_blocked(cell)
+        assert await doubtful() == {"level", "siren", "speed"}
+        tags.update({f"spare{bit}": {"at": f"DB1.DBX{12 + bit // 8}.{bit % 8}"} for bit in range(30)})
+        siren = tags.pop("siren")
+        assert await doubtful() == {"level", "speed"}
+        tags["siren"], tags["level"]["at"], tags["speed"]["at"] = siren, "DB1.DBW2", "DB1.DBW6"
+        assert await doubtful() == {"siren"}
+        tags["level"]["at"], tags["speed"]["at"] = "DB1.DBW0", "DB1.DBW2"
+        assert await doubtful() == {"level", "siren", "speed"}
         del cell.plc.blocks[1][:2]
+        assert await doubtful() == {f"spare{bit}" for bit in range(30)}
+
+    play(tmp_path, story)
+
+
+def test_a_confirmation_outlasts_an_edit_but_not_a_download(tmp_path):
+    async def story(cell):
+        cell.plc.download()
+        assert await is_blocked(cell)
+        await release(cell)
+        cell.site["devices"]["mixer"]["tags"]["spare"] = {"at": "DB1.DBW12", "type": "uint16"}
+        await cell.apply()
         assert not await is_blocked(cell)
+        del cell.plc.blocks[1][:2]
+        assert await is_blocked(cell)
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("is_noticed", [False, True])
+def test_a_bridge_resumes_after_the_release(tmp_path, is_noticed):
+    async def story(cell):
+        cell.site["bridge"] = [{"from": "mixer/other", "to": "mixer/speed"}]
+        cell.site["devices"]["mixer"]["tags"]["other"]["scan"] = "fast"
+        cell.site["scan"] = {"fast": "50ms"}
+        await cell.apply()
+        cell.plc.download()
+        await asyncio.sleep(3 * is_noticed)
+        cell.plc.blocks[2][1] = 55
+        await asyncio.sleep(30)
+        assert cell.plc.blocks[1][3] == 0
+        audit = "".join(path.read_text() for path in (cell.state / "audit").rglob("*") if path.is_file())
+        assert 0 < audit.count(REASON) <= 2
+        await release(cell)
+        await asyncio.sleep(3)
+        assert cell.plc.blocks[1][3] == 55
+
+    play(tmp_path, story)
+
+
+def test_a_bridge_resumes_when_expect_matches_again(tmp_path):
+    async def story(cell):
+        cell.site["bridge"] = [{"from": "mixer/other", "to": "mixer/speed"}]
+        await cell.apply()
+        cell.plc.blocks[1][15], cell.plc.blocks[2][1] = 1, 55
+        await asyncio.sleep(30)
+        audit = "".join(path.read_text() for path in (cell.state / "audit").rglob("*") if path.is_file())
+        assert (cell.plc.blocks[1][3], audit.count("does not fit") in {1, 2}) == (0, True)
+        cell.plc.blocks[1][15] = 0
+        await asyncio.sleep(3)
+        assert cell.plc.blocks[1][3] == 55
+
+    play(tmp_path, story, expect={"layout": {"at": "DB1.DBW14", "values": [0], "covers": "DB1"}})
+
+
+def test_a_fast_scan_passes_on_no_moved_value(tmp_path):
+    async def story(cell):
+        cell.site["bridge"] = [{"from": "mixer/level", "to": "mixer/other"}]
+        cell.site["devices"]["mixer"]["tags"]["level"]["scan"] = "fast"
+        cell.site["scan"], cell.plc.delay_s = {"fast": "200ms"}, 0.002
+        await cell.apply()
+        await asyncio.sleep(0.35)
+        cell.plc.download(222)
+        await asyncio.sleep(3)
+        assert (cell.read("mixer/level"), cell.plc.blocks[2]) == ((222, DOUBTFUL), bytes(2))
+
+    play(tmp_path, story)
+
+
+def test_no_message_suggests_the_release_of_a_fitters_inhibit(tmp_path):
+    async def story(cell):
+        await cell.request("PUT", "/v1/interventions/mixer/speed?do=inhibit")
+        cell.plc.download()
+        await cell.alarms()
+        alarms = json.dumps(await cell.get("/v1/alarms"))
+        assert (REASON in alarms, "release mixer/" in alarms) == (True, False)
+        listed = (await cell.get("/v1/interventions"))["interventions"]
+        confirming = {item["tag"] for item in listed if "confirms" in item.get("why", "")}
+        assert confirming == {"mixer/level", "mixer/horn"}
 
     play(tmp_path, story)
 
@@ -180,7 +268,7 @@ def test_a_gateway_without_a_stored_length_accepts_the_first(tmp_path):
     play(tmp_path, story, reports_lengths=False)
 
 
-def test_a_download_in_the_order_of_the_manual_blocks_nothing(tmp_path):
+def test_a_download_in_the_order_of_the_manual_blocks_no_corrected_tag(tmp_path):
     async def story(cell):
         mixer = cell.site["devices"]["mixer"]
         mixer["enabled"] = False
@@ -190,6 +278,8 @@ def test_a_download_in_the_order_of_the_manual_blocks_nothing(tmp_path):
         await cell.apply()
         del mixer["enabled"]
         await cell.apply()
+        assert (await write(cell), cell.read("mixer/level")[1]) == ("sent", DOUBTFUL)
+        await release(cell)
         assert not await is_blocked(cell)
 
     play(tmp_path, story)
