@@ -10,7 +10,7 @@ BURST = 200
 
 
 @reaches("drivers.iec104.serving.operating.IN_PROGRESS_MAX")
-@pytest.mark.parametrize("limit", [None, 20])
+@pytest.mark.parametrize("limit", [None, 1])
 def test_a_burst_is_confirmed_up_to_the_limit(tmp_path, monkeypatch, limit):
     if limit:
         monkeypatch.setattr("drivers.iec104.serving.operating.IN_PROGRESS_MAX", limit)
