@@ -233,6 +233,6 @@ def _block_tags(plan: LinkPlan) -> Iterator[_BlockTags]:
                 tag = TagKey.of(layout.points[column].name, variable)
                 blocks[key].columns.setdefault(layout, {})[column] = tag
     for tags in blocks.values():
-        variables = b"".join(sorted({tag.variable for tag in tags.members()}))
-        tags.key = f"DB{tags.db} {hashlib.sha256(variables).hexdigest()[:16]}"  # a stored format
+        joined = b"".join(sorted({tag.variable for tag in tags.members()}))
+        tags.key = f"DB{tags.db} {hashlib.sha256(joined).hexdigest()[:16]}"  # a stored format
         yield tags
