@@ -219,7 +219,7 @@ def _build_scaling_case(folder: Path) -> TranslationCase:
         result = _copy_batch(batch)
         mismatches += translate_with_gateway(result) is not None
         mismatches += (
-            result.values != tuple(value / 10 - 4 for value in _get_float_values(batch))
+            result.values != tuple((value - 40) / 10 for value in _get_float_values(batch))
             or result.quality != 0
         )
     last = {

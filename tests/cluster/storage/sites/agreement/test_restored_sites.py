@@ -78,7 +78,7 @@ def test_a_write_in_a_backup_does_not_replace_a_newer_one(case: str, monkeypatch
             await sites.restart(restored, backup=backup.result())
             with monkeypatch.context() as patch:
                 if case == "decided":  # the other site responds before its handshake has arrived
-                    patch.setattr(ChangeStream, "level", lambda *_: None)
+                    patch.setattr(ChangeStream, "has_greeted", lambda *_: False)
                 await asyncio.sleep(1)
             await asyncio.sleep(20)
             assert not history
