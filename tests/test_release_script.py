@@ -16,18 +16,18 @@ pytestmark = pytest.mark.integration
 
 # Replaces the programs that take hours. It runs `ACTION` if its command line contains `AT`.
 TOOL = """#!/bin/sh
-[ "$1" != --version ] || { echo "Python 3.11.2"; exit; }
+[ "$1" != --version ] || { echo "Python 3.99.0"; exit; }
 echo "$0 $* $PYTEST_ADDOPTS"
 for last; do :; done
 case "$*" in *--output* | *container_image*) mkdir "$last"; echo $$ >"$last/file" ;; esac
 case "$0 $*" in *"${AT:-nowhere}"*) eval "$ACTION" ;; esac
 """
 TOOLS = """script/setup script/package script/bench script/test-appliance locks/buf/node_modules/.bin/buf
-    .venv/bin/python .venv/bin/ruff .venv/bin/gateway .venv/bin/lint-imports .venv-3.99/bin/python
+    .venv/bin/python .venv/bin/ruff .venv/bin/gateway .venv/bin/lint-imports .venv-3.11/bin/python
     .venv-lowest/bin/python .venv-lowest/bin/gateway script/simulate script/torture""".split()
 FILES = {
     **dict.fromkeys(TOOLS, TOOL),
-    ".built/python-3.99/bin/python": "#!/bin/sh\necho Python 3.99.0",
+    ".built/python-3.11/bin/python": "#!/bin/sh\necho Python 3.11.2",
     ".gitignore": "dist/\n.built/costs/\n__pycache__/",
     "CHANGELOG.md": "## 1.10.0\n- New.\n## 1.9.0\n- Old.\n",
     "docs/operate/upgrading.md": "To 1.10.0",
@@ -132,7 +132,7 @@ def checkout(tmp_path):
         ("CHANGELOG.md", "- New.", "", "lists no changes"),
         ("CHANGELOG.md", "1.9.0", "1.10.0", "is not higher"),
         ("docs/operate/upgrading.md", "1.10.0", "1.9.0", "does not mention 1.10.0"),
-        (".venv/bin/python", "3.11", "3.12", "expected the oldest"),
+        (".venv/bin/python", "3.99", "3.12", "expected the newest"),
     ],
 )
 def test_an_inconsistent_release_is_rejected(checkout, name, old, new, message):

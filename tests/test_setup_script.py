@@ -5,13 +5,12 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 SETUP = (Path(__file__).parents[1] / "script" / "setup").read_text()
-SYSTEM_PYTHON = Path(f"/usr/bin/python3.{sys.version_info.minor}")
+SYSTEM_PYTHON = Path("/usr/bin/python3").resolve()
 
 
 def chosen(folder: Path, **variables: str) -> str:
@@ -20,7 +19,10 @@ def chosen(folder: Path, **variables: str) -> str:
     assert functions is not None
     program = f'have() {{ command -v "$1" >/dev/null; }}\n{functions[0]}\nfind_python'
     env = {"PATH": f"{folder}:{os.defpath}", **variables}
-    done = subprocess.run(["sh", "-eu", "-c", program], env=env, capture_output=True, text=True, check=True)
+    (folder / ".python-version").write_text("3.99\n")
+    done = subprocess.run(
+        ["sh", "-eu", "-c", program], cwd=folder, env=env, capture_output=True, text=True, check=True
+    )
     return done.stdout.strip()
 
 
@@ -36,6 +38,13 @@ def test_system_python_is_preferred_to_another_build_unless_overridden(tmp_path:
     other.chmod(0o755)
     assert chosen(tmp_path) == str(SYSTEM_PYTHON)
     assert chosen(tmp_path, PYTHON=str(other)) == str(other)
+
+
+def test_the_version_of_the_project_is_preferred_to_python3(tmp_path: Path) -> None:
+    for name in ("python3", "python3.99"):
+        (tmp_path / name).write_text("#!/bin/sh\n")
+        (tmp_path / name).chmod(0o755)
+    assert chosen(tmp_path) == str(tmp_path / "python3.99")
 
 
 # Installs two packages with a service each, on a copy-on-write view of this machine's files.

@@ -72,7 +72,7 @@ jobs:
           - long-system
           - long-other
           - properties
-          - newest
+          - oldest
           - lowest
           - appliance-life
           - appliance-releases

@@ -18,7 +18,7 @@ from script.releasing.report import format_report
 from script.releasing.results import write_atomically
 from script.releasing.runner import Runner, release_lock
 from script.releasing.steps import BUILDS, step_groups
-from script.releasing.version import check_version, read_python_range
+from script.releasing.version import check_version, read_newest_python
 
 
 def main() -> int:
@@ -43,7 +43,7 @@ def _release() -> int:
     options = parser.parse_args()
     project = tomllib.loads(Path("pyproject.toml").read_text())["project"]
     check_version(project["version"], is_rehearsal=options.rehearse)
-    python_range = read_python_range(project)
+    newest_python = read_newest_python(project)
     candidate = Candidate(project["version"])
     choices = step_groups(PREVIOUS_RELEASE) | {name: [name] for name in candidate.steps}
     words = options.steps or ["gate"]
@@ -54,7 +54,7 @@ def _release() -> int:
     if not options.status:
         if not options.steps:
             _warn_of_campaigns(candidate)
-        _run(candidate, requests, *python_range)
+        _run(candidate, requests, newest_python)
     print(format_report(candidate), end="")
     if not options.steps:
         return int(not candidate.is_complete())
@@ -67,13 +67,13 @@ def _warn_of_campaigns(candidate: Candidate) -> None:
         print(f"release: it will be incomplete until these campaigns pass: {' '.join(missing)}", flush=True)
 
 
-def _run(candidate: Candidate, requests: list[tuple[str, bool]], oldest: str, newest: str) -> None:
+def _run(candidate: Candidate, requests: list[tuple[str, bool]], newest_python: str) -> None:
     checksums, report = candidate.output / "SHA256SUMS", candidate.output / "report.txt"
     with release_lock() as lock:
         checksums.unlink(missing_ok=True)
         report.unlink(missing_ok=True)
-        runner = Runner(candidate, lock, newest)
-        runner.set_up([name for name, _ in requests], oldest)
+        runner = Runner(candidate, lock)
+        runner.set_up([name for name, _ in requests], newest_python)
         for name, is_exact in requests:
             runner.require(name, is_exact=is_exact)
         write_atomically(report, format_report(candidate))

@@ -46,7 +46,7 @@ def release_lock() -> Iterator[int]:
 class Runner:
     """Runs each step at most once."""
 
-    def __init__(self, candidate: Candidate, lock: int, newest_python: str) -> None:
+    def __init__(self, candidate: Candidate, lock: int) -> None:
         self._candidate: Final = candidate
         self._lock: Final = lock
         self._attempted: Final[set[str]] = set()
@@ -54,19 +54,18 @@ class Runner:
             **{key: value for key, value in os.environ.items() if key not in IGNORED_VARIABLES},
             "CI": "true",
             "NO_SKIPS": "yes",
-            "NEWEST_PYTHON": newest_python,
             "PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin",
         }
 
-    def set_up(self, names: list[str], oldest_python: str) -> None:
+    def set_up(self, names: list[str], newest_python: str) -> None:
         """Install the tools that these steps do not install themselves."""
         needs_buildah = any(self._candidate.steps[name].build == "image" for name in names)
         environment = self._environment | ({"LONG": "yes"} if needs_buildah else {})
         subprocess.run(["script/setup", "--test", "--no-toolchains"], env=environment, check=True)
-        if not (version := read_output(PYTHON, "--version")).startswith(f"Python {oldest_python}."):
+        if not (version := read_output(PYTHON, "--version")).startswith(f"Python {newest_python}."):
             raise ReleaseError(
-                f".venv has {version}, expected the oldest supported version: "
-                f"delete it, and run PYTHON=python{oldest_python} script/setup"
+                f".venv has {version}, expected the newest supported version: "
+                f"delete it, and run PYTHON=python{newest_python} script/setup"
             )
 
     def require(self, name: str, *, is_exact: bool = False) -> None:

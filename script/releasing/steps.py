@@ -77,7 +77,7 @@ def campaign_steps(previous_release: str) -> dict[str, Step]:
         "toolchains": Step(20, ["LONG=yes script/setup --test"]),
         **{name: _long_tests(minutes, folders.split()) for name, (minutes, folders) in LONG_TESTS.items()},
         "properties": Step(10, ["script/test all properties"]),
-        "newest": Step(20, ["script/test all newest"]),
+        "oldest": Step(20, ["script/test all oldest"]),
         "lowest": Step(12, ["script/test all lowest"]),
         "appliance-life": _appliance(14, "appliance", "life renewal replacement first-run"),
         "appliance-releases": _appliance(12, "appliance", "released fleet-upgrade"),

@@ -39,9 +39,9 @@ def check_version(version: str, *, is_rehearsal: bool) -> None:
         raise ReleaseError(f"the tag v{final} names another commit: raise the version")
 
 
-def read_python_range(project: dict[str, Any]) -> tuple[str, str]:
-    """Return the oldest and the newest supported version of Python."""
+def read_newest_python(project: dict[str, Any]) -> str:
+    """Return the newest supported version of Python."""
     minors = sorted(map(int, re.findall(r"Python :: 3\.(\d+)", " ".join(project["classifiers"]))))
     if not minors or project["requires-python"] != f">=3.{minors[0]}":
         raise ReleaseError("pyproject.toml: requires-python must be the oldest version in the classifiers")
-    return f"3.{minors[0]}", f"3.{minors[-1]}"
+    return f"3.{minors[-1]}"

@@ -7,7 +7,6 @@ import shlex
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 import zlib
@@ -88,9 +87,9 @@ def cached_root() -> tuple[Path, float]:
 
 
 def python_for_package() -> str:
-    """Return `PYTHON` for `script/package`: empty if .venv has the right version, else the root's own."""
-    if f"{sys.version_info.major}.{sys.version_info.minor}" == PYTHON_SERIES:
-        return ""
+    """Return `PYTHON` for `script/package`: the system's if it has the right version, else the root's own."""
+    if (system := Path(f"/usr/bin/python{PYTHON_SERIES}")).exists():
+        return str(system)
     root = cached_root()[0]
     loader = next(root.glob("usr/lib/*-linux-gnu/ld-linux-*"))
     wrapper = root.with_name(f"{root.name}.python")

@@ -16,7 +16,14 @@ from typing import Any, Final
 
 from script.releases import Release
 from tests.appliance.appliance import PASSWORD, WAIT_S, Appliance, CheckTable, verify_delivery
-from tests.appliance.machine import Machine, cache_directory, cached_root, until
+from tests.appliance.machine import (
+    PYTHON_SERIES,
+    Machine,
+    cache_directory,
+    cached_root,
+    python_for_package,
+    until,
+)
 from tests.appliance.run import leftovers
 
 ROOT: Final = Path(__file__).parents[2]
@@ -74,11 +81,11 @@ def export_commit(commit: str, directory: Path) -> Path:
 
 def released_package(commit: str, *options: str) -> Path:
     """Return the package of a released commit, built once by its own `script/package` with `options`."""
-    cached = cache_directory() / f"released-{commit}{''.join(options)}-python3.{sys.version_info[1]}.deb"
+    cached = cache_directory() / f"released-{commit}{''.join(options)}-python{PYTHON_SERIES}.deb"
     if not cached.exists():
         with tempfile.TemporaryDirectory() as work:
             export_commit(commit, Path(work))
-            environment = os.environ | {"PYTHON": sys.executable}
+            environment = os.environ | {"PYTHON": python_for_package()}
             subprocess.run([f"{work}/script/package", "--fast", *options], env=environment, check=True)
             (built,) = Path(work, "dist").glob("*.deb")
             Path(shutil.move(built, cached.with_suffix(".partial"))).rename(cached)
