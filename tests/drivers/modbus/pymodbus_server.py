@@ -51,7 +51,7 @@ def pymodbus_server(
     `bits` are the coils and inputs and `words` the holding and input registers, from address 0. For a table
     with gaps, pass a dict of blocks by start address.
     """
-    from pymodbus import ModbusDeviceIdentification
+    from pymodbus.pdu.device import ModbusControlBlock
     from pymodbus.server import ModbusTcpServer
     from pymodbus.simulator import DataType as SimType
     from pymodbus.simulator import SimData, SimDevice
@@ -63,10 +63,8 @@ def pymodbus_server(
             tables.append(
                 [SimData(at, values=list(part), datatype=SimType.REGISTERS) for at, part in parts.items()]
             )
-        device = SimDevice(id=unit, simdata=tuple(tables))
-        # The identity is global to the process: without its own, a server would inherit another test's.
-        named = identity or ModbusDeviceIdentification()
-        return ModbusTcpServer(device, address=(LOOPBACK, 0), identity=named)
+        control = ModbusControlBlock(identity=identity)
+        return ModbusTcpServer(SimDevice(id=unit, simdata=tuple(tables), mcb=control), address=(LOOPBACK, 0))
 
     with serving(start) as server:
         yield server.transport.sockets[0].getsockname()[1]

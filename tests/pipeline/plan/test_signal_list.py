@@ -80,7 +80,9 @@ def test_a_description_is_not_exported_as_a_formula(tmp_path: Path) -> None:
     assert row["description"] == "'=Feed pump, speed"
     out = tmp_path / "points.xlsx"
     signal_list_output(tmp_path, "--format", "xlsx", "--out", str(out))
-    heads, first, *_ = CalamineWorkbook.from_path(out).get_sheet_by_index(0).to_python()
+    heads, first, *_ = (
+        CalamineWorkbook.from_path(out).get_sheet_by_index(0, load_merged_cells=False).to_python()
+    )
     cells = dict(zip(heads, first, strict=True))
     assert (cells["description"], cells["high"]) == ("=Feed pump, speed", 3000.0)
 

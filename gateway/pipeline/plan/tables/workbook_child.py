@@ -13,7 +13,14 @@ from datetime import date, datetime, time, timedelta
 from typing import Any, Final
 
 import msgspec
-from python_calamine import CalamineError, CalamineWorkbook, PasswordError, SheetTypeEnum, SheetVisibleEnum
+from python_calamine import (
+    CalamineError,
+    CalamineWorkbook,
+    MergedCellsNotSupported,
+    PasswordError,
+    SheetTypeEnum,
+    SheetVisibleEnum,
+)
 
 from gateway.core.encoding.csv_reader import Row
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT, marked_cells
@@ -21,6 +28,7 @@ from gateway.pipeline.plan.tables.workbook import WorkbookResult
 
 _MEMORY_MAX: Final = 1024 * 1024 * 1024
 _COLUMNS_MAX: Final = 512
+_Ranges = Sequence[tuple[tuple[int, int], tuple[int, int]]]
 
 
 def main() -> None:
@@ -46,8 +54,12 @@ def read(data: bytes, sheet_name: str | None, rows_max: int) -> WorkbookResult:
     for name in names:
         if sheet_name not in {None, name}:
             continue
-        sheet = book.get_sheet_by_name(name)
-        rows = _rows(sheet, marked.get(name, {}), rows_max)
+        try:
+            sheet = book.get_sheet_by_name(name, load_merged_cells=True)
+            merged = sheet.merged_cell_ranges or []
+        except MergedCellsNotSupported:  # ODS
+            sheet, merged = book.get_sheet_by_name(name, load_merged_cells=False), []
+        rows = _rows(sheet, marked.get(name, {}), merged, rows_max)
         if len(rows) > rows_max:
             result.fault = f"found more than {rows_max} rows in sheet '{name}', expected at most that many"
             return result
@@ -55,7 +67,7 @@ def read(data: bytes, sheet_name: str | None, rows_max: int) -> WorkbookResult:
     return result
 
 
-def _rows(sheet: Any, marked: dict[tuple[int, int], str], rows_max: int) -> list[Row]:
+def _rows(sheet: Any, marked: dict[tuple[int, int], str], merged: _Ranges, rows_max: int) -> list[Row]:
     """Return the non-empty rows, starting at the first column in use.
 
     A merged cell's value is repeated in all its rows and columns.
@@ -81,13 +93,11 @@ def _rows(sheet: Any, marked: dict[tuple[int, int], str], rows_max: int) -> list
             is_percentage = mark == "%" and _is_number(row_cells[column])
             row_cells[column] = f"{100 * float(row_cells[column]):.12g}%" if is_percentage else mark
     rows = [Row(number, cells) for number, cells in sorted(cells_by_row.items())]
-    _spread(rows, sheet.merged_cell_ranges or (), margin)
+    _spread(rows, merged, margin)
     return rows
 
 
-def _spread(
-    rows: Sequence[Row], ranges: Sequence[tuple[tuple[int, int], tuple[int, int]]], margin: int
-) -> None:
+def _spread(rows: Sequence[Row], ranges: _Ranges, margin: int) -> None:
     """Copy the text of each merged range into all its cells. The ranges use zero-based rows and columns."""
     numbers = [row.number for row in rows]
     for (top, first), (bottom, last) in ranges:

@@ -33,7 +33,9 @@ def jwk_of(key: Ed25519PrivateKey) -> dict[str, str]:
 
 
 def by_pyjwt(key: Any, alg: str, kid: str | None, claims: dict[str, Any], **header: Any) -> str:
-    return jwt.encode(claims, key, algorithm=alg, headers={**({} if kid is None else {"kid": kid}), **header})
+    headers = {**({} if kid is None else {"kid": kid}), **header}
+    signer = jwt.Key.from_secret(key, alg) if isinstance(key, bytes) else key and jwt.Key.load(key, alg)
+    return jwt.encode(claims, signer, algorithm=alg, headers=headers)
 
 
 def by_jose(request: dict[str, Any]) -> dict[str, Any]:
@@ -54,7 +56,7 @@ def test_pyjwt_verifies_gateway_tokens() -> None:
     token = sign(Claims(**CLAIMS), KEY, "k1")
     decoded = jwt.decode(
         token,
-        KEY.public_key(),
+        jwt.Key.load(KEY.public_key(), "EdDSA"),
         algorithms=["EdDSA"],
         audience="plant",
         options={"verify_exp": False, "verify_iat": False},

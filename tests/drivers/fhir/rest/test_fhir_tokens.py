@@ -54,9 +54,14 @@ def test_tokens_interoperate_with_another_library(algorithm: str) -> None:
     assert not {"d", "p", "q"} & set(jwk)
     token = sign(CLAIMS, key, kid="k1")
     options = {"verify_exp": False}
-    assert pyjwt.decode(token, pyjwt.PyJWK(jwk).key, [algorithm], options, audience=CLAIMS["aud"]) == CLAIMS
+    assert pyjwt.decode(token, pyjwt.PyJWK(jwk), [algorithm], options, audience=CLAIMS["aud"]) == CLAIMS
     assert pyjwt.get_unverified_header(token) == {"alg": algorithm, "typ": "JWT", "kid": "k1"}
-    assert verifier(jwk).verify(pyjwt.encode(CLAIMS, key, algorithm, {"kid": "k1"}), NOW_S) == CLAIMS
+    assert (
+        verifier(jwk).verify(
+            pyjwt.encode(CLAIMS, pyjwt.Key.load(key, algorithm), algorithm, {"kid": "k1"}), NOW_S
+        )
+        == CLAIMS
+    )
 
 
 def test_a_published_coordinate_keeps_its_leading_zero() -> None:
@@ -74,7 +79,7 @@ def issuer_jwk(key, algorithm: str) -> dict[str, str]:
 def test_each_algorithm_is_accepted_unless_the_key_names_another(algorithm: str) -> None:
     curve = {"ES256": ec.SECP256R1(), "ES384": ec.SECP384R1(), "ES512": ec.SECP521R1()}.get(algorithm)
     key = ec.generate_private_key(curve) if curve else KEYS["RS384"]
-    jwk, token = issuer_jwk(key, algorithm), pyjwt.encode(CLAIMS, key, algorithm)
+    jwk, token = issuer_jwk(key, algorithm), pyjwt.encode(CLAIMS, pyjwt.Key.load(key, algorithm), algorithm)
     others = [public_jwk(ec.generate_private_key(ec.SECP384R1()), kid="k1"), {"kty": "oct", "k": "AA"}]
     assert verifier(*others, jwk).verify(token, NOW_S) == CLAIMS
     with pytest.raises(InvalidTokenError, match="does not match any key"):
@@ -85,7 +90,7 @@ def test_padding_and_long_headers_of_some_issuers_are_accepted() -> None:
     key = KEYS["RS384"]
     modulus = base64.b64encode(key.public_key().public_numbers().n.to_bytes(256, "big")).decode()
     checker = verifier({**issuer_jwk(key, "RS256"), "n": modulus, "x5c": None})
-    token = pyjwt.encode(CLAIMS, key, "RS256", {"x5c": ["A" * 2000], "nonce": "n"})
+    token = pyjwt.encode(CLAIMS, pyjwt.Key.load(key, "RS256"), "RS256", {"x5c": ["A" * 2000], "nonce": "n"})
     assert checker.verify(token + "==", NOW_S) == CLAIMS
 
 
