@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import Field, PlainValidator, WithJsonSchema
@@ -27,7 +27,7 @@ LOOPBACK_HOSTS: Final = frozenset({"localhost", "127.0.0.1", "::1"})
 
 def _resource_types(value: object) -> tuple[str, ...]:
     """Validate one resource type or a list of them, and return a tuple."""
-    names = value if isinstance(value, list | tuple) else [value]
+    names: Sequence[Any] = value if isinstance(value, list | tuple) else [value]
     for name in names:
         if not isinstance(name, str) or name not in PARAMETERS:
             raise fault(format_value(name), choice(str(name), PARAMETERS))

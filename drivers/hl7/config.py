@@ -267,7 +267,7 @@ class Hl7Destination(TlsKeys, WebClientKeys, DestinationModel):
 
     def files(self) -> tuple[str, ...]:
         secrets = [getattr(self, key) for key in SECRET_FILE_KEYS]
-        return (*super().files(), *filter(None, (*secrets, self.proxy and self.proxy.password_file)))
+        return (*super().files(), *filter(None, (*secrets, self.proxy.password_file if self.proxy else None)))
 
     def problems(self) -> Iterable[Problem]:
         if self.allow and self.listen is None:

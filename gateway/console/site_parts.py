@@ -134,7 +134,7 @@ def _documents(status: _Row, key: str) -> Sequence[_Row]:
 
 def _link(link: _Row, health: _Health) -> SitePart:
     silent = [device["name"] for device in link["devices"] if device["state"] == "demoted"]
-    problems = [link["warning"], silent and f"{first_few(silent, _DEVICES_NAMED_MAX)} not responding"]
+    problems = [link["warning"], f"{first_few(silent, _DEVICES_NAMED_MAX)} not responding" if silent else ""]
     level, state, reason = _judge(link, health.get(f"link/{link['name']}"), "; ".join(filter(None, problems)))
     return SitePart(
         kind="link",

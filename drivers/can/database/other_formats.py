@@ -33,7 +33,7 @@ _NAMES: Final = {
 }
 _LINE: Final = re.compile(r"\bline (\d+)")
 # the offending value at the end of an ARXML error
-_OFFENDING_VALUE: Final = re.compile(r"'([^']+)'$|: (/\S+)$")
+_OFFENDING_VALUE: Final = re.compile(r"'([^']+)'\.?$|: (/\S+)$")
 
 logging.getLogger("cantools").setLevel(logging.ERROR)  # we report duplicate messages ourselves
 

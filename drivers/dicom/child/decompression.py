@@ -189,13 +189,14 @@ def _decode_each(syntax: uid.UID, encoded: BinaryIO, options: dict[str, Any]) ->
     # pydicom would try GDCM first, which copies each frame into a string of up to twice its size.
     is_openjpeg = syntax in uid.JPEG2000TransferSyntaxes and "pylibjpeg" in decoder.available_plugins
     size = FrameSize(*(options[key] for key in ("rows", "columns", "samples_per_pixel", "bits_allocated")))
+    one_frame: dict[str, Any] = options | {"number_of_frames": 1}
     for number, frame in enumerate(generate_frames(encoded, number_of_frames=options["number_of_frames"]), 1):
         if found := mismatch(frame, syntax, size):
             raise DecompressionError(f"found {found} in frame {number}, expected {size} as in its attributes")
         yield from decoder.iter_array(
             encapsulate([frame]),
             decoding_plugin="pylibjpeg" if is_openjpeg else "",
-            **options | {"number_of_frames": 1},
+            **one_frame,
         )
 
 

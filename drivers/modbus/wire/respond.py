@@ -52,7 +52,7 @@ Neither includes the function code.
 """
 _Handler: TypeAlias = Callable[[int, bytes], Reply]
 
-_TABLES: Final = (None, *Table)  # by function code
+_TABLES: Final = dict(enumerate(Table, 1))  # by function code
 _ADDRESS, _VALUE = ExceptionCode.ILLEGAL_DATA_ADDRESS, ExceptionCode.ILLEGAL_DATA_VALUE
 # Functions that only write, and so may be broadcast (Serial Line V1.02 §2.1: "necessarily writing commands").
 _BROADCAST: Final = frozenset(

@@ -34,7 +34,7 @@ def _parse_paths(value: object) -> tuple[str, ...]:
 
 
 def _texts(value: object) -> tuple[str, ...]:
-    texts = value if isinstance(value, list) else [value]
+    texts: list[Any] = value if isinstance(value, list) else [value]
     if not texts or not all(isinstance(text, str) for text in texts):
         raise fault(format_value(value), "a string, or a list of strings")
     return tuple(texts)

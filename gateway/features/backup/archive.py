@@ -138,7 +138,7 @@ class ArchiveWriter:
         self._sink = HashingWriter(write if self._encrypted is None else self._encrypted.write)
         self._sink.write(_head(FORMAT))
         self._zstd = zstandard.ZstdCompressor(level=LEVEL, write_checksum=True).stream_writer(
-            self._sink,  # type: ignore[arg-type]  # only `write` is called
+            self._sink,
             closefd=False,
         )
         self._put(HEAD_NAME, _json(head), 0o600)
@@ -276,7 +276,7 @@ class ArchiveReader:
             raise self._unreadable(error) from error
         self._source = HashingReader(read_at, HEAD_BYTES, length, hashlib.sha256(head))
         self._zstd = zstandard.ZstdDecompressor(max_window_size=WINDOW_BYTES_MAX).stream_reader(
-            self._source,  # type: ignore[arg-type]  # only `read` is called
+            self._source,
             read_size=CHUNK_BYTES,
             read_across_frames=False,
             closefd=False,

@@ -30,6 +30,7 @@ from gateway.fleet.releases.launcher import CURRENT, LAST_GOOD, LISTING_FILE, RE
 _log = logging.getLogger("gateway.fleet")
 
 PREVIOUS: Final = "previous"  # the previous last good release, kept for a manual rollback
+_SYSTEM_BIN: Final = "/usr/bin"
 _PYTHON_VERSION: Final = f"{sys.version_info[0]}.{sys.version_info[1]}"
 
 
@@ -293,11 +294,12 @@ def _compose(description: Description, base: Tree, drivers: Sequence[Tree]) -> t
         "import sys; sys.dont_write_bytecode = True",
         *(f"../../../{folder}" for folder in [*trees_by_folder][1:]),
     ]
+    settings = f"home = {_SYSTEM_BIN}\ninclude-system-site-packages = false\nversion = {series}\n"
     generated = {
-        "pyvenv.cfg": f"home = /usr/bin\ninclude-system-site-packages = false\nversion = {series}\n".encode(),
+        "pyvenv.cfg": settings.encode(),
         f"{modules}/edge-gateway.pth": "".join(f"{line}\n" for line in paths).encode(),
     }
-    entries = [TreeEntry("bin/python", link=f"/usr/bin/python{series}"), *_entries_of(generated)]
+    entries = [TreeEntry("bin/python", link=f"{_SYSTEM_BIN}/python{series}"), *_entries_of(generated)]
     for folder, tree in trees_by_folder.items():
         entries += [msgspec.structs.replace(entry, path=f"{folder}/{entry.path}") for entry in tree.entries]
     listed = _ReleaseListing(

@@ -29,13 +29,14 @@ class _StoredPoint(Point, frozen=True, kw_only=True):
         """Return the stored form of a point. Points of other types are returned unchanged."""
         if point.type is not ValueType.STRUCTURE:
             return point
-        return cls(**msgspec.structs.asdict(point) | {"type": ValueType.STRING, "is_structure": True})
+        stored = cls(**msgspec.structs.asdict(point), is_structure=True)
+        return msgspec.structs.replace(stored, type=ValueType.STRING)
 
     def to_point(self) -> Point:
         """Convert the stored form back to a `Point`."""
         fields = msgspec.structs.asdict(self)
-        type_ = ValueType.STRUCTURE if fields.pop("is_structure") else self.type
-        return Point(**fields | {"type": type_})
+        fields["type"] = ValueType.STRUCTURE if fields.pop("is_structure") else self.type
+        return Point(**fields)
 
 
 class _StoredLayout(msgspec.Struct, array_like=True, frozen=True):

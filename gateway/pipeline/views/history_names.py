@@ -95,7 +95,8 @@ class HistoryNames:
         ):
             return point
         device, _, tag = name.partition("/")
-        fields = msgspec.structs.asdict(point) | {"device": device, "tag": tag, "removals_ns": removals_ns}
+        fields = msgspec.structs.asdict(point)
+        fields |= {"device": device, "tag": tag, "removals_ns": removals_ns}
         moves_ns = self._lineage.link_moves.get(identity, ())
         rescalings_ns = self._lineage.rescalings.get(identity, ())
         fields |= {"redefinitions_ns": redefinitions_ns, "moves_ns": moves_ns, "rescalings_ns": rescalings_ns}

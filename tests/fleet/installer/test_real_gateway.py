@@ -34,6 +34,7 @@ from tests.cluster.members import STABLE_ELECTION, Members
 from tests.firmware_bridge.simulator_command import simulated_board
 from tests.fleet.installer.sites import MAP, ImageMaker, JoinedSite
 from tests.fleet.installer.update_rig import config, start
+from tests.fleet.releases.conftest import system_python
 from tests.fleet.releases.packages import SERIES, write_release
 from tests.fleet.repositories import SignedRepository
 from tests.support.timeouts import scaled_timeout
@@ -41,7 +42,7 @@ from tests.system.conftest import background, make_gateway, plant  # noqa: F401 
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
 
-__all__ = ["config"]  # fixtures
+__all__ = ["config", "system_python"]  # fixtures
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop]
 
@@ -290,6 +291,7 @@ class Supervisor(threading.Thread):
         self.join()
 
 
+@pytest.mark.usefixtures("system_python")
 def test_working_release_is_kept_and_crashing_release_is_rolled_back(
     site: JoinedSite, tmp_path: Path
 ) -> None:

@@ -1,17 +1,23 @@
 from __future__ import annotations
 
+import re
+import sys
 from pathlib import Path
 
 import pytest
 
+from gateway.fleet.content import tree
+from gateway.fleet.releases import releases
 from tests.fleet.releases.packages import SERIES
 from tests.fleet.releases.programs import Programs
 
 
 @pytest.fixture
-def system_python() -> None:
-    if not Path(f"/usr/bin/python{SERIES}").exists():
-        pytest.skip(f"releases run on the system's Python, and there is no /usr/bin/python{SERIES}")
+def system_python(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Link releases to the tests' interpreter, whose version the system may not have."""
+    folder = f"{sys.base_prefix}/bin"
+    monkeypatch.setattr(releases, "_SYSTEM_BIN", folder)
+    monkeypatch.setattr(tree, "_SYSTEM_INTERPRETER", re.compile(re.escape(f"{folder}/python{SERIES}")))
 
 
 @pytest.fixture

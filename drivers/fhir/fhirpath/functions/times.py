@@ -79,7 +79,7 @@ def _time_boundary(value: Temporal, field_count: int, *, is_high: bool) -> Tempo
     field_count = min(field_count, 3) if value.kind == "Date" else field_count
     fields = [*value.fields, *(_LAST if is_high else _FIRST)[precision:]][:field_count]
     if is_high and precision == 2 and field_count > 2:
-        fields[2] = calendar.monthrange(fields[0], fields[1])[1]
+        fields[2] = calendar.monthrange(int(fields[0]), int(fields[1]))[1]
     zone = value.zone_minutes
     if zone is None and field_count > 3:
         zone = (1 - 2 * is_high) * ZONE_MINUTES_MAX + is_high * 120  # from +14:00 to -12:00

@@ -90,7 +90,7 @@ class _Reader:
         """Resolve numbers, booleans and null by the rules of YAML 1.1: `on` is true and 0x10 is 16."""
         value = self._resolved_cache.get(text, _UNKNOWN)
         if value is _UNKNOWN:
-            tag = self._plain.resolve(yaml.ScalarNode, text, (True, False))  # type: ignore[no-untyped-call]  # of PyYAML
+            tag = self._plain.resolve(yaml.ScalarNode, text, (True, False))
             try:
                 value = self._plain.construct_object(yaml.ScalarNode(tag, text))
             # invalid literals such as 0b or 99999-99-99 are kept as text

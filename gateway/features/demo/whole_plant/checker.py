@@ -197,7 +197,7 @@ class Checker:
 
         After an outage, one operand can be a late event while another is its last known value.
         """
-        parts = [
+        parts: list[set[Any]] = [
             {
                 *self._readings[part].around(at_ms),
                 *self._readings[part].around(received_ms),
