@@ -319,6 +319,11 @@ def test_every_type_ignore_has_a_reason() -> None:
     assert lines_with(bare, files_with([IGNORE], python)) == []
 
 
+def test_children_get_descriptors_only_as_standard_streams() -> None:
+    """For these options uvloop calls `setuid`, which the gateway's systemd unit forbids."""
+    assert lines_with(re.compile(r"pass_fds|preexec_fn"), python_files("gateway", "drivers")) == []
+
+
 def test_tls_clients_trust_the_same_certificates_on_every_python() -> None:
     """The default context is stricter from Python 3.13 on, but `gateway.aio.tls.verifying_context` is not."""
     source = [path for path in python_files("gateway", "drivers") if module_name(path) != "gateway.aio.tls"]

@@ -103,9 +103,8 @@ class ProcessHost:
         with child_end:
             try:
                 self._process = await asyncio.create_subprocess_exec(
-                    *python_command("-m", "drivers.dicom.child", str(child_end.fileno())),
-                    pass_fds=(child_end.fileno(),),
-                    stdin=asyncio.subprocess.DEVNULL,
+                    *python_command("-m", "drivers.dicom.child"),
+                    stdin=child_end.fileno(),
                     start_new_session=True,
                 )
             except OSError as error:

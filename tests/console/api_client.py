@@ -67,4 +67,5 @@ class ApiClient:
             with self._opener.open(request, timeout=scaled_timeout(30)) as response:
                 return ApiResponse(response.status, response.read())
         except HTTPError as error:
-            return ApiResponse(error.code, error.read())
+            with error:
+                return ApiResponse(error.code, error.read())

@@ -45,8 +45,12 @@ class Client:
         request = urllib.request.Request(f"{self.url}/api/v1/{path}", data, method=method)
         if self.secret:
             request.add_header("Authorization", f"Bearer {self.secret}")
-        with urllib.request.urlopen(request, timeout=scaled_timeout(30)) as reply:
-            return reply.read()
+        try:
+            with urllib.request.urlopen(request, timeout=scaled_timeout(30)) as reply:
+                return reply.read()
+        except urllib.error.HTTPError as error:
+            error.close()
+            raise
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         return json.loads(self.load(method, path, body) or b"null")

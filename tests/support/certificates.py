@@ -13,9 +13,13 @@ from cryptography.x509.oid import NameOID
 
 
 class Authority:
-    """A self-signed certificate authority that writes its files to a folder."""
+    """A self-signed certificate authority that writes its files to a folder.
 
-    def __init__(self, folder: Path, name: str, *, days: int = 1) -> None:
+    With `is_sloppy`, its certificates lack key identifiers and key usage, as those of many private CAs do.
+    """
+
+    def __init__(self, folder: Path, name: str, *, days: int = 1, is_sloppy: bool = False) -> None:
+        self._is_sloppy = is_sloppy
         self._folder = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
@@ -60,6 +64,12 @@ class Authority:
                 critical=False,
             )
         )
+        if not self._is_sloppy:
+            issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+            own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+            usage = x509.KeyUsage(True, False, False, False, False, is_authority, is_authority, False, False)
+            for required in (issuer, own, usage):
+                builder = builder.add_extension(required, critical=required is usage)
         if role:
             text = bytes((0x0C, len(role.encode()))) + role.encode()  # an ASN.1 UTF8String
             extension = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.3.6.1.4.1.50316.802.1"), text)

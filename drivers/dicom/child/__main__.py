@@ -21,7 +21,7 @@ SWITCH_INTERVAL_S: Final = 0.0005  # how long a computing thread delays each I/O
 
 def main() -> None:
     """Run the endpoints that the gateway attaches, until it closes the control channel."""
-    control = Channel(socket.socket(fileno=int(sys.argv[1])))
+    control = Channel(socket.socket(fileno=sys.stdin.fileno()))
     logging.disable()  # the libraries would log the content of objects
     warnings.simplefilter("ignore")
     threading.excepthook = report_thread_error

@@ -25,6 +25,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
+from gateway.disk.memory_file import create_memory_file
 
 _log = logging.getLogger("gateway.management")
 
@@ -114,7 +115,6 @@ class Jobs:
         role: Role = Role.ADMINISTRATOR,
         folder: Path | None = None,
         result: Path | None = None,
-        files: Sequence[int] = (),
         input_text: str = "",
         module: str = "gateway.cli.main",
         then: Callable[[Job], Awaitable[None]] | None = None,
@@ -124,13 +124,10 @@ class Jobs:
         `module` selects another program.
 
         `role` is the minimum role that may stop it. `folder` comes from `new_folder`. `input_text` goes to
-        its standard input, such as a password. `files` are descriptors that it inherits; they are closed
-        here. `then(job)` is awaited once it has succeeded. Raises `ApiError` while another job of its kind is
-        running.
+        its standard input, such as a password. `then(job)` is awaited once it has succeeded. Raises
+        `ApiError` while another job of its kind is running.
         """
         if self.is_running(kind):
-            for descriptor in files:
-                os.close(descriptor)
             if folder is not None:
                 self._remove(folder)
             article = "an" if kind[0] in "aeiou" else "a"
@@ -141,7 +138,7 @@ class Jobs:
         folder = folder or self.directory / secrets.token_hex(6)
         job = Job(kind, by, about=about, role=role, begun_ms=self._now_ms(), result=result, folder=folder)
         self._jobs[job.id] = job
-        self._launch(f"job {kind}", self._run(job, (module, *arguments), tuple(files), input_text, then))
+        self._launch(f"job {kind}", self._run(job, (module, *arguments), input_text, then))
         return job
 
     def new_folder(self) -> Path:
@@ -159,18 +156,14 @@ class Jobs:
         self,
         job: Job,
         arguments: Sequence[str],
-        files: tuple[int, ...],
         stdin_text: str,
         on_success: Callable[[Job], Awaitable[None]] | None,
     ) -> None:
         try:
-            process = job.process = await self._spawn(job, arguments, files)
+            process = job.process = await self._spawn(job, arguments, stdin_text)
             if job.state == "cancelled":  # cancelled before the process existed
                 self._kill(job)
             assert process.stdout is not None
-            assert process.stdin is not None
-            process.stdin.write(stdin_text.encode() + b"\n" if stdin_text else b"")
-            process.stdin.close()
             async for text in _read_lines(process.stdout):
                 if str(job.draft) not in text:  # the draft's internal path is of no use to users
                     job.lines.append(text.replace(f"{job.folder}/", "")[:500])
@@ -192,22 +185,18 @@ class Jobs:
             if job.state != "done":
                 self._clear(job)
 
-    async def _spawn(
-        self, job: Job, arguments: Sequence[str], files: tuple[int, ...]
-    ) -> asyncio.subprocess.Process:
-        try:
+    async def _spawn(self, job: Job, arguments: Sequence[str], stdin_text: str) -> asyncio.subprocess.Process:
+        with open(create_memory_file("input"), "w+b") as stdin:  # a file, which the job can open by name
+            stdin.write(stdin_text.encode() + b"\n" if stdin_text else b"")
+            stdin.seek(0)
             return await asyncio.create_subprocess_exec(
                 *python_command("-m", *arguments, niceness=15),
                 cwd=self.directory if job.folder.is_dir() else None,  # for temporary files next to its result
-                stdin=asyncio.subprocess.PIPE,
+                stdin=stdin.fileno(),
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.STDOUT,
-                pass_fds=files,
                 start_new_session=True,
             )
-        finally:
-            for descriptor in files:
-                os.close(descriptor)
 
     def find(self, request: Request) -> Job:
         """Return the job that a request names. Raises `ApiError`."""

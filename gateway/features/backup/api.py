@@ -188,11 +188,9 @@ class Backups:
         arguments = ["backup", str(file), "--config", str(self._configuration), "--state", str(self._state)]
         if options.without_history:
             arguments.append("--without-history")
-        secret: list[int] = []
         if passphrase:
-            secret.append(secret_file(passphrase))
-            arguments += ["--with-secrets", "--passphrase-file", f"/dev/fd/{secret[0]}"]
-        job = self._jobs.start("backup", request.caller.name, arguments, result=file, files=secret)
+            arguments += ["--with-secrets", "--passphrase-file", "/dev/fd/0"]
+        job = self._jobs.start("backup", request.caller.name, arguments, result=file, input_text=passphrase)
         return json_response(job.view(), 202)
 
     async def _upload(self, request: Request) -> Response:
@@ -322,9 +320,7 @@ def write_request(state: Path, request: RestoreRequest) -> None:
 
 
 def secret_file(text: str) -> int:
-    """Return the descriptor of an anonymous in-memory file with `text`, for a child or successor process to
-    read.
-    """
+    """Return the descriptor of an anonymous in-memory file with `text`, for the next process to read."""
     descriptor = create_memory_file("secret", is_inheritable=True)
     os.write(descriptor, text.encode() + b"\n")
     os.lseek(descriptor, 0, os.SEEK_SET)

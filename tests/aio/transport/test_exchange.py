@@ -90,7 +90,7 @@ def test_a_body_of_exactly_the_cap_is_accepted_and_a_truncated_one_is_not() -> N
 
 
 def test_https_verifies_the_server(tmp_path: Path) -> None:
-    authority, other = Authority(tmp_path, "ca"), Authority(tmp_path, "other")
+    authority, other = Authority(tmp_path, "ca", is_sloppy=True), Authority(tmp_path, "other")
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(*authority.issue("server"))
 

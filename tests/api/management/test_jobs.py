@@ -20,7 +20,6 @@ from gateway.api.management.jobs import FINISHED_JOBS_MAX, Jobs
 from gateway.api.management.router import Router
 from gateway.api.request import ApiError, Caller, Listener, Request
 from gateway.core.role import Role
-from gateway.disk.memory_file import create_memory_file
 from tests.support.descriptors import open_descriptors
 
 
@@ -35,7 +34,7 @@ def run_job(folder: Path, argument: str, *, is_stopped: bool = False) -> tuple[J
 
         jobs = Jobs(folder / "jobs", clock=SystemClock(), worker=Worker("test"), launch=launch)
         before = open_descriptors()
-        job = jobs.start("scan", "erik", [argument], files=[create_memory_file("secret")])
+        job = jobs.start("scan", "erik", [argument], input_text="secret")
         if is_stopped:
             caller = SimpleNamespace(role=Role.ADMINISTRATOR)
             await jobs._cancel(SimpleNamespace(variables={"id": job.id}, caller=caller))  # type: ignore[arg-type]  # a partial fake

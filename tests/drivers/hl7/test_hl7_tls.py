@@ -33,7 +33,6 @@ def keys(authority: Authority, name: str) -> dict[str, str]:
 def context(files: dict[str, str], *, is_server: bool) -> ssl.SSLContext:
     purpose = ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH
     tls = ssl.create_default_context(purpose, cafile=files["ca"])
-    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
     tls.verify_mode = ssl.CERT_REQUIRED
     tls.load_cert_chain(files["cert"], files["key_file"])
     return tls

@@ -14,7 +14,6 @@ def test_an_abandoned_login_over_tls_leaves_no_socket(tmp_path):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*authority.issue("broker"))
     credentials = SimpleNamespace(tls=ssl.create_default_context(cafile=authority.file), secrets={})
-    credentials.tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the default from Python 3.13
 
     async def main():
         accepted = asyncio.Queue()

@@ -208,7 +208,6 @@ def test_tls_session_is_resumed_on_reconnect(tmp_path: Path) -> None:
 
     with WebServer(tmp_path, authority.issue("web")) as server:
         server.fault, context = hang_up, ssl.create_default_context(cafile=authority.file)
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with contextlib.closing(WebClient(server.url, context=context)) as client:
             assert [client.post("any", b"{}", bytes_max=9).body for _ in range(3)] == [b"yes"] * 3
     assert resumed == [False, True, True]
