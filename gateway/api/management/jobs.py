@@ -186,7 +186,7 @@ class Jobs:
                 self._clear(job)
 
     async def _spawn(self, job: Job, arguments: Sequence[str], stdin_text: str) -> asyncio.subprocess.Process:
-        with open(create_memory_file("input"), "w+b") as stdin:  # a file, which the job can open by name
+        with os.fdopen(create_memory_file("input"), "w+b") as stdin:  # the job may open it by name
             stdin.write(stdin_text.encode() + b"\n" if stdin_text else b"")
             stdin.seek(0)
             return await asyncio.create_subprocess_exec(
