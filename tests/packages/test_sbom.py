@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
-import marshal
 import re
 import shutil
 import subprocess
@@ -47,6 +46,11 @@ def unpacked(debian_files: Path, tmp_path_factory: pytest.TempPathFactory) -> Pa
 @pytest.fixture(scope="module")
 def modules(unpacked: Path) -> Path:
     return only_match(unpacked, "opt/edge-gateway/lib/*/site-packages")
+
+
+def series_of(modules: Path) -> str:
+    """Return the version of the system's Python, for which the package was built."""
+    return modules.parent.name.removeprefix("python")
 
 
 def sbom_in(folder: Path) -> Json:
@@ -126,12 +130,13 @@ def test_package_contains_exactly_the_dependencies_of_its_extras(debian_files, m
         entry["bom-ref"]: entry["name"] for entry in (sbom["metadata"]["component"], *sbom["components"])
     }
     graph = {names[dependency["ref"]]: dependency["dependsOn"] for dependency in sbom["dependencies"]}
+    target = dict.fromkeys(("python_version", "python_full_version"), series_of(modules))
     for name, library in installed.items():
         chosen = extras if name == "edge-gateway" else {""}
         needs = {
             canonicalize_name(need.name)
             for need in map(Requirement, library.requires or ())
-            if need.marker is None or any(need.marker.evaluate({"extra": extra}) for extra in chosen)
+            if need.marker is None or any(need.marker.evaluate(target | {"extra": extra}) for extra in chosen)
         }
         assert {names[other] for other in graph[name] if other.startswith("pkg:pypi/")} == needs, name
 
@@ -147,7 +152,16 @@ def test_listed_hashes_match_the_wheels_in_the_package(debian_files, modules, tm
     (tmp_path / "wanted").write_text(
         f"msgspec=={entry['version']} --hash=sha256:{entry['hashes'][0]['content']}"
     )
-    fetch = ["download", "--quiet", "--no-deps", "--only-binary=:all:", "-r", "wanted"]
+    fetch = [
+        "download",
+        "--quiet",
+        "--no-deps",
+        "--only-binary=:all:",
+        "--python-version",
+        series_of(modules),
+        "-r",
+        "wanted",
+    ]
     subprocess.run([sys.executable, "-m", "pip", *fetch], cwd=tmp_path, check=True)
     with zipfile.ZipFile(only_match(tmp_path, "*.whl")) as wheel:
         (compiled,) = (name for name in wheel.namelist() if name.endswith(".so"))
@@ -156,7 +170,9 @@ def test_listed_hashes_match_the_wheels_in_the_package(debian_files, modules, tm
 
 def test_listed_openssl_version_matches_the_bundled_library(debian_files, modules) -> None:
     script = "from cryptography.hazmat.backends.openssl import backend; print(backend.openssl_version_text())"
-    output = subprocess.check_output([sys.executable, "-BSc", script], cwd=modules, text=True)
+    output = subprocess.check_output(
+        [f"/usr/bin/python{series_of(modules)}", "-BSc", script], cwd=modules, text=True
+    )
     inner = {
         entry["name"]: entry
         for entry in nested_components(components_of_kind(sbom_in(debian_files), "pypi")["cryptography"])
@@ -218,13 +234,15 @@ def test_package_records_neither_the_time_nor_the_path_of_its_build(unpacked, mo
     for name in ("gateway", "msgspec"):
         compiled = only_match(modules / name, "__pycache__/__init__.*.pyc")
         assert compiled.stat().st_mtime == int(BUILD_EPOCH)
-        code = marshal.loads(compiled.read_bytes()[16:])
-        assert code.co_filename == f"/{modules.relative_to(unpacked)}/{name}/__init__.py"
+        code = compiled.read_bytes()  # of another version of Python, so it cannot be loaded here
+        assert f"/{modules.relative_to(unpacked)}/{name}/__init__.py".encode() in code
+        assert b"/stage/" not in code
+        assert b"/modules/" not in code
 
 
 def test_every_driver_and_feature_loads_with_only_the_libraries_of_the_package(modules) -> None:
     check = ["gateway", "schema", "--check", "gateway/share/configs/gateway.schema.json"]
-    subprocess.run([sys.executable, "-BESm", *check], cwd=modules, check=True)
+    subprocess.run([f"/usr/bin/python{series_of(modules)}", "-BESm", *check], cwd=modules, check=True)
 
 
 def test_the_package_has_the_built_manual(unpacked) -> None:
