@@ -190,7 +190,13 @@ async def run_asyncua_server(folder: Path) -> None:
     for n in range(max(ITEMS)):
         if n % 100 == 0:  # adding all nodes to one folder would take minutes
             part = await server.nodes.objects.add_object(space, f"part {n // 100}")
-        nodes.append((await part.add_variable(ua.NodeId(f"plant/t{n}", space), f"t{n}", 0.0)).nodeid)
+        nodes.append(
+            (
+                await part.add_variable_with_id(
+                    ua.NodeId(f"plant/t{n}", space), ua.QualifiedName(f"t{n}"), ua.Variant.double(0.0)
+                )
+            ).nodeid
+        )
     loop, value = asyncio.get_running_loop(), 0
     async with server:
         print_port(server.bserver.port)

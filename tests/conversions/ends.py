@@ -126,8 +126,8 @@ class OpcuaDevice:
         server.set_security_policy([ua.SecurityPolicyType.NoSecurity])
         self.namespace = await server.register_namespace("urn:plant")
         for name, at, raw in points:
-            node = await server.nodes.objects.add_variable(
-                ua.NodeId(at, self.namespace), f"v{at}", variant(name, raw)
+            node = await server.nodes.objects.add_variable_with_id(
+                ua.NodeId(at, self.namespace), ua.QualifiedName(f"v{at}"), variant(name, raw)
             )
             await node.set_writable()
         server.subscribe_server_callback(CallbackType.PostWrite, self._on_write)
@@ -163,7 +163,7 @@ class OpcuaClient:
         stack.callback(lambda: self.background.call(self.client.disconnect()))
 
     def read(self, points):
-        nodes = [self.client.get_node(f"ns=1;s={at}") for _, at in points]
+        nodes = [self.client.get_node_from_string(f"ns=1;s={at}") for _, at in points]
         names = {code: name for name, code in STATUS_CODES.items()} | {"UncertainLastUsableValue": "stale"}
         readings = []
         for value in self.background.call(self.client.read_attributes(nodes)):
@@ -175,10 +175,8 @@ class OpcuaClient:
     def command(self, name, at, raw):
         from asyncua import ua
 
-        node, value = self.client.get_node(f"ns=1;s={at}"), ua.DataValue(variant(name, raw))
-        (status,) = self.background.call(
-            self.client.write_values([node], [value], raise_on_partial_error=False)
-        )
+        node, value = self.client.get_node_from_string(f"ns=1;s={at}"), ua.DataValue(variant(name, raw))
+        (status,) = self.background.call(self.client.try_write_data_values([node], [value]))
         return status.is_good()
 
 

@@ -96,10 +96,10 @@ class ValueTypeRig:
             for name, connect in CLIENTS.items()
         }
         self.client, self.call = self.clients["opcua"].client, self.clients["opcua"].background.call
-        self.nodes = {tag: self.client.get_node(f"ns=1;s=d/{tag}") for tag in SERVED}
+        self.nodes = {tag: self.client.get_node_from_string(f"ns=1;s=d/{tag}") for tag in SERVED}
         self.notified = {}
         subscription = self.call(self.client.create_subscription(50, self))
-        self.call(subscription.subscribe_data_change(self.nodes.values()))
+        self.call(subscription.subscribe_data_change_many([*self.nodes.values()]))
 
     def variant(self, row, value):
         return self.ua.Variant(value, self.ua.VariantType[row.variant])
@@ -107,8 +107,10 @@ class ValueTypeRig:
     async def _add_variables(self):
         variables = {}
         for tag, row in ROWS.items():
-            node = variables[tag] = await self.device.server.nodes.objects.add_variable(
-                self.ua.NodeId(tag, self.device.namespace), tag, self.variant(row, row.value)
+            node = variables[tag] = await self.device.server.nodes.objects.add_variable_with_id(
+                self.ua.NodeId(tag, self.device.namespace),
+                self.ua.QualifiedName(tag),
+                self.variant(row, row.value),
             )
             await node.write_value_rank(1 if row.type == "structure" else -1)
             await node.set_writable()
@@ -128,7 +130,7 @@ class ValueTypeRig:
         """Yield each receiver's name, the tags that it must have, and its values and qualities."""
         for name, end in self.uplinks.items():
             yield name, ROWS, end.read()
-        values = self.call(self.client.read_attributes(self.nodes.values()))
+        values = self.call(self.client.read_attributes([*self.nodes.values()]))
         yield "opcua", SERVED, dict(zip(SERVED, map(reading_of, values), strict=True))
         yield "subscription", SERVED, self.notified
         rows = [row for row in self.gateway.get("/v1/history?tag=d/*").json["rows"] if row["kind"] == "value"]
@@ -179,11 +181,11 @@ class ValueTypeRig:
         self.device.take_commands()  # the test's own writes of attributes
         later = DATE + timedelta(days=1)
         for tag, value in {"top": 2**63, "date": later, "floats": [3.5, 4.5], "dates": [later, DATE]}.items():
-            self.call(self.nodes[tag].write_value(self.variant(ROWS[tag], value)))
+            self.call(self.nodes[tag].write_value(value, self.ua.VariantType[ROWS[tag].variant]))
             assert self.device.take_commands() == [(tag, value)]
         for tag, value in {"floats": 3.5, "top": [1]}.items():
             with pytest.raises(self.ua.uaerrors.BadTypeMismatch):
-                self.call(self.nodes[tag].write_value(self.variant(ROWS[tag], value)))
+                self.call(self.nodes[tag].write_value(value, self.ua.VariantType[ROWS[tag].variant]))
 
 
 @pytest.fixture

@@ -202,7 +202,7 @@ def test_opc_ua_client_acknowledges_an_alarm(
     async def acknowledge() -> None:
         async with Client(f"opc.tcp://127.0.0.1:{port}", timeout=scaled_timeout(4)) as client:
             subscription = await client.create_subscription(50, Handler())
-            await subscription.subscribe_alarms_and_conditions(evtypes=ua.ObjectIds.AlarmConditionType)
+            await subscription.subscribe_alarms_and_conditions(evtypes=[ua.NodeIds.AlarmConditionType])
             plant.setpoints[1, 100] = 95
             event = await next_of_tag()
             await client.get_node(event.NodeId).call_method(

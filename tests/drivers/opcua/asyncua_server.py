@@ -69,27 +69,31 @@ async def _add_nodes(machine: Machine) -> None:
         server,
         space,
         "Limits",
-        [new_struct_field("Low", ua.VariantType.Float), new_struct_field("High", ua.VariantType.Float)],
+        [new_struct_field("Low", ua.NodeIds.Float), new_struct_field("High", ua.NodeIds.Float)],
     )
     pump_type, _ = await new_struct(
         server,
         space,
         "Pump",
         [
-            new_struct_field("Speed", ua.VariantType.Double),
-            new_struct_field("Name", ua.VariantType.String, optional=True),
-            new_struct_field("Mode", mode),
-            new_struct_field("Limits", limits, array=True),
-            new_struct_field("Counts", ua.VariantType.Int16, array=True),
-            new_struct_field("Since", ua.VariantType.DateTime),
+            new_struct_field("Speed", ua.NodeIds.Double),
+            new_struct_field("Name", ua.NodeIds.String, optional=True),
+            new_struct_field("Mode", mode.nodeid),
+            new_struct_field("Limits", limits.nodeid, array=True),
+            new_struct_field("Counts", ua.NodeIds.Int16, array=True),
+            new_struct_field("Since", ua.NodeIds.DateTime),
         ],
     )
     await server.load_data_type_definitions()
     custom_types: Any = ua  # asyncua adds the generated classes to this module
-    press = await server.nodes.objects.add_object(ua.NodeId("Press", space), "Press")
+    press = await server.nodes.objects.add_object_with_id(
+        ua.NodeId("Press", space), ua.QualifiedName("Press")
+    )
 
     async def add(name: str, value: Any, kind: Any = None) -> Any:
-        node = await press.add_variable(ua.NodeId(name, space), name, value, kind)
+        node = await press.add_variable_with_id(
+            ua.NodeId(name, space), ua.QualifiedName(name), ua.Variant.from_python(value, kind)
+        )
         await node.set_writable()
         return node
 
@@ -107,30 +111,34 @@ async def _add_nodes(machine: Machine) -> None:
         machine.called.append(tuple(variant.Value for variant in inputs))
         if inputs[0].Value > 100:
             return ua.StatusCode(ua.StatusCodes.BadOutOfRange)
-        return [ua.Variant(inputs[0].Value * 2, ua.VariantType.Double), ua.Variant("running")]
+        return [ua.Variant(inputs[0].Value * 2, ua.VariantType.Double), ua.Variant.string("running")]
 
     arguments = [
         ua.Argument(Name="speed", DataType=ua.NodeId(ua.ObjectIds.Double), ValueRank=-1),
         ua.Argument(Name="stage", DataType=ua.NodeId(ua.ObjectIds.Int16), ValueRank=-1),
     ]
-    await press.add_method(
-        ua.NodeId("Start", space), "Start", start, arguments, [ua.VariantType.Double, ua.VariantType.String]
+    outputs = [ua.Argument.scalar(ua.NodeIds.Double), ua.Argument.scalar(ua.NodeIds.String)]
+    await press.add_method_with_id(
+        ua.NodeId("Start", space), ua.QualifiedName("Start"), start, arguments, outputs
     )
 
     def copy(_parent: Any, value: Any) -> Any:
         return [value]
 
-    await press.add_method(ua.NodeId("Copy", space), "Copy", copy, [pump_type.nodeid], [pump_type.nodeid])
+    one_pump = [ua.Argument.scalar(pump_type.nodeid)]
+    await press.add_method_with_id(
+        ua.NodeId("Copy", space), ua.QualifiedName("Copy"), copy, one_pump, one_pump
+    )
 
     def reset(_parent: Any) -> Any:
         machine.called.append(())
         return []
 
-    await press.add_method(ua.NodeId("Reset", space), "Reset", reset, [], [])
+    await press.add_method_with_id(ua.NodeId("Reset", space), ua.QualifiedName("Reset"), reset, [], [])
 
     kind = await server.create_custom_event_type(
-        space, "PressEvent", ua.ObjectIds.BaseEventType, [("Batch", ua.VariantType.String)]
+        space, "PressEvent", ua.NodeIds.BaseEventType, [("Batch", ua.VariantType.String)]
     )
-    machine.events = await server.get_event_generator(kind, server.nodes.server)
+    machine.events = await server.get_event_generator(kind.nodeid, ua.NodeIds.Server)
     machine.events.event.SourceNode, machine.events.event.SourceName = press.nodeid, "Press"
     await server.historize_node_event(server.nodes.server)  # the only node with an event history

@@ -60,7 +60,7 @@ async def theirs(url: str, window_s: float) -> float:
         subscription: Any = await client.create_subscription(100, handler)
         nodes = [client.get_node(ua.NodeId(f"plant/t{n}", 1)) for n in range(POINTS)]
         for first in range(0, POINTS, REQUEST):
-            await subscription.subscribe_data_change(nodes[first : first + REQUEST])
+            await subscription.subscribe_data_change_many(nodes[first : first + REQUEST])
         return await _measure_cpu_per_value(handler, window_s)
 
 

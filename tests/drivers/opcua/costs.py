@@ -70,7 +70,9 @@ async def serve_asyncua(points: int, *, is_idle: bool = False) -> None:
     for n in range(points):
         if n % 100 == 0:  # adding all nodes to one folder would take minutes
             folder = await server.nodes.objects.add_object(space, f"part {n // 100}")
-        node = await folder.add_variable(ua.NodeId(f"plant/t{n}", space), f"t{n}", 0.0)
+        node = await folder.add_variable_with_id(
+            ua.NodeId(f"plant/t{n}", space), ua.QualifiedName(f"t{n}"), ua.Variant.double(0.0)
+        )
         nodes.append(node.nodeid)
     async with server:
         print_port(port)

@@ -224,7 +224,11 @@ def test_a_running_link_reads_and_writes_matrices_dates_and_old_structures(tmp_p
 
         press = server.node("Press")
         table = ua.Variant([[1, 2, 3], [4, 5, 6]], ua.VariantType.Int32)
-        await (await press.add_variable(ua.NodeId("Table", server.space), "Table", table)).set_writable()
+        await (
+            await press.add_variable_with_id(
+                ua.NodeId("Table", server.space), ua.QualifiedName("Table"), table
+            )
+        ).set_writable()
         await server.node("Born").write_value(datetime.datetime.max.replace(tzinfo=datetime.UTC))
         await press.add_variable(server.space, "Limits", ua.Limits(1.0, 2.0))
         server.server.iserver.aspace[ua.typeid_by_extension_objects[ua.Limits]].references.clear()
@@ -235,7 +239,7 @@ def test_a_running_link_reads_and_writes_matrices_dates_and_old_structures(tmp_p
         old.add_field("Stage", ua.VariantType.Int16)
         await builder.set_dict_byte_string()
         (encoding,) = await server.server.get_node(old.data_type).get_encoding_refs()
-        value = ua.Variant(ua.ExtensionObject(encoding.nodeid, b"\7\0"), ua.VariantType.ExtensionObject)
+        value = ua.ExtensionObject(encoding.nodeid, b"\7\0")
         await (await press.add_variable(server.space, "Old", value, datatype=old.data_type)).set_writable()
 
     async def scenario():

@@ -74,7 +74,9 @@ def past_events(gateway: Gateway, node: str = SERVER) -> list[tuple[str, str, in
     """Return the source, text and severity of all past events."""
 
     async def read(client: Any) -> list[Any]:
-        return await client.get_node(node).read_event_history(datetime.now(UTC) - timedelta(hours=1))
+        return await client.get_node_from_string(node).read_event_history(
+            datetime.now(UTC) - timedelta(hours=1)
+        )
 
     return [(event.SourceName, event.Message.Text, event.Severity) for event in with_client(gateway, read)]
 
@@ -112,10 +114,10 @@ def test_client_writes_and_reads_event_history_across_a_restart(
     async def write(client: Any) -> Any:
         from asyncua import ua
 
-        node = client.get_node(SETPOINT)
-        await node.write_value(ua.Variant(80, ua.VariantType.Int64))
+        node = client.get_node_from_string(SETPOINT)
+        await node.write_value(80, ua.VariantType.Int64)
         with pytest.raises(ua.UaStatusCodeError, match="BadOutOfRange"):
-            await node.write_value(ua.Variant(91, ua.VariantType.Int64))
+            await node.write_value(91, ua.VariantType.Int64)
 
     with_client(gateway, write)
     until(lambda: gateway.points()["d1/sp"]["value"] == 80, "what was written is read")
@@ -161,8 +163,8 @@ def test_an_alarm_of_the_plant_is_acknowledged_by_a_client(
 
         events = Events()
         subscription = await client.create_subscription(50, events)
-        await subscription.subscribe_alarms_and_conditions(evtypes=ua.ObjectIds.AlarmConditionType)
-        await client.get_node(SETPOINT).write_value(ua.Variant(80, ua.VariantType.Int64))
+        await subscription.subscribe_alarms_and_conditions(evtypes=[ua.NodeIds.AlarmConditionType])
+        await client.get_node_from_string(SETPOINT).write_value(80, ua.VariantType.Int64)
         raised = await within(10, events.queue.get())
         await client.get_node(raised.NodeId).call_method(
             ua.NodeId(ua.ObjectIds.AcknowledgeableConditionType_Acknowledge),

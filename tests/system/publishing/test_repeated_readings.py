@@ -21,7 +21,9 @@ def scale():
         server.set_endpoint(url)
         server.set_security_policy([ua.SecurityPolicyType.NoSecurity])
         server.register_namespace("mixer")
-        weight = server.nodes.objects.add_variable("ns=2;s=weight", "2:weight", 0.0)
+        weight = server.nodes.objects.add_variable_with_id(
+            ua.NodeId("weight", 2), ua.QualifiedName("weight", 2), ua.Variant.double(0.0)
+        )
         server.start()
         weight.write_value(25.0)
         yield url, weight

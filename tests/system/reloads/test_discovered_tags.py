@@ -34,7 +34,9 @@ def test_discovered_tags_are_remembered_across_restarts(
         from asyncua import ua
 
         names = ua.QualifiedName("New", press.space)
-        await press.server.nodes.objects.add_variable(ua.NodeId("New", press.space), names, 7)
+        await press.server.nodes.objects.add_variable_with_id(
+            ua.NodeId("New", press.space), names, ua.Variant.int64(7)
+        )
         await press.node("Setpoint").delete()
 
     async def main() -> None:

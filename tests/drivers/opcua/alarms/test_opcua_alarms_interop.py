@@ -75,11 +75,12 @@ def test_asyncua_receives_and_acknowledges_alarms(tmp_path):
             events = Events()
             async with Client(url_of(server), timeout=scaled_timeout(4)) as client:
                 subscription = await client.create_subscription(50, events)
-                await subscription.subscribe_alarms_and_conditions(evtypes=ua.ObjectIds.AlarmConditionType)
-                kind = client.get_node(ua.ObjectIds.ConditionType)
-                await kind.call_method(
+                every_field = await client.get_event_filter([ua.NodeIds.AlarmConditionType])
+                await subscription.subscribe_alarms_and_conditions_with_filter(ua.NodeIds.Server, every_field)
+                kind = client.get_node(ua.NodeIds.ConditionType)
+                await kind.call_method_with_variants(
                     ua.NodeId(ua.ObjectIds.ConditionType_ConditionRefresh),
-                    ua.Variant(subscription.subscription_id, ua.VariantType.UInt32),
+                    [ua.Variant.uint32(subscription.subscription_id)],
                 )
                 seen = [await within(10, events.queue.get()) for _ in range(4)]
                 high = next(event for event in seen if event.SourceName == "plant/Ramp")

@@ -30,7 +30,9 @@ async def add_oven(server):
     from asyncua import ua
 
     space = server.space
-    oven = await server.server.nodes.objects.add_object(ua.NodeId("Oven", space), f"{space}:Oven")
+    oven = await server.server.nodes.objects.add_object_with_id(
+        ua.NodeId("Oven", space), ua.QualifiedName("Oven", space)
+    )
     variants = {
         "Heat": ua.Variant(230.1, ua.VariantType.Float),
         "Count": ua.Variant(2**53 + 1, ua.VariantType.Int64),
@@ -38,14 +40,16 @@ async def add_oven(server):
         "Broken": ua.Variant(0.0, ua.VariantType.Double),
     }
     nodes = {
-        name: await oven.add_variable(
+        name: await oven.add_variable_with_id(
             ua.NodeId(f"Oven.{name}", space), ua.QualifiedName(name, space), variant
         )
         for name, variant in variants.items()
     }
     unit = ua.EUInformation(DisplayName=ua.LocalizedText("°C"))
-    await nodes["Heat"].add_property(ua.NodeId("unit", space), "0:EngineeringUnits", unit)
-    await nodes["Broken"].write_value(ua.DataValue(None, ua.StatusCode(ua.StatusCodes.BadSensorFailure)))
+    await nodes["Heat"].add_property_with_id(
+        ua.NodeId("unit", space), ua.QualifiedName("EngineeringUnits", 0), ua.Variant.from_python(unit)
+    )
+    await nodes["Broken"].write_data_value(ua.DataValue(None, ua.StatusCode.BadSensorFailure))
     return nodes
 
 
@@ -93,9 +97,15 @@ def test_node_ids_that_a_configuration_cannot_contain_literally(tmp_path):
 
         async with machine() as server:
             space = server.space
-            odd = await server.server.nodes.objects.add_object(ua.NodeId("Odd", space), f"{space}:Odd")
+            odd = await server.server.nodes.objects.add_object_with_id(
+                ua.NodeId("Odd", space), ua.QualifiedName("Odd", space)
+            )
             for number, name in enumerate(names):
-                await odd.add_variable(ua.NodeId(name, space), f"{space}:v{number}", float(number))
+                await odd.add_variable_with_id(
+                    ua.NodeId(name, space),
+                    ua.QualifiedName(f"v{number}", space),
+                    ua.Variant.double(float(number)),
+                )
             link = {"driver": "opcua", "url": server.url, "security": "none"}
             tags = {"stray": {"at": f" ns={space};s=T "}}
             async with browsing(site_of(tmp_path, link, {}, tags)) as browser:

@@ -59,7 +59,7 @@ async def read_with_asyncua(url: str, files: dict[str, str], policy: str, mode: 
         security_mode = ua.MessageSecurityMode[mode]
         await client.set_security(kind, files["client.der"], files["client.pem"], mode=security_mode)
     async with client:
-        return await client.get_node(NODE).read_value()
+        return await client.get_node_from_string(NODE).read_value()
 
 
 @pytest.mark.parametrize(

@@ -69,19 +69,20 @@ async def work_with_asyncua(url: str, folder: Path, policy: str) -> tuple[Seen, 
     async with client:
         subscription = await client.create_subscription(50, seen)
         await subscription.subscribe_data_change(
-            client.get_node("ns=1;s=plant/Ramp"), queuesize=1000, sampling_interval=0
+            client.get_node_from_string("ns=1;s=plant/Ramp"), queuesize=1000, sampling_interval=0
         )
         await within(10, seen.has_enough.wait())
         await subscription.delete()
-        setpoint = client.get_node("ns=1;s=plant/Setpoint")
-        await setpoint.write_value(ua.Variant(7.5, ua.VariantType.Double))
+        setpoint = client.get_node_from_string("ns=1;s=plant/Setpoint")
+        await setpoint.write_value(7.5, ua.VariantType.Double)
         async with asyncio.timeout(scaled_timeout(10)):
             while await setpoint.read_value() != 7.5:  # noqa: ASYNC110 - until the plant is read again
                 await asyncio.sleep(0.02)
-        product = await client.get_node("ns=1;s=plant").call_method(
-            "1:Multiply", 2.5, ua.Variant(4, ua.VariantType.Int32)
-        )
-        return seen, await setpoint.read_value(), product
+        plant = client.get_node_from_string("ns=1;s=plant")
+        multiply = await plant.get_child_from_string("/1:Multiply")
+        factors = [ua.Variant.double(2.5), ua.Variant.int32(4)]
+        (product,) = await plant.call_method_with_variants(multiply.nodeid, factors)
+        return seen, await setpoint.read_value(), product.Value
 
 
 @pytest.mark.parametrize(

@@ -39,14 +39,18 @@ class Controller:
         server, space = self._server.server, self._server.space
         await server.delete_nodes(self._hall, recursive=True)
         nodes = (ua.NodeId(number, space) for number in range(9000, 9100))
-        hall = await server.nodes.objects.add_object(next(nodes), f"{space}:Hall")
+        hall = await server.nodes.objects.add_object_with_id(next(nodes), ua.QualifiedName("Hall", space))
         self._hall = [hall]
         for name in names:
-            await hall.add_variable(next(nodes), f"{space}:{name}", VALUES[name])
+            await hall.add_variable_with_id(
+                next(nodes), ua.QualifiedName(name, space), ua.Variant.from_python(VALUES[name])
+            )
         for name in ("Pump1", "Pump2"):
-            pump = await hall.add_object(next(nodes), f"{space}:{name}")
+            pump = await hall.add_object_with_id(next(nodes), ua.QualifiedName(name, space))
             for variable in ("Flow", "Head"):
-                await pump.add_variable(next(nodes), f"{space}:{variable}", 1.0)
+                await pump.add_variable_with_id(
+                    next(nodes), ua.QualifiedName(variable, space), ua.Variant.double(1.0)
+                )
 
 
 @pytest.fixture(scope="module")

@@ -183,7 +183,9 @@ def test_probe_actions_against_asyncua_server(tmp_path):
         server.set_security_policy([ua.SecurityPolicyType.Basic256Sha256_SignAndEncrypt])
         server.set_endpoint("opc.tcp://127.0.0.1:0/")
         space = await server.register_namespace("urn:acme")
-        node = await server.nodes.objects.add_variable(ua.NodeId("Temp", space), "Temp", 21.5)
+        node = await server.nodes.objects.add_variable_with_id(
+            ua.NodeId("Temp", space), ua.QualifiedName("Temp"), ua.Variant.double(21.5)
+        )
         await node.set_writable()
 
         async def stretch(_parent: Any, *inputs: ua.Variant) -> list[ua.Variant]:
@@ -194,8 +196,12 @@ def test_probe_actions_against_asyncua_server(tmp_path):
             ua.Argument(Name="time", DataType=ua.NodeId(ua.ObjectIds.Duration), ValueRank=-1),
             ua.Argument(Name="by", DataType=ua.NodeId(ua.ObjectIds.Int32), ValueRank=1, ArrayDimensions=[0]),
         ]
-        await server.nodes.objects.add_method(
-            ua.NodeId("Stretch", space), "Stretch", stretch, arguments, [ua.VariantType.Double]
+        await server.nodes.objects.add_method_with_id(
+            ua.NodeId("Stretch", space),
+            ua.QualifiedName("Stretch"),
+            stretch,
+            arguments,
+            [ua.Argument.scalar(ua.NodeIds.Double)],
         )
         async with server:
             port = server.bserver.port

@@ -145,7 +145,9 @@ async def old_server(folder, policy: str, bits: int):
     key.write_bytes(key_of("old", bits).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
     await server.load_certificate(certificate)
     await server.load_private_key(key)
-    await server.nodes.objects.add_variable("ns=1;s=Temp", "Temp", 20.5)
+    await server.nodes.objects.add_variable_with_id(
+        ua.NodeId("Temp", 1), ua.QualifiedName("Temp"), ua.Variant.double(20.5)
+    )
     async with server:
         yield f"opc.tcp://127.0.0.1:{server.bserver.port}"
 

@@ -48,7 +48,7 @@ def test_the_client_changes_to_the_better_server(tmp_path, monkeypatch):
 
     async def report(peer, node, number):
         kind = ua.VariantType.Byte if node == LEVEL else ua.VariantType.Int32
-        await peer.server.get_node(ua.NodeId(node)).write_value(ua.Variant(number, kind))
+        await peer.server.get_node(ua.NodeId(node)).write_value(number, kind)
 
     async def main():
         async with machine() as first, machine() as second:
