@@ -172,8 +172,13 @@ def test_a_full_disk_holds_back_the_acknowledgement(press, small_disk, make_gate
 def test_opc_ua_tags_are_read_although_they_have_not_changed(make_gateway):
     async def main():
         async with machine() as server:
-            add = server.server.nodes.objects.add_variable
-            nodes = {name: await add(f"ns={server.space};s={name}", name, 0.0) for name in ("n", "peak")}
+            from asyncua import ua
+
+            add = server.server.nodes.objects.add_variable_with_id
+            nodes = {
+                name: await add(ua.NodeId(name, server.space), ua.QualifiedName(name), ua.Variant.double(0.0))
+                for name in ("n", "peak")
+            }
             config = site(trigger="press/n", on="change", match="press/peak")
             config["links"] = {"plc": {"driver": "opcua", "url": server.url, "security": "none"}}
             tags = {
