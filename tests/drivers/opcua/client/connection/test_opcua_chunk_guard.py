@@ -17,12 +17,12 @@ from tests.support.misbehaving_server import serving
 from tests.support.timeouts import scaled_timeout
 
 
-def open_channel(chunks: Iterable[bytes], *, negotiated: int = 65_535) -> str:
-    """Return why the channel did not open when the server responded with `chunks`."""
+def open_channel(chunks: Iterable[bytes], *, sent_max: int = 65_535, received_max: int = 65_535) -> str:
+    """Return why the channel did not open when a server with these buffer sizes responded with `chunks`."""
 
     def script(peer: socket.socket) -> None:
         peer.recv(4096)
-        peer.sendall(b"ACKF" + struct.pack("<6I", 28, 0, negotiated, negotiated, 0, 0))
+        peer.sendall(b"ACKF" + struct.pack("<6I", 28, 0, received_max, sent_max, 0, 0))
         peer.recv(65_536)
         for chunk in chunks:
             peer.sendall(chunk)
@@ -49,10 +49,17 @@ def test_a_chunk_of_a_wrong_size_ends_the_connection_at_its_header(size: int) ->
     assert f"a chunk of {size:,} bytes" in open_channel([b"OPN", b"F" + struct.pack("<I", size)])
 
 
+@pytest.mark.parametrize(("sent_max", "received_max"), [(65_535, 8192), (8192, 65_535)])
+def test_chunks_are_limited_by_the_servers_send_buffer(sent_max: int, received_max: int) -> None:
+    header = b"OPNF" + struct.pack("<I", sent_max + 1)
+    reason = open_channel([header], sent_max=sent_max, received_max=received_max)
+    assert reason.endswith(f"expected 8 to {sent_max:,}")
+
+
 @reaches("drivers.opcua.client.connection.chunk_guard.RESPONSE_BYTES_MAX")
 def test_the_server_cannot_negotiate_the_limit_away() -> None:
     header = b"OPNF" + struct.pack("<I", 2_000_000_000)
-    assert "above the limit of 67,108,864 bytes" in open_channel([header], negotiated=2**31 - 1)
+    assert "above the limit of 67,108,864 bytes" in open_channel([header], sent_max=2**31 - 1)
 
 
 @pytest.mark.parametrize("size", [0, 60_000])
