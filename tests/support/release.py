@@ -45,6 +45,7 @@ def unpack_release(folder: Path, commit: Release) -> Path:
     folder.mkdir()
     for path in _shared_copy(archive.stdout).iterdir():
         (folder / path.name).symlink_to(path)
+    (folder / "sitecustomize.py").symlink_to(Path(__file__).with_name("missing_calls.py"))
     # Without its own metadata, the release would announce the installed version.
     version = tomllib.loads((folder / "pyproject.toml").read_text())["project"]["version"]
     (metadata := folder / "edge_gateway.egg-info").mkdir()
