@@ -1,4 +1,4 @@
-"""The `sitecustomize` of earlier releases. Those before 76007e6 need calls that portable Python builds lack."""
+"""The `sitecustomize` of earlier releases. The first three need calls that portable Python builds lack."""
 
 import os
 
