@@ -80,6 +80,7 @@ class ServerSession:
         self.requests = 0
         self.is_unresponsive = False  # the server is unresponsive, so skip CloseSession
         self.timed_out = ""  # the name of the last request that got no response
+        self.writes: Final[set[asyncio.Event]] = set()  # each is set when its write or call has ended
         self._client: Final = client
         self._parser: Final = OrderedParser()
         self._batches: dict[str, int] = {}  # reduced batch size per kind of request, after one was too large
@@ -92,6 +93,9 @@ class ServerSession:
         self.requests += 1
         # The library will have filled in the header by the next event loop iteration.
         asyncio.get_running_loop().call_soon(self.on_message, "sent", partial(struct_to_binary, request), "")
+        has_ended = asyncio.Event()
+        if isinstance(request, ua.WriteRequest | ua.CallRequest):
+            self.writes.add(has_ended)
         try:
             data = await _exchange(protocol, request, self.timeout_s if timeout_s is None else timeout_s)
         except CODEC_ERRORS as error:
@@ -101,6 +105,9 @@ class ServerSession:
                 self.timed_out = type(request).__name__
             self.on_message("fault", bytes, f"{type(request).__name__}: {describe_error(error)}")
             raise
+        finally:
+            has_ended.set()
+            self.writes.discard(has_ended)
         body = bytes(data)
         self.on_message("received", lambda: body, "")
         return await self._parser.parse(lambda: decode_response(request, body), len(body))

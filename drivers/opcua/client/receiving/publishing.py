@@ -186,13 +186,20 @@ class Publisher:
 
         A server that has dropped one still responds to other requests.
         """
+        has_waited_for_writes = False
         while True:
             first = min(self._subscriptions.values(), key=_due_ns)
             left_ns = _due_ns(first) + self._timeout_ns - self._clock.monotonic_ns()
-            if left_ns <= 0:
+            if left_ns > 0:
+                has_waited_for_writes = False
+                self._changed.clear()
+                await wait_at_most(left_ns / 1e9, self._changed)
+            elif self._session.writes and not has_waited_for_writes:  # the line may be back by now
+                has_waited_for_writes = True
+                for has_ended in tuple(self._session.writes):
+                    await has_ended.wait()
+            else:
                 break
-            self._changed.clear()
-            await wait_at_most(left_ns / 1e9, self._changed)
         self._session.is_unresponsive = True
         others_work = any(other.received_ns > _due_ns(first) for other in self._subscriptions.values())
         error = SilentSubscriptionError if others_work or first.is_resuming else LinkError
