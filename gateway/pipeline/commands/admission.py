@@ -50,9 +50,7 @@ log = logging.getLogger("gateway.flow.gatekeeper")
 # Limit (Commands): Wait of a command without a `ttl` while the queue of its link stands still.
 # Beyond: The command is `expired`.
 DEADLINE_NS: Final = 10_000_000_000
-_QUEUE_LOST: Final = (
-    "accepted commands were not sent, because their link stalled or their device went offline"
-)
+_QUEUE_LOST: Final = "accepted commands were not sent, because of a slow link or an offline device"
 _LINK_STALLED: Final = Rejection(
     Outcome.EXPIRED, "expired while waiting for earlier commands on its link", RejectionCause.BUSY
 )
@@ -182,13 +180,14 @@ class Admission:
         )
 
     def _queue(self, command: Command) -> Queue:
-        """Return the point's queue mode. A command that has not been sent must not block its own reversal."""
+        """Return the point's queue mode. Neither "on" nor an unsent command may block its reversal."""
         writable = self.points[command.target]
-        if writable.queue is Queue.NEVER and self.is_repeatable(command):
-            can_pulse = writable.traits is not None and writable.traits.can_pulse
-            # Its driver may hold an "on" until an interrupted pulse has ended.
-            if (can_pulse and command.value is False) or self._replaceable(command) is not None:
-                return Queue.EVERY
+        if (
+            writable.queue is Queue.NEVER
+            and self.is_repeatable(command)
+            and (command.value is False or self._replaceable(command) is not None)
+        ):
+            return Queue.EVERY
         return writable.queue
 
     def _replaceable(self, command: Command) -> QueueEntry | None:

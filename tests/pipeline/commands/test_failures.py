@@ -49,10 +49,11 @@ async def test_a_stream_without_responses_never_falls_far_behind():
 
 
 @pytest.mark.parametrize(
-    ("tag", "values", "written"), [("lamp", [1, 0], [1, 0]), ("lamp", [0, 1], [0]), ("start", [1, 0], [1])]
+    ("tag", "values", "written"),
+    [(tag, *case) for tag in ("lamp", "start") for case in (([1, 0], [1, 0]), ([0, 1], [0]))],
 )
 @in_virtual_time
-async def test_only_off_waits_for_a_busy_output_that_can_pulse(tag, values, written):
+async def test_only_off_waits_for_a_busy_output(tag, values, written):
     service = Service(write_s=3)
     for value in values:
         service.publish(f"json/oven/{tag}", bool(value))

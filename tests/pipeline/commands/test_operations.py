@@ -138,13 +138,14 @@ async def test_a_selection_covers_the_operation():
     ("target", "second", "count"),
     [
         ("oven/jog", False, 2),
-        ("oven/start", False, 1),
+        ("oven/start", False, 2),
+        ("oven/start", True, 1),
         ("oven/horn", {"op": "pulse"}, 1),
         ("bay/breaker", False, 1),
     ],
 )
 @in_virtual_time
-async def test_only_the_state_of_a_bool_with_queue_waits(target, second, count):
+async def test_only_off_and_the_state_of_a_bool_with_queue_wait(target, second, count):
     service = Service()
     service.publish(f"json/{target}", True)
     await service.request(f"json/{target}", second)
