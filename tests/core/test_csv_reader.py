@@ -118,7 +118,9 @@ def test_stray_quotes_join_rows_in_any_columns(rows):
         rows_of(f"w;x;y;z\n{rows}")
 
 
-@pytest.mark.parametrize("text", ["Mode\n0=off, 1=on, 2=auto", "0=off,\n1=on,\n2=auto", "a\nb"])
+@pytest.mark.parametrize(
+    "text", ["Mode\n0=off, 1=on, 2=auto", "Mode\n0=off,1=on,2=auto", "0=off,\n1=on,\n2=auto", "a\nb"]
+)
 def test_a_cell_of_several_lines_may_contain_separators(text):
     for cells in (["1", "a", text], ["1", text, "a"], [text, "1", "a"]):
         row = ",".join(f'"{cell}"' for cell in cells)
@@ -193,3 +195,12 @@ def test_an_escaped_quote_of_studio_5000_does_not_end_its_cell(cell, text):
     export = f'TYPE,SCOPE,NAME,DESCRIPTION,DATATYPE\r\nTAG,,Flow,"{cell}","REAL"\r\n'
     (tag,) = parse_csv(export.encode(), "t.csv").tags
     assert (tag.description, tag.type) == (text, "REAL")
+
+
+def test_an_escaped_quote_may_precede_an_empty_cell_without_quotes():
+    export = (
+        "TYPE,SCOPE,NAME,DESCRIPTION,DATATYPE,SPECIFIER\r\n"
+        'TAG,,A,"word","DINT",""\r\nCOMMENT,,A,"Valve 2$"",,"A.1"\r\n'
+    )
+    assert [tag.description for tag in parse_csv(export.encode(), "t.csv").tags] == ["word"]
+    assert 'Valve 2"' in repr(parse_csv(export.encode(), "t.csv"))

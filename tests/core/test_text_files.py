@@ -103,3 +103,8 @@ def test_errors(data, encoding, message):
 def test_converted_xml_declares_its_new_encoding():
     text = '<?xml version="1.0" encoding="%s"?><a>°C</a>'
     assert as_utf8((text % "ISO-8859-1").encode("cp1252"), "a", "cp1252") == (text % "UTF-8").encode()
+
+
+@pytest.mark.parametrize("saved", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+def test_a_stated_code_page_applies_only_to_text_that_is_not_unicode(saved):
+    assert decode_file("Außen;°C\n".encode(saved), "a", "cp1252").text == "Außen;°C\n"

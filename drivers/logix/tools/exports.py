@@ -294,7 +294,7 @@ def _rows(data: bytes, file: str, export: Export) -> Iterator[tuple[int, list[st
 
 def _without_escaped_quotes(text: str) -> str:
     """Write `$"` in a quoted cell as `$Q`, which means the same, and does not end a cell of CSV."""
-    cell = r'(?<=[,\t])"(?:\$.|[^"$\n])*"(?=[,\t]"|\r?$)'
+    cell = r'(?<=[,\t])"(?:\$.|[^"$\n])*"(?=[,\t]+"|[,\t]*\r?$)'
     return re.sub(cell, lambda match: match[0][:-1].replace('$"', "$Q") + '"', text, flags=re.MULTILINE)
 
 

@@ -58,13 +58,24 @@ def read_table(text: str, file: str, score: Callable[[Iterator[Row]], int | tupl
     if declared := _SEPARATOR_LINE.match(text):
         return Table(declared[1], _rows(text[declared.end() - 1 :], declared[1], file))
     sample = text[:_SAMPLE_CHARACTERS]
-    separator = max(_SEPARATORS, key=lambda separator: score(_rows(sample, separator, file, is_sample=True)))
+    first_line = sample.partition("\n")[0]
+
+    def rank(separator: str) -> tuple[object, ...]:  # in a tie, commas are more likely to be text
+        rows = _rows(sample, separator, file, is_sample=True)
+        return score(rows), separator != "," and _width(first_line, separator) > 1
+
+    separator = max(_SEPARATORS, key=rank)
     return Table(separator, _rows(text, separator, file))
 
 
 def clean_cell(cell: str) -> str:
     """Clean a cell from another source, such as a workbook, as `read_table` cleans its cells."""
     return _unmarked(_visible(cell))
+
+
+def _width(line: str, separator: str) -> int:
+    """Return how many cells a line seems to have, without the punctuation in `a, b` and `0=off,1=on`."""
+    return 1 + len(re.findall(rf"{re.escape(separator)}(?! |\d+ ?=)", line))
 
 
 def _visible(text: str) -> str:
@@ -103,12 +114,11 @@ class _Lines:
     def check_joined_rows(self, cells: list[str], width_above: int) -> None:
         """Reject the row if two stray quotes, as in `"Main` and `5"`, have made one cell of several rows.
 
-        That is valid CSV, but its first line and a later one each look like a whole row. A separator before a
-        space is taken for punctuation.
+        That is valid CSV, but its first line and a later one each look like a whole row.
         """
         separator = self._separator
         if any("\n" in cell and separator in cell for cell in cells):
-            first, *later = (1 + line.count(separator) - line.count(f"{separator} ") for line in self.of_row)
+            first, *later = (_width(line, separator) for line in self.of_row)
             if first > 1 and first in (len(cells), width_above) and first in later:
                 raise self._error(
                     f"an unclosed quote, because line {self.first + 1 + later.index(first)} looks like a row",

@@ -57,13 +57,18 @@ def marked_encoding(data: bytes) -> str | None:
     return "utf-16-le" if odd > even else "utf-16-be"
 
 
+def is_utf8_beyond_ascii(data: bytes) -> bool:
+    """Return whether a file is valid UTF-8, and not only ASCII. Text in a code page hardly ever is."""
+    return not data.isascii() and data.decode(errors="ignore").encode() == data
+
+
 def decode_file(data: bytes, file: str, encoding: str | None = None) -> DecodedText:
-    """Decode a file to import: in `encoding`, as Unicode, or else in a guessed code page.
+    """Decode a file to import: as Unicode, or else in `encoding`, or else in a guessed code page.
 
     The line ends of classic Mac OS become line feeds. Raises `ConfigError`.
     """
     guessed_line = 0
-    if not (encoding := encoding or marked_encoding(data)):
+    if not (encoding := marked_encoding(data) or (None if is_utf8_beyond_ascii(data) else encoding)):
         if b"\0" in data:
             raise FileContentError(
                 FoundExpectedError("a zero byte", "a UTF-8 text table or a workbook", f"{file}:1:1")

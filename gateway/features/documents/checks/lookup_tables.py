@@ -5,7 +5,6 @@ Error messages name rows and columns but quote no cells, because a table may hol
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Callable, Iterator
 from itertools import islice
@@ -14,7 +13,7 @@ from typing import Final
 from gateway.config.document_edits import Lookup
 from gateway.config.parsing.scalars import choice
 from gateway.core.encoding.csv_reader import SPREADSHEET_ERROR, Row, read_table
-from gateway.core.encoding.text_files import decode_as, marked_encoding
+from gateway.core.encoding.text_files import decode_as, is_utf8_beyond_ascii, marked_encoding
 from gateway.core.errors import FileContentError, FoundExpectedError
 from gateway.pipeline.plan.tables.spreadsheet import plain_cell
 from gateway.pipeline.plan.tables.workbook import is_workbook
@@ -35,14 +34,14 @@ def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], No
     if is_workbook(data):
         raise FoundExpectedError(f"a workbook in {name}", "a CSV table: save it as CSV UTF-8")
     try:
-        return _table(read_table(_decode(data, lookup, warn), name, _regularity).rows, lookup, warn)
+        return _table(read_table(_decode(data, lookup), name, _regularity).rows, lookup, warn)
     except FileContentError as error:
         detail = error.detail  # an unknown encoding has no position
         found = f"{detail.found} in {detail.position}" if detail.position else detail.found
         raise FoundExpectedError(found, detail.expected) from None
 
 
-def _decode(data: bytes, lookup: Lookup, warn: Callable[[str, str], None]) -> str:
+def _decode(data: bytes, lookup: Lookup) -> str:
     name = lookup.table
     if marked := marked_encoding(data):
         return decode_as(data, name, marked)
@@ -56,14 +55,9 @@ def _decode(data: bytes, lookup: Lookup, warn: Callable[[str, str], None]) -> st
                 f"text that is not UTF-8 in {error.detail.position}",
                 "a table saved as CSV UTF-8, or `encoding` with its code page, such as cp1252",
             ) from None
-    text = decode_as(data, name, lookup.encoding)
-    with contextlib.suppress(UnicodeDecodeError):  # as expected of a table in a code page
-        if data.decode() != text:
-            warn(
-                f"valid UTF-8 in {name}, which is read as {lookup.encoding}",
-                "no `encoding` for a UTF-8 table",
-            )
-    return text
+    if is_utf8_beyond_ascii(data) and decode_as(data, name, lookup.encoding) != data.decode():
+        raise FoundExpectedError(f"UTF-8 text in {name}", f"{lookup.encoding} text, or no `encoding`")
+    return decode_as(data, name, lookup.encoding)
 
 
 def _regularity(sample: Iterator[Row]) -> tuple[bool, int]:

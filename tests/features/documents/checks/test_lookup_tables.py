@@ -95,9 +95,17 @@ def test_a_named_encoding_applies_unless_the_file_has_a_byte_order_mark(encoding
     assert Lookup(table="t.csv", encoding=encoding).columns != Lookup(table="t.csv").columns
 
 
-def test_a_named_encoding_for_valid_utf_8_gets_a_warning():
-    read("old,new\na,Süd\n", warnings := [], encoding="cp1250")
-    assert "valid UTF-8" in warnings[0]
+def test_a_table_that_is_saved_as_utf_8_is_not_read_in_its_earlier_code_page():
+    with pytest.raises(ValueError, match="UTF-8 text in"):
+        read("old,new\na,Süd\n", encoding="cp1250")
+    assert read("old,new\na,Süd\n", encoding="utf-8") == {"a": "Süd"}
+
+
+@pytest.mark.parametrize("separator", ";\t|")
+@pytest.mark.parametrize("comma", [",", ", "])
+def test_a_comma_in_every_row_is_text_beside_another_separator(separator, comma):
+    table = f"ward{separator}name{comma}first\nICU{separator}Müller{comma}Hans\n"
+    assert read(table) == {"ICU": f"Müller{comma}Hans"}
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,7 @@ from drivers.modbus.tools.importing.table.text_file import read_text
 from drivers.modbus.tools.importing.table.types import parse_type
 from gateway.config.draft import Draft
 from gateway.config.parsing.tree import FilePosition
+from gateway.core.encoding.csv_reader import Row, clean_cell
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
 
@@ -64,7 +65,7 @@ def read_workbook(data: bytes, file: str, sheet_name: str | None) -> list[Sheet]
     return [
         Sheet(
             f"{file} ({name})" if several else file,
-            rows,
+            [Row(row.number, list(map(clean_cell, row.cells))) for row in rows],
             name=name,
             is_workbook=True,
             mark=decimal_mark(rows, DecimalMark.UNKNOWN),
