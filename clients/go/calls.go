@@ -73,8 +73,8 @@ func mutateSince[Request proto.Message, Response any](
 		retries := newAttempts(client.site, client.timeout, true).since(started, work)
 		response, err := callWithRetries(ctx, retries, call, request)
 		client.end(serial)
-		var callErr *Error
-		if !errors.As(err, &callErr) || callErr.Field != "identity.session" {
+		callErr, ok := errors.AsType[*Error](err)
+		if !ok || callErr.Field != "identity.session" {
 			return response, err
 		}
 		if retries.mayBeApplied { // and no gateway remembers the outcome

@@ -86,8 +86,7 @@ var kindByCode = map[codes.Code]Kind{
 
 // errorOf converts a gRPC error to an *Error. Its Kind is Unknown if the request may have been applied.
 func errorOf(err error) *Error {
-	var sdkErr *Error
-	if errors.As(err, &sdkErr) {
+	if sdkErr, ok := errors.AsType[*Error](err); ok {
 		return sdkErr
 	}
 	if errors.Is(err, io.EOF) {

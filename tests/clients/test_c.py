@@ -38,9 +38,16 @@ def test_header_declares_exactly_the_exported_symbols(library: Path) -> None:
     assert declared == set(re.findall(r"\bT (eg_\w+)", symbols))
 
 
+@pytest.mark.parametrize(("language", "standard"), [("c", "c99"), ("c++", "c++11"), ("c++", "c++23")])
+def test_header_compiles_with_other_standards(language: str, standard: str) -> None:
+    strict = ["-Wall", "-Wextra", "-Werror", "-pedantic", "-fsyntax-only"]
+    build("cc", "-x", language, f"-std={standard}", *strict, "edge_gateway.h", cwd=FOLDER)
+
+
 def compile_program(source: Path, library: Path, folder: Path) -> Path:
     """Compile a C program as the README describes."""
     flags: list[str | Path] = [
+        "-std=c23",
         "-Wall",
         "-Wextra",
         "-Werror",

@@ -54,7 +54,7 @@ export class Client {
 
   #parseAndFree([text]) {
     try {
-      return parse(koffi.decode(text, "char", -1));
+      return parse(koffi.decode.string(text));
     } finally {
       this.#free(text);
     }

@@ -194,7 +194,8 @@ pub(crate) async fn download(
     let digest = hasher.finalize();
     match &entry.sha256 {
         Some(expected) if expected[..] != digest[..] => {
-            Err(Error::new(Kind::Damaged, format!("{key} was corrupted in transfer: found SHA-256 {digest:x}")))
+            let found: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+            Err(Error::new(Kind::Damaged, format!("{key} was corrupted in transfer: found SHA-256 {found}")))
         }
         _ => Ok(entry),
     }

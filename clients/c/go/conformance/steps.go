@@ -109,9 +109,7 @@ func (test *testCase) writeEach(writes []any) any {
 	result := make([]any, len(writes))
 	var group sync.WaitGroup
 	for index, write := range writes {
-		group.Add(1)
-		go func() {
-			defer group.Done()
+		group.Go(func() {
 			result[index] = ""
 			var callErr *edgegateway.Error
 			if _, err := test.call("write", write.(object)); errors.As(err, &callErr) {
@@ -121,7 +119,7 @@ func (test *testCase) writeEach(writes []any) any {
 					}
 				}
 			}
-		}()
+		})
 	}
 	group.Wait()
 	return result
