@@ -52,6 +52,10 @@ jobs:
           repository: ${{ vars.TEST_DATA_REPOSITORY }}
           path: shared
           persist-credentials: false
+      - &node
+        uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Test
         working-directory: edge-gateway
         run: .ci/run
@@ -91,12 +95,22 @@ jobs:
       - *install
       - *checkout
       - *data
+      - *node
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache: false
       - uses: dtolnay/rust-toolchain@stable
       - uses: mamba-org/setup-micromamba@v2
+      - name: Install GCC 16, for the C client's examples
+        if: matrix.step == 'long-clients'
+        run: |
+          micromamba create --yes --prefix /opt/gcc --channel conda-forge gcc=16 gxx=16
+          echo /opt/gcc/bin >> "$GITHUB_PATH"
       - name: Run the campaign
         working-directory: edge-gateway
         run: script/release --rehearse ${{ matrix.step }}

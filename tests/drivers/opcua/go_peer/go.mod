@@ -1,5 +1,5 @@
 module peer
 
-go 1.23
+go 1.27.0
 
 require github.com/gopcua/opcua v0.8.0

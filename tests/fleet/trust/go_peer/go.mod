@@ -1,6 +1,6 @@
 module tufpeer
 
-go 1.24.9
+go 1.27.0
 
 require (
 	github.com/sigstore/sigstore v1.9.5
