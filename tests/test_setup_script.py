@@ -42,7 +42,7 @@ def test_system_python_is_preferred_to_another_build_unless_overridden(tmp_path:
 
 def test_the_version_of_the_project_is_preferred_to_python3(tmp_path: Path) -> None:
     for name in ("python3", "python3.99"):
-        (tmp_path / name).write_text("#!/bin/sh\n")
+        (tmp_path / name).write_text('#!/bin/sh\necho "$0"\n')
         (tmp_path / name).chmod(0o755)
     assert chosen(tmp_path) == str(tmp_path / "python3.99")
 
