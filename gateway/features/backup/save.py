@@ -9,7 +9,7 @@ import fcntl
 import os
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
@@ -81,7 +81,8 @@ def save(
     try:
         if file.exists() and not (file.is_file() and (not file.stat().st_size or is_backup(file))):
             raise BackupError(f"{file} exists and is not a backup: choose another name")
-        if (state / RESTORE_INTENT).exists():
+        with suppress(FileNotFoundError):  # `exists` would hide that the directory is not readable
+            (state / RESTORE_INTENT).stat()
             raise BackupError(f"a restore into {state} is not finished: run `gateway restore --finish` first")
     except OSError as error:
         raise _failure(error, file) from error

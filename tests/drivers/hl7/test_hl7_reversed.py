@@ -73,7 +73,7 @@ class Port:
 
     async def connect(self, address: str = "127.0.0.1", **options: Any) -> Streams:
         streams = await asyncio.open_connection("127.0.0.1", self.number, local_addr=(address, 0), **options)
-        self._writers.callback(lambda: streams[1].transport.abort())  # a collected writer would close
+        self._writers.callback(lambda writer: writer.transport.abort(), streams[1])  # keeps it open
         return streams
 
     def send(self) -> asyncio.Task[str | None]:

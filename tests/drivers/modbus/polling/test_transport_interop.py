@@ -125,7 +125,7 @@ async def network_server(kind: str, **options: Any) -> AsyncIterator[int]:
     if kind == "udp":
         instance = server.ModbusUdpServer(device(), address=(LOOPBACK, 0))
     elif kind == "tls":
-        instance = server.ModbusTlsServer(device(), address=(LOOPBACK, 0), framer=FramerType.TLS, **options)
+        instance = server.ModbusTlsServer(device(), address=(LOOPBACK, 0), **options)
     else:
         instance = server.ModbusTcpServer(device(), address=(LOOPBACK, 0), framer=FramerType(kind))
     await instance.listen()

@@ -182,20 +182,14 @@ LIBMODBUS: dict[str, Reason] = {
     ),
 }
 PYMODBUS: dict[str, Reason] = {
-    "6.5, figure 15: the output value is checked before the output address": (
-        lambda request, we, they, _: request[0] == 5 and _exception(we, 3) and _exception(they, 2)
-    ),
-    "6.5: all other values are illegal and will not affect the output": (
-        lambda request, we, they, _: request[0] == 5 and _exception(we, 3) and they == request[:3] + b"\xff\0"
-    ),
     "6.17, figure 27: both spans are checked before anything is written": (
         lambda request, we, they, differs: request[0] == 23 and we == they == b"\x97\2" and differs
     ),
     "7, exception 03: the implied length is incorrect": (
         lambda request, we, they, _: _exception(we, 3) and 0 < request_size(request) < len(request)
     ),
-    "7: the function code of an exception response is that of the request, with its highest bit set": (
-        lambda request, we, they, _: we[0] == request[0] | 0x80 and they == b"\x80\1"
+    "7: exception 01 is for an unsupported function, and 03 for a malformed request of a supported one": (
+        lambda request, we, they, _: _exception(we, 3) and they == bytes((request[0] | 0x80, 1))
     ),
 }
 

@@ -157,14 +157,14 @@ def our_server(memory: Memory) -> Iterator[int]:
 def test_pymodbus_uses_every_function_of_our_server() -> None:
     require("pymodbus")
     from pymodbus.client import ModbusTcpClient
-    from pymodbus.pdu.file_message import FileRecord as TheirRecord
+    from pymodbus.pdu.other_message import FileRecord as TheirRecord
 
     memory = example_memory()
     with our_server(memory) as port, ModbusTcpClient("127.0.0.1", port=port) as client:
         assert client.read_exception_status().status == 0x6D
         assert client.diag_query_data(b"\xa5\x37").message == b"\xa5\x37"
-        assert client.diag_read_bus_message_count().message == 3
-        assert client.diag_read_device_message_count().message == 3
+        assert client.diag_read_bus_message_count().message == b"\0\3"
+        assert client.diag_read_device_message_count().message == b"\0\3"
         for read in (
             client.diag_read_diagnostic_register,
             client.diag_read_bus_comm_error_count,
@@ -174,8 +174,8 @@ def test_pymodbus_uses_every_function_of_our_server() -> None:
             client.diag_read_device_busy_count,
             client.diag_read_bus_char_overrun_count,
         ):
-            assert read().message == 0
-        assert not client.diag_change_ascii_input_delimeter(delimiter=0x3B00).isError()
+            assert read().message == b"\0\0"
+        assert not client.diag_change_ascii_input_delimeter(delimiter=0x3B).isError()
         assert not client.diag_clear_overrun_counter().isError()
         counter = client.diag_get_comm_event_counter()
         assert (counter.status, counter.count) == (True, 13)

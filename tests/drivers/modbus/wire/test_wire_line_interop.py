@@ -169,7 +169,11 @@ def test_we_use_a_pymodbus_server_on_a_port(mode: Mode, tmp_path: Path) -> None:
 
         def start() -> Any:
             return ModbusSerialServer(
-                pymodbus_device(), framer=framer_type(mode), port=str(their_port), baudrate=BAUD
+                pymodbus_device(),
+                framer=framer_type(mode),
+                port=str(their_port),
+                baudrate=BAUD,
+                ignore_missing_devices=True,
             )
 
         with serving(start):
@@ -178,7 +182,7 @@ def test_we_use_a_pymodbus_server_on_a_port(mode: Mode, tmp_path: Path) -> None:
             client = Client(channel, session)
             use_all(client)
             if mode is Mode.RTU:
-                # the server's framer drops noise together with the request that follows it
+                # the server's framer may drop noise together with the request that follows it
                 channel.write([b"\xff\x00\x11"])
                 assert isinstance(
                     client.send_request(pdu.raw(3, b"\0\5\0\1"), unit=99, timeout_ns=10**8), TimedOut
