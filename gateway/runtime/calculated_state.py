@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from datetime import UTC
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
 from gateway.core.clock import Clock
-from gateway.core.pair.duty import Duty, OutputGate
+from gateway.core.pair.duty import OutputGate
 from gateway.core.service import MonitoredPart, ServiceHealth
 from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.flow.calculated.counters import Count
@@ -17,11 +15,8 @@ from gateway.pipeline.flow.calculated.kept_counts import KeptCounts
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.hub_plan import EarlierState
 from gateway.pipeline.plan.compiled import CompiledSite
-from gateway.pipeline.plan.subscriptions import LANES
 from gateway.runtime.store import Store
-
-if TYPE_CHECKING:
-    from gateway.pipeline.windows.engine import TimeWindows
+from gateway.runtime.window_state import WindowState
 
 
 class CalculatedState(MonitoredPart):
@@ -39,26 +34,19 @@ class CalculatedState(MonitoredPart):
     ) -> None:
         self._hub: Final = hub
         self._store: Final = store
-        self._clock: Final = clock
         self._gate: Final = gate
         self._counters: Final = counters
-        self._spans: Final = spans
+        self.spans: Final = WindowState(hub=hub, store=store, clock=clock, gate=gate, spans=spans)
         self._kept: Final = KeptCounts()
         self.is_started = False  # a start that fails has no final save
         self._has_totals = False
         self._counted_events: object = None
         self._may_count_unsaved = False
-        self.windows: TimeWindows | None = None  # has no groups if it only keeps spans without an owner
-        segments = [segment for lane in LANES for segment in store.journal.segments(lane)[-2:]]
-        # time of the previous run's last record
-        self._stopped_ns = max([segment.last_time_ns for segment in segments], default=0)
-        saved_spans = spans.read()
-        self._has_spans: Final = bool(saved_spans)
         saved_counts = counters.read()
         self._has_disk_failed = store.is_live_only
         if store.is_live_only:
             counters.check_disk(saved_counts)
-        self._saved = (*saved_counts, *saved_spans)  # held until the first configuration is applied
+        self._saved = saved_counts  # held until the first configuration is applied
         store.probation.on_end(self._discard_displaced)
         gate.on_change(self._refresh_quality)
         gate.on_totals(self._refresh_quality)
@@ -74,65 +62,26 @@ class CalculatedState(MonitoredPart):
         self._hub.source_times.restore(saved)
         if compiled.site.pair is not None:  # the partner may have counted the step since these readings
             saved = tuple([replace(count, readings=()) if count.readings else count for count in saved])
-
-        def resume_windows() -> TimeWindows | None:
-            self.windows, self._stopped_ns = self._create_windows(compiled, saved), 0
-            return None if compiled.windows is None else self.windows
-
         return EarlierState(
             counts=self._kept.attach(compiled.virtual, saved or self._counts()),
             are_totals_unsaved=self._are_totals_unsaved(),
-            windows=resume_windows,
+            windows=lambda: self.spans.resume(compiled, saved),
         )
 
     def report_ownerless(self) -> None:
         """Report the state that has no owner in the hub's new configuration."""
-        ownerless, windows = self._store.ownerless, self.windows
-        ownerless.report("totals and detectors", self._kept.identities(), self._kept.discard)
-        if windows is not None:
-            ownerless.report("open windows", windows.kept.identities(windows.plan), windows.kept.discard)
+        self._store.ownerless.report("totals and detectors", self._kept.identities(), self._kept.discard)
+        self.spans.report_ownerless()
         if not self._store.probation.is_active:
             self._discard_displaced()
 
-    def _create_windows(self, compiled: CompiledSite, saved: tuple[Count, ...]) -> TimeWindows | None:
-        if compiled.windows is None and self.windows is None and not self._has_spans:
-            return None
-        from gateway.pipeline.windows.engine import TimeWindows
-        from gateway.pipeline.windows.held_results import HeldResults
-        from gateway.pipeline.windows.paired import PairedWindows
-        from gateway.pipeline.windows.plan import WindowPlan
-
-        clock = self._clock
-        now_ns = clock.monotonic_ns()
-        engine = TimeWindows if self._gate.duty is Duty.SINGLE else PairedWindows
-        windows = engine(
-            compiled.windows or WindowPlan(zone=UTC),
-            wall_ns=clock.wall_ns(),
-            monotonic_ns=now_ns,
-            is_synchronised=compiled.site.journal.unsynchronised != "mark" or clock.is_synchronised(),
-            counts=saved,
-            stopped_ns=self._stopped_ns,
-            # a run that continues an epoch is later than the run that stored it
-            epoch=self._store.journal.epoch + self._store.journal.continues_epoch,
-        )
-        if isinstance(windows, PairedWindows):
-            windows.held = (
-                self.windows.held
-                if isinstance(self.windows, PairedWindows)
-                else HeldResults(lambda: self._gate.duty is Duty.STANDBY)
-            )
-        if self.windows is not None:
-            windows.adopt(self.windows, now_ns)
-        return windows
-
     def _discard_displaced(self) -> None:
         self._kept.discard_displaced()
-        if self.windows is not None:
-            self.windows.kept.discard_displaced(self.windows.plan)
+        self.spans.discard_displaced()
 
     def maintain(self) -> None:
         """Start the saves that are due. Called once per second."""
-        self.follow_clock()
+        self.spans.follow_clock()
         if self._store.is_live_only and not self._has_disk_failed:
             self._has_disk_failed = True
             self._counters.suspect_disk(str(self._store.journal.failure))  # they may be on another disk
@@ -143,9 +92,7 @@ class CalculatedState(MonitoredPart):
             self._counters.save_event()
         self._counters.maintain(self._counts)
         self._refresh_quality()
-        if self.windows is not None:
-            self._spans.save_soon(self.windows.pop_finished_ns())
-        self._spans.maintain(self._window_states)
+        self.spans.maintain()
 
     def _refresh_quality(self) -> None:
         if not self._hub.is_blocked():
@@ -162,8 +109,6 @@ class CalculatedState(MonitoredPart):
         warnings = []
         if self._counters.error and self._hub.calculated_plan is not None:
             warnings.append(f"totals are uncertain, because they cannot be saved: {self._counters.error}")
-        if self._spans.error and self.windows is not None:
-            warnings.append(f"open windows cannot be saved: {self._spans.error}")
         if self._counters.damage and self._hub.calculated_plan is not None:
             warnings.append(
                 f"totals are uncertain, because they began again at their start values: "
@@ -173,28 +118,13 @@ class CalculatedState(MonitoredPart):
             warnings.append(
                 f"totals are uncertain, because they may be behind published values: {self._counters.setback}"
             )
-        if self._spans.damage and self.windows is not None:
-            warnings.append(f"the open windows of the previous run are lost: {self._spans.damage}")
-        return ServiceHealth(warnings=tuple(warnings), names_itself=True)
+        return ServiceHealth(warnings=(*warnings, *self.spans.warnings()), names_itself=True)
 
     async def close(self) -> None:
         """Save the state a last time, after polling has stopped."""
-        self.follow_clock()
+        self.spans.follow_clock()
         await self._counters.close(self._counts)
-        await self._spans.close(self._window_states)
-
-    def follow_clock(self) -> None:
-        """Apply a clock step to the windows, so that their spans are not saved with outdated times."""
-        clock, windows = self._clock, self.windows
-        if (
-            windows
-            and windows.plan.groups
-            and windows.is_clock_stepped(clock.wall_ns(), clock.monotonic_ns())
-        ):
-            self._hub.derived.on_clock_step()
+        await self.spans.close()
 
     def _counts(self) -> list[Count]:
         return self._kept.to_save(self._hub.counts())
-
-    def _window_states(self) -> Iterable[Count]:
-        return () if self.windows is None else self.windows.states_to_save(self._clock.monotonic_ns)

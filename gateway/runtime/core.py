@@ -310,7 +310,8 @@ class Core:
 
         `connect(compiled)` returns the subscriptions of the services.
         """
-        self._calculated.follow_clock()  # inner spans must reach their outer spans before the step ends those
+        # inner spans must reach their outer spans before the step ends those
+        self._calculated.spans.follow_clock()
         site, layouts = compiled.site, compiled.layouts
         self.deliveries.set_site(self.addresses.site, compiled.journal_layouts)
         self.earlier_events.set_site(site)
@@ -359,7 +360,7 @@ class Core:
     @property
     def windows(self) -> TimeWindows | None:
         """The engine of the time-window tags, if it is needed."""
-        return self._calculated.windows
+        return self._calculated.spans.windows
 
     @property
     def parts(self) -> Mapping[str, MonitoredPart]:

@@ -310,6 +310,13 @@ class DerivedTags:
             return snapshot.with_partial(self._replay.unsettled())
         return snapshot
 
+    def counts_in(self, layout: Layout) -> list[Count]:
+        """Return what a restart needs of the tags with `prev` in a layout of results, as of the last one."""
+        totals = self.snapshot(Cause.RESTART).totals
+        points = () if self.calculated is None else self.calculated.plan.points
+        keys = [p.key for p in points if "prev" in p.names and p.shown.point in layout.points]
+        return [totals[key.identity].count for key in keys if key and key.identity in totals]
+
     def counted_events(self) -> object:
         """Return something that differs whenever an event has changed the saved state of a counter."""
         if self.calculated is None:
