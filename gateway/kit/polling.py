@@ -29,7 +29,7 @@ from gateway.kit.lost_values import STORAGE_CHECK_NS, Losable, LostValues
 from gateway.kit.reading import OnReading, Reading
 from gateway.kit.responses import PolledLayout, Responses
 from gateway.kit.writes.read_back import ReadBack
-from gateway.pipeline.flow.scans.schedule import ScanSchedule, on_grid
+from gateway.pipeline.flow.scans.schedule import ScanSchedule, on_grid, scan_origin_ns
 
 __all__ = ["CONTINUOUS_NS", "NO_COUNTS", "OnReading", "Polling", "Reading", "ScanRequests"]
 
@@ -118,10 +118,12 @@ class Polling:
     async def run(self) -> None:
         """Poll until cancelled."""
         first_ns = on_grid(self._clock.monotonic_ns())
-        self._schedule = ScanSchedule()
+        self._schedule, slot_ns = ScanSchedule(), scan_origin_ns(self._sink, first_ns)
         for layout, polled in self._layouts.items():
             polled.named = None
-            self._schedule.add(polled, group=layout.device, every_ns=polled.every_ns, first_ns=first_ns)
+            self._schedule.add(
+                polled, group=layout.device, every_ns=polled.every_ns, first_ns=first_ns, slot_ns=slot_ns
+            )
         self._tasks = asyncio.TaskGroup()
         async with self._tasks:
             self._is_running = True

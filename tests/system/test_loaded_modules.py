@@ -27,7 +27,7 @@ OPTIONAL_PARTS = (
     "gateway.core.documents.document",
     "gateway.pipeline.flow.times.timeline",
     "gateway.pipeline.bridges.target_writer",
-    "gateway.pipeline.flow.calculated.virtual",
+    "gateway.pipeline.flow.calculated.engine",
     "gateway.pipeline.journal.columnar.file_reader",
     "gateway.pipeline.journal.columnar.scheduler",
     "gateway.pipeline.journal.queries.historian",

@@ -53,7 +53,7 @@ HOUSEKEEPING_TIMERS: Final = (
     "drivers.can.j1939.bus.RENEW_INTERVAL_NS",
     "drivers.iec104.serving.server.SELECTION_CHECK_NS",
     "drivers.sparkplug.driver.SUPERVISE_INTERVAL_NS",
-    "gateway.pipeline.flow.calculated.virtual.STALE_CHECK_NS",
+    "gateway.pipeline.flow.calculated.engine.STALE_CHECK_NS",
     "gateway.runtime.runtime.MAINTAIN_EVERY_NS",
     "gateway.uplink.mqtt.uplink.CHECK_INTERVAL_NS",
     "gateway.pipeline.windows.engine.CLOCK_CHECK_NS",

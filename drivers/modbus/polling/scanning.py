@@ -28,7 +28,7 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.kit.backpressure_buffer import STORAGE_CHECK_NS
-from gateway.pipeline.flow.scans.schedule import ScanSchedule, on_grid
+from gateway.pipeline.flow.scans.schedule import ScanSchedule, on_grid, scan_origin_ns
 
 _LOST_WAIT_NS: Final = 1_000_000_000  # retry delay for a device that is lost but not yet demoted
 # interval at which a skipped scan checks whether its link is known to be down
@@ -81,12 +81,18 @@ class Scanning:
     def begin(self) -> None:
         """Reset the schedule and start it from the current time."""
         start_ns = on_grid(self._clock.monotonic_ns())
-        self.schedule = ScanSchedule()
+        self.schedule, origin_ns = ScanSchedule(), scan_origin_ns(self._sink, start_ns)
         self._read, self._ended, self._ready = [], [], []
         for scan, every_ns, offset_ns in self._times:
             scan.parts.reset()
             scan.parts.named.clear()
-            self.schedule.add(scan, group=scan.device.name, every_ns=every_ns, first_ns=start_ns + offset_ns)
+            self.schedule.add(
+                scan,
+                group=scan.device.name,
+                every_ns=every_ns,
+                first_ns=start_ns + offset_ns,
+                slot_ns=origin_ns + offset_ns,
+            )
 
     def overruns(self) -> dict[str, int]:
         """Return, per device, the number of scans skipped because the previous one was still running."""

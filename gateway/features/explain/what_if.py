@@ -10,7 +10,7 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.point import INTERNAL_PREFIX, Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality
-from gateway.pipeline.flow.calculated.virtual import VirtualTags
+from gateway.pipeline.flow.calculated.engine import Calculator
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.windows.plan import WindowPlan
 
@@ -88,12 +88,12 @@ def _evaluate_tags(
     plan: VirtualPlan, inputs: Mapping[str, ValueAndQuality], forced: Mapping[str, ValueAndQuality]
 ) -> dict[str, ValueAndQuality]:
     """Evaluate all calculated tags from `inputs`. The tags in `forced` keep their given values."""
-    virtual = VirtualTags(plan, now_ns=0)
+    virtual = Calculator(plan, now_ns=0)
     virtual.force(forced)
     results = {point.shown.point.name: _NEVER_READ for point in plan.points}
     _collect(results, virtual.initial_values(0, 0))
     for layout in plan.read:
-        _collect(results, virtual.after(_batch(layout, inputs)))
+        _collect(results, virtual.read(_batch(layout, inputs)))
     _collect(results, virtual.due(0, _FAR_FUTURE_NS))
     return results
 

@@ -161,6 +161,7 @@ class Hub:
         # bound methods of the parts, which save a call
         self.report_clock: Final = self.source_times.report_clock  # see `gateway.kit.device_clock`
         self.report_lost_events: Final = self.derived.report_lost_events  # see `gateway.kit.lost_events`
+        self.scan_grid: Final = self.derived.scan_grid  # see `scan_origin_ns`
         self.clock_quality = self._times.clock_quality
         self.mark_time = self._times.mark_time
         self.override = self._manual.override

@@ -11,7 +11,7 @@ from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality
-from gateway.pipeline.flow.calculated.virtual import VirtualTags
+from gateway.pipeline.flow.calculated.engine import Calculator
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.plan.calculated.expressions import Expressions, compile_expressions
 from gateway.pipeline.plan.calculated.virtual import compile_virtual
@@ -39,7 +39,7 @@ def final_readings(
     by: CompiledCalculations, driver_readings: Mapping[str, tuple[Value, Quality]]
 ) -> Readings:
     """Return the final readings by tag, including only tags derived from the driver's readings."""
-    virtual = VirtualTags(by.plan, now_ns=0)
+    virtual = Calculator(by.plan, now_ns=0)
     readings: Readings = {}
     for layout in by.layouts:
         values, qualities = zip(
@@ -48,7 +48,7 @@ def final_readings(
         batch = Batch(layout=layout, values=values, quality=qualities, received_ns=0)
         if (block := by.expressions.blocks.get(layout)) is not None:
             block.apply(batch)
-        for output in (batch, *virtual.after(batch)):
+        for output in (batch, *virtual.read(batch)):
             readings |= {point.tag: (value, quality) for point, value, quality, _ in output.rows()}
     return {
         tag: reading

@@ -208,7 +208,7 @@ def test_dt_excludes_stale_time_while_other_tags_are_read(tmp_path):
         plant.hub.each_second()
     pump(plant, ScanPart.MORE, u=1)
     energy, quality = plant.current("hall/energy")
-    assert (energy, quality) == (2, q.GOOD)
+    assert (energy, quality) == (2, q.UNCERTAIN | q.PARTIAL)
 
 
 def test_resettable_counters_make_one_row_for_each_scan():

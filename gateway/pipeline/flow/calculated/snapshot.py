@@ -17,8 +17,8 @@ from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 
 if TYPE_CHECKING:  # a site without calculated tags does not load them
+    from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
     from gateway.pipeline.flow.calculated.span_series import SpanSeries
-    from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag
     from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
 

@@ -14,7 +14,7 @@ from gateway.core.batch import BatchCause
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
-from gateway.pipeline.flow.calculated.virtual_memory import Memory, Sample
+from gateway.pipeline.flow.calculated.memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 

@@ -1,4 +1,4 @@
-"""The inputs and evaluation order of calculated tags. `app` compiles the plan and `virtual` executes it."""
+"""The inputs and evaluation order of calculated tags. `engine.py` executes the plan."""
 
 from __future__ import annotations
 

@@ -14,15 +14,41 @@ STAGGER_LIMIT_NS: Final = 1_000_000_000
 GRID_NS: Final = 50_000_000  # scans start together on this grid, since waking the loop costs more than a scan
 
 
+class ScanGrid:
+    """The periods in which all links of a gateway scan, so that their scans are due together."""
+
+    def __init__(self) -> None:
+        self._origin_ns: int | None = None
+
+    def origin_ns(self, now_ns: int) -> int:
+        """Return the monotonic time at which the first period began. The first caller sets it."""
+        if self._origin_ns is None:
+            self._origin_ns = now_ns
+        return self._origin_ns
+
+    def period_start_ns(self, at_ns: int, every_ns: int) -> int:
+        """Return when the period began that includes a monotonic time."""
+        return at_ns - (at_ns - self.origin_ns(at_ns)) % every_ns
+
+
+def scan_origin_ns(sink: object, now_ns: int) -> int:
+    """Return the origin of a sink's `ScanGrid`. The sinks of tools have none."""
+    grid: ScanGrid | None = getattr(sink, "scan_grid", None)
+    return now_ns if grid is None else grid.origin_ns(now_ns)
+
+
 class Entry(Generic[Key]):
     """One scan class of one device. If `every_ns` is 0, each scan starts when the previous one ends."""
 
-    __slots__ = ("every_ns", "group", "is_running", "is_waiting", "key", "next_ns", "overruns", "scans")
+    __slots__ = (
+        "every_ns", "group", "is_running", "is_waiting", "key", "next_ns", "overruns", "scans", "slot_ns",
+    )  # fmt: skip
 
-    def __init__(self, *, key: Key, group: Hashable, every_ns: int, first_ns: int) -> None:
+    def __init__(self, *, key: Key, group: Hashable, every_ns: int, first_ns: int, slot_ns: int) -> None:
         self.key: Final = key
         self.group: Final = group
         self.every_ns: Final = every_ns
+        self.slot_ns: Final = slot_ns
         self.next_ns = first_ns
         self.is_running = False
         self.is_waiting = False
@@ -43,11 +69,14 @@ class ScanSchedule(Generic[Key]):
         self._busy: dict[Hashable, Entry[Key]] = {}  # the scan for which the others of a group wait
         self._waiting: dict[Hashable, deque[Entry[Key]]] = {}
 
-    def add(self, key: Key, *, group: Hashable, every_ns: int, first_ns: int) -> None:
-        """Scan `key` at `first_ns` and every `every_ns` after it."""
+    def add(
+        self, key: Key, *, group: Hashable, every_ns: int, first_ns: int, slot_ns: int | None = None
+    ) -> None:
+        """Scan `key` at `first_ns`, and then whole periods after `slot_ns`, which defaults to that time."""
         if key in self._entries:
             raise ValueError(f"{key!r} is already scheduled")
-        entry = Entry(key=key, group=group, every_ns=every_ns, first_ns=first_ns)
+        slot_ns = first_ns if slot_ns is None else slot_ns
+        entry = Entry(key=key, group=group, every_ns=every_ns, first_ns=first_ns, slot_ns=slot_ns)
         self._entries[key] = entry
         self._push(entry)
 
@@ -67,12 +96,11 @@ class ScanSchedule(Generic[Key]):
             due_ns, _order, entry = heapq.heappop(heap)
             is_slot = entry.every_ns and due_ns == entry.next_ns
             if is_slot:
-                missed = (now_ns - due_ns) // entry.every_ns
-                entry.overruns += missed
-                entry.next_ns += (missed + 1) * entry.every_ns
+                entry.overruns += (now_ns - due_ns) // entry.every_ns
+                entry.next_ns = now_ns + entry.every_ns - (now_ns - entry.slot_ns) % entry.every_ns
                 self._push(entry)
             if entry.is_running or entry.is_waiting:
-                entry.overruns += 1 if is_slot else 0
+                entry.overruns += 1 if is_slot and entry.scans > 1 else 0  # the first period may be short
             else:
                 started += self._admit(entry)
         return started

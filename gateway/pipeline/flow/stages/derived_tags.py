@@ -18,9 +18,11 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.instants import event_at
 from gateway.pipeline.flow.calculated.resettable_counters import ResettableCounters
 from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.scans.schedule import ScanGrid
 from gateway.pipeline.flow.stages.routes import Route, end_of_route
 from gateway.pipeline.flow.streams.last_values import LastValues
 from gateway.pipeline.flow.streams.messages import MessageObservers
@@ -31,9 +33,9 @@ from gateway.pipeline.flow.values.overrides import OverrideValue
 from gateway.pipeline.flow.windows import Windows
 
 if TYPE_CHECKING:
+    from gateway.pipeline.flow.calculated.engine import Calculator
     from gateway.pipeline.flow.calculated.replay.replay import Replay
-    from gateway.pipeline.flow.calculated.virtual import VirtualTags
-    from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
+    from gateway.pipeline.flow.calculated.window_inputs import WindowInputs
     from gateway.pipeline.flow.hub import Hub
 
 _HISTORY: Final = BatchCause.HISTORY  # looking up an enum member is slow in Python 3.11
@@ -56,8 +58,9 @@ class DerivedTags:
         self._last_values: Final = last_values
         self._times: Final = times
         self._messages: Final = messages
-        self.calculated: VirtualTags | None = None
-        self._spans: VirtualTagsWithSpans | None = None  # the same object, if the plan needs that class
+        self.scan_grid: Final = ScanGrid()
+        self.calculated: Calculator | None = None
+        self._spans: WindowInputs | None = None  # only if tags have a span grid or combine windows
         self._replay: Replay | None = None  # only if inputs have device times
         self._overridden: Collection[str] = ()
         self.windows: Windows | None = None
@@ -72,21 +75,24 @@ class DerivedTags:
         before, now_ns = self.snapshot(cause), self._clock.monotonic_ns()
         replay, self._replay = self._replay, None
         self.calculated = self._spans = None
-        if plan.combined or any(layout.is_of_spans for layout in plan.layouts):
-            from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
-
-            self._spans = VirtualTagsWithSpans(plan, now_ns=now_ns)
         if plan.points:
-            from gateway.pipeline.flow.calculated.virtual import VirtualTags
+            from gateway.pipeline.flow.calculated.engine import Calculator
 
-            self.calculated = self._spans or VirtualTags(plan, now_ns=now_ns)
+            if plan.combined or any(layout.is_of_spans for layout in plan.layouts):
+                from gateway.pipeline.flow.calculated.window_inputs import WindowInputs, without_span_grids
+
+                self.calculated = Calculator(without_span_grids(plan), now_ns=now_ns, grid=self.scan_grid)
+                self._spans = WindowInputs(plan, self.calculated.network)
+            else:
+                self.calculated = Calculator(plan, now_ns=now_ns, grid=self.scan_grid)
+            self.calculated.on_earlier_deadline = self._hub.arm
             self._follow_buffering_devices(plan)
             if replay is not None:
                 self._start_replay().adopt(replay)
         self._hub.reroute()
         self.resume(replace(before, totals={**before.totals, **by_identity(map(Total, counts))}), cause)
         if self.calculated is not None and replay is not None:
-            self.calculated.forget_inputs(self._start_replay().withheld())
+            self._start_replay().withhold_again()
 
     def _follow_buffering_devices(self, plan: VirtualPlan) -> None:
         policies = {
@@ -127,11 +133,15 @@ class DerivedTags:
     def put_initial_values(self) -> None:
         """Put the results of the calculated tags that are new."""
         if self.calculated is not None and not self._hub.is_blocked():
+            if self._spans is not None:
+                self._put(self._spans.join.results(*self._now()))
             self._put(self.calculated.initial_values(*self._now()))
 
     def set_totals_unsaved(self, *, is_unsaved: bool) -> None:
         """Make totals uncertain while they cannot be saved."""
-        if self.calculated is not None and self.calculated.is_unsaved != is_unsaved:
+        if self.calculated is not None and self.calculated.network.evaluator.is_unsaved != is_unsaved:
+            if self._spans is not None:  # a total of spans changes its quality with its next span
+                self._spans.join.is_unsaved = is_unsaved
             self._put(self.calculated.set_unsaved(*self._now(), is_unsaved=is_unsaved))
 
     def replace_windows(self, windows: Windows | None) -> None:
@@ -154,7 +164,7 @@ class DerivedTags:
 
     def is_needed(self, layout: Layout) -> bool:
         """As `Stage.is_needed`."""
-        is_calculated = self.calculated is not None and self.calculated.reads(layout)
+        is_calculated = self.calculated is not None and layout in self.calculated.network.inputs
         is_calculated |= self._replay is not None and self._replay.follows(layout)
         is_counted = any(block.source is layout for block in self.counters.blocks)
         return is_calculated or is_counted or self.windows is not None  # any batch can end a window
@@ -170,11 +180,9 @@ class DerivedTags:
             return joint_receipt(self._derive_past(batch))
         put, receipts = self._hub.put, list[Receipt]()
         if self.calculated is not None:
-            if self.windows is not None and batch.layout in self.windows.meter_layouts:
-                self.windows.before(batch)
             if batch.source_time_ns is not None and batch.cause is _EVENT:
                 self._follow(batch)
-            results: Iterable[Batch] = (self._replay or self.calculated).after(batch)
+            results: Iterable[Batch] = self._calculate(self.calculated, batch)
             if batch.last_values:
                 results = self._last_values.convert(batch, results)
             if batch.recurrence:
@@ -188,6 +196,19 @@ class DerivedTags:
             if spans and spans.held and not (self._is_putting_windows or batch.layout in spans.calculated):
                 receipts += map(put, spans.release())
         return joint_receipt(receipts)
+
+    def _calculate(self, calculated: Calculator, batch: Batch) -> Iterator[Batch]:
+        has_meters = self.windows is not None and batch.layout in self.windows.meter_layouts
+        for instant in calculated.instants(
+            batch if self._replay is None else self._replay.date_backlog(batch)
+        ):
+            yield from calculated.before(instant)
+            if has_meters and self.windows is not None:
+                self.windows.before(instant)
+            engine = self._spans if self._spans and batch.layout in self._spans.layouts else calculated
+            yield from (
+                engine.after(instant) if self._replay is None else self._replay.after(instant, engine.after)
+            )
 
     def _derive_past(self, batch: Batch) -> list[Receipt]:
         receipts = []
@@ -209,7 +230,7 @@ class DerivedTags:
 
     def end_scan(self, empty: Batch) -> list[Receipt]:
         """Complete the tags of a scan whose last part has no values."""
-        receipts = [] if self.calculated is None else self._put(self.calculated.after(empty))
+        receipts = [] if self.calculated is None else self._put(self.calculated.read(empty))
         return receipts + self._put(self.counters.after(empty))
 
     def requalify(self, batch: Batch, wall_ns: int, now_ns: int) -> None:
@@ -248,14 +269,18 @@ class DerivedTags:
     @contextmanager
     def overriding(self, values: Mapping[str, OverrideValue]) -> Iterator[None]:
         """Apply overrides to calculated tags. The block reports them, and their effects follow."""
-        if self.calculated is not None:
-            self.calculated.force(values)
+        changed = [] if self.calculated is None else self.calculated.force(values)
+        if self._spans is not None:
+            self._spans.join.force(values)
         self._overridden = values
         if self._replay is not None:
             self._replay.graph.overridden = values
         yield
-        if self.calculated is not None:
-            self._put(self.calculated.propagate_overrides(*self._now()))
+        if self._spans is not None:
+            self._put(self._spans.join.override_results(*self._now()))
+            self._put(self._spans.flush(*self._now()))
+        if self.calculated is not None and changed:
+            self._put(self.calculated.network.propagate(changed, event_at(*self._now())))
 
     # Time
 
@@ -266,16 +291,27 @@ class DerivedTags:
 
     def on_deadline(self, now_ns: int) -> None:
         """Put the results of scan classes and windows that are due."""
-        calculated = self.calculated
-        if calculated is not None and calculated.deadline_ns() <= now_ns and not self._hub.is_blocked():
-            self._put(calculated.due(self._clock.wall_ns(), now_ns))
-            if self._replay is not None:
-                self._put(self._replay.due(self._clock.wall_ns(), now_ns))
+        if self.calculated is not None and self.calculated.deadline_ns() <= now_ns:
+            self._put(self.calculated.stop_waiting(now_ns))  # also while blocked: its readings were accepted
+            if not self._hub.is_blocked():
+                self._advance_calculated(self.calculated, self._clock.wall_ns(), now_ns)
         if self.windows is not None and self.windows.deadline_ns() <= now_ns:
             self._advance_windows(now_ns)
 
+    def _advance_calculated(self, calculated: Calculator, wall_ns: int, now_ns: int) -> None:
+        if (spans := self._spans) is not None:
+            spans.join.check_waiting()
+            self._put(spans.flush(wall_ns, now_ns))
+        self._put(calculated.due(wall_ns, now_ns))
+        if spans is not None:
+            self._put(spans.release())  # those tags may have ended `while` spans
+        if self._replay is not None:
+            self._put(self._replay.due(wall_ns, now_ns))
+
     def finish_replays(self) -> None:
-        """Put the late results that still wait for the end of a replay, because the gateway stops."""
+        """Put the results that still wait for scans or the end of a replay, because the gateway stops."""
+        if self.calculated is not None:
+            self._put(self.calculated.stop_waiting(self._clock.monotonic_ns(), only_overdue=False))
         if self._replay is not None and not self._hub.is_blocked():
             self._put(self._replay.finish(*self._now()))
 
@@ -305,27 +341,35 @@ class DerivedTags:
         """Return the state of the calculated tags that `cause` passes on."""
         if self.calculated is None:
             return StateSnapshot()
-        snapshot = self.calculated.snapshot(cause, self._clock.monotonic_ns())
+        from gateway.pipeline.flow.calculated.resuming import take_snapshot
+
+        snapshot = take_snapshot(self.calculated.network, cause, self._clock.monotonic_ns())
+        if self._spans is not None:
+            snapshot = self._spans.join.add_to(snapshot)
         if cause is Cause.RESTART and self._replay is not None:  # the events that wait are not saved
             return snapshot.with_partial(self._replay.unsettled())
         return snapshot
 
     def counts_in(self, layout: Layout) -> list[Count]:
         """Return what a restart needs of the tags with `prev` in a layout of results, as of the last one."""
-        totals = self.snapshot(Cause.RESTART).totals
-        points = () if self.calculated is None else self.calculated.plan.points
-        keys = [p.key for p in points if "prev" in p.names and p.shown.point in layout.points]
-        return [totals[key.identity].count for key in keys if key and key.identity in totals]
-
-    def counted_events(self) -> object:
-        """Return something that differs whenever an event has changed the saved state of a counter."""
         if self.calculated is None:
-            return None
-        return self.calculated.counted_events(), self._replay and self._replay.unsettled()
+            return []
+        if self._spans is not None and layout.is_of_spans:
+            return self._spans.join.counts_in(layout)
+        from gateway.pipeline.flow.calculated.resuming import totals_of
+
+        totals = totals_of(self.calculated.network.totals.get(layout, ()), Cause.RESTART, 0)
+        unsettled = () if self._replay is None else self._replay.unsettled()
+        return [total.count for total in StateSnapshot(totals).with_partial(unsettled).totals.values()]
 
     def resume(self, snapshot: StateSnapshot, cause: Cause) -> None:
         """Let the calculated tags continue from a snapshot."""
-        if self.calculated is not None:
-            for result in self.calculated.resume(snapshot, cause, self._hub.image, *self._now()):
-                if not self._hub.is_blocked():
-                    self._hub.put(result)
+        if self.calculated is None:
+            return
+        from gateway.pipeline.flow.calculated.resuming import resume
+
+        if self._spans is not None:
+            self._spans.join.resume(snapshot, cause, self._hub.image)
+        for result in resume(self.calculated, snapshot, cause, self._hub.image, event_at(*self._now())):
+            if not self._hub.is_blocked():
+                self._hub.put(result)

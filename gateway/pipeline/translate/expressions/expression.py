@@ -16,7 +16,7 @@ import enum
 import functools
 import math
 import warnings
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import pairwise
 from types import CodeType, FunctionType
 from typing import Any, Final, NoReturn, TypeAlias
@@ -30,6 +30,7 @@ from gateway.core.point import ValueType
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.expressions.decimal_sums import add, total
+from gateway.pipeline.translate.expressions.expression_aggregates import ReducedExpression, reduce_aggregates
 from gateway.pipeline.translate.expressions.expression_elements import (
     ELEMENT_FUNCTION,
     ElementCalls,
@@ -111,6 +112,7 @@ class Expression(msgspec.Struct, frozen=True):
     call: Function
     tree: ast.expr  # validated syntax tree, for `expression_inverse`
     quality_rule: QualityRule | None = None  # set if it calls one of QUALITY_FUNCTIONS
+    reduced: ReducedExpression | None = None  # set if it aggregates many tags
 
 
 def _clamp(value: float, low: float, high: float) -> float:
@@ -238,12 +240,17 @@ def compile_text(
     if checker.arrays:
         tree = ElementCalls(checker.arrays).visit(tree)
     used = tuple(name for name in name_kinds if name in checker.used)
-    if checker.uses_quality:
-        calls = EvaluationCalls(used)
-        deferred = ast.fix_missing_locations(calls.visit(copy.deepcopy(tree)))
-        rule = QualityRule(_function(deferred, (EVALUATION,)), frozenset(calls.operands))
-        return Expression(source, kind, used, rule.call, WithoutReplacements().visit(tree), rule)
-    return Expression(source, kind, used, _function(tree, used), tree)
+    rule = _quality_rule(tree, used) if checker.uses_quality else None
+    reduced = reduce_aggregates(tree, used, rule, _quality_rule)
+    if rule is not None:
+        return Expression(source, kind, used, rule.call, WithoutReplacements().visit(tree), rule, reduced)
+    return Expression(source, kind, used, _function(tree, used), tree, reduced=reduced)
+
+
+def _quality_rule(tree: ast.expr, names: Sequence[str]) -> QualityRule:
+    calls = EvaluationCalls(names)
+    deferred = ast.fix_missing_locations(calls.visit(copy.deepcopy(tree)))
+    return QualityRule(_function(deferred, (EVALUATION,)), frozenset(calls.operands))
 
 
 def _parse(source: str) -> ast.expr:

@@ -84,7 +84,7 @@ class ReplayRig:
         stream = Stream(name="all", policy=ReportPolicy(), lane=Priority.NORMAL, columns=columns)
         station = TimePolicy(link="rtu", **{"replays_events": True, **self.policy})
         policies = {
-            layout: TimePolicy(link="plc") if layout.device == "plc" else station
+            layout: TimePolicy(link="plc") if layout.device.startswith("plc") else station
             for layout in site.layouts
             if layout.device != "bay"
         }

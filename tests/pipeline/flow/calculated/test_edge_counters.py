@@ -92,6 +92,8 @@ def test_trips_while_a_polled_input_of_the_group_is_bad_mark_the_count(values, c
         happen(rig, "x/a", values)
         rig.wait(4000)
         rig.scan(on=False)
+        assert rig.current("n") == (count[0], PARTIAL)  # the polled input may have had a pulse
+        rig.scan(on=False)
         assert rig.current("n") == count
         happen(rig, "x/a", [False])
         values = []

@@ -223,6 +223,7 @@ def test_result_has_the_newest_device_time_if_all_inputs_have_one(tmp_path: Path
     [first] = plant.records("hall")
     assert (first.source_time_ns, first.time_quality) == ((7 * S,), (unsynchronised,))
     plant.clock.now_ns += S
+    plant.read("pump-1", 1, 1, True, source_time_ns=(7 * S, 99 * S, None))
     plant.read("pump-2", 3, 0)
     second = plant.records("hall")[-1]
     assert (second.values, second.source_time_ns) == ((4.0,), None)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.pipeline.flow.calculated.virtual_parts import COMBINED_TAGS_MIN
+from gateway.pipeline.flow.calculated.triggers import COMBINED_TAGS_MIN
 from gateway.pipeline.translate.expressions.decimal_sums import add, total
 from gateway.pipeline.translate.expressions.expression import Kind, compile_block, compile_expression
 from tests.pipeline.plan.virtual_rig import ConfiguredHub

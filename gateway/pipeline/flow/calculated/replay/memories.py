@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 from gateway.core import quality as q
 from gateway.pipeline.flow.calculated.replay.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Node, Result, users_of
+from gateway.pipeline.flow.calculated.replay.recall import PastStates
 from gateway.pipeline.flow.calculated.replay.review import Moment
-from gateway.pipeline.flow.calculated.virtual_parts import PastStates
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
 

@@ -10,24 +10,25 @@ So it is withheld from the live calculation, even if it is its tag's current val
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence, columns_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
+from gateway.pipeline.flow.calculated.engine import Calculator
+from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
+from gateway.pipeline.flow.calculated.instants import event_at
 from gateway.pipeline.flow.calculated.replay.backlog import date_by_arrival
 from gateway.pipeline.flow.calculated.replay.counting import take_uncounted
 from gateway.pipeline.flow.calculated.replay.dating import date_results
 from gateway.pipeline.flow.calculated.replay.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of
 from gateway.pipeline.flow.calculated.replay.memories import for_memories, past_states
+from gateway.pipeline.flow.calculated.replay.recall import PastStates, expect_rise, recall
 from gateway.pipeline.flow.calculated.replay.review import Moment, Review
 from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, OUTAGE, Change, change_at
-from gateway.pipeline.flow.calculated.virtual import VirtualTags
-from gateway.pipeline.flow.calculated.virtual_evaluation import IN_TRANSIT_NS
-from gateway.pipeline.flow.calculated.virtual_parts import PastStates, UpdateContext
 from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
 from gateway.pipeline.flow.values.image import Image
 
@@ -41,7 +42,7 @@ _EVENT: Final = BatchCause.EVENT  # looking up an enum member is slow in Python 
 class Replay:
     """Follows the calculated tags that have inputs with device times. It does no I/O."""
 
-    def __init__(self, calculated: VirtualTags, image: Image) -> None:
+    def __init__(self, calculated: Calculator, image: Image) -> None:
         self.graph: Final = Graph(calculated.plan)
         self._calculated: Final = calculated
         self._image: Final = image
@@ -51,7 +52,7 @@ class Replay:
         self._withheld: Final[set[Leaf]] = set()  # the live calculation lacks their current values
         self._uncounted: Final[set[Result]] = set()  # group signals whose counters may lack late results
         origins = self.graph.origins
-        calculated.replays = lambda layout: layout in origins and origins[layout].replays
+        calculated.network.evaluator.replays = lambda layout: layout in origins and origins[layout].replays
 
     # Configuration
 
@@ -98,9 +99,11 @@ class Replay:
                     self._uncounted.add(node)
         self._replayed.update(before._replayed)
 
-    def withheld(self) -> list[str]:
-        """Return the inputs whose current values the live calculation must not have yet."""
-        return [leaf.name for leaf in self._withheld]
+    def withhold_again(self) -> None:
+        """After a reload, treat the withheld inputs as lost until their next values."""
+        slots = self._calculated.network.slots
+        for leaf in self._withheld:
+            slots.set(slots.of[leaf.name], None, q.BAD | q.COMM_LOST)
 
     def unsettled(self) -> set[str]:
         """Return the identities of the totals that may lack events which wait here."""
@@ -125,50 +128,50 @@ class Replay:
 
     # Current values
 
-    def after(self, batch: Batch) -> Iterator[Batch]:
-        """As `VirtualTags.after`, but a result has the time of the event that changed it."""
+    def after(self, batch: Batch, calculate: Callable[[Batch], Iterable[Batch]]) -> Iterator[Batch]:
+        """Pass the live readings of an instant to `calculate`, and give each result its event's time."""
         self._record_results(batch)
-        for step in self._steps(self._date_backlog(batch) if batch.cause is _EVENT else batch):
-            events, past, is_replay = dict[Leaf, Change](), dict[int, tuple[Leaf, Change]](), False
-            for row, leaf in self._leaves_of(step):
-                track, was_out = leaf.track, leaf.track.is_out
-                is_backlog = track.origin.sends_backlog_first and self._lacks_current_value(leaf)
-                event = track.add_current(step, row, leaf.column)
-                self._withheld.discard(leaf)
-                if was_out and not track.is_out:
-                    self._on_return(leaf, step.monotonic_ns)
-                if event is not None:
-                    if track.origin.replays and (was_out or is_backlog or event.time_ns < track.returned_ns):
-                        self._await_review(leaf, event, step.monotonic_ns)
-                        is_replay = True
-                        is_past = is_backlog or step.received_ns - event.time_ns > IN_TRANSIT_NS
-                        if is_past and _can_withhold(step, row, leaf):
-                            past[row] = leaf, event
-                    elif track.origin.replays:
-                        self._await_return(leaf, event)
-                    if not event.time_quality and row not in past:
-                        events[leaf] = event
-                if len(track.changes) > 2 * _CHANGES_KEPT_ALONE:
-                    self._trim(leaf)
-            if past:
-                self._withheld.update(leaf for leaf, _ in past.values())
-                yield from self._publish_alone(past.values(), step, is_message=False)
-                if len(past) == len(step.values):
-                    continue
-            live = select_rows(step, [n for n in range(len(step.values)) if n not in past]) if past else step
-            for result in self._calculated.after(live):
-                if events:
-                    aware = self._calculated.plan.quality_aware
-                    date_results(result, events, self.graph, aware, is_replay=is_replay)
-                yield result
+        events, past, is_replay = dict[Leaf, Change](), dict[int, tuple[Leaf, Change]](), False
+        for row, leaf in self._leaves_of(batch):
+            track, was_out = leaf.track, leaf.track.is_out
+            is_backlog = track.origin.sends_backlog_first and self._lacks_current_value(leaf)
+            event = track.add_current(batch, row, leaf.column)
+            self._withheld.discard(leaf)
+            if was_out and not track.is_out:
+                self._on_return(leaf, batch.monotonic_ns)
+            if event is not None:
+                if track.origin.replays and (was_out or is_backlog or event.time_ns < track.returned_ns):
+                    self._await_review(leaf, event, batch.monotonic_ns)
+                    is_replay = True
+                    is_past = is_backlog or batch.received_ns - event.time_ns > IN_TRANSIT_NS
+                    if is_past and _can_withhold(batch, row, leaf):
+                        past[row] = leaf, event
+                elif track.origin.replays:
+                    self._await_return(leaf, event)
+                if not event.time_quality and row not in past:
+                    events[leaf] = event
+            if len(track.changes) > 2 * _CHANGES_KEPT_ALONE:
+                self._trim(leaf)
+        if past:
+            self._withheld.update(leaf for leaf, _ in past.values())
+            yield from self._publish_alone(past.values(), batch, is_message=False)
+            if len(past) == len(batch.values):
+                return
+        live = select_rows(batch, [n for n in range(len(batch.values)) if n not in past]) if past else batch
+        for result in calculate(live):
+            if events:
+                aware = self._calculated.plan.quality_aware
+                date_results(result, events, self.graph, aware, is_replay=is_replay)
+            yield result
 
     def _lacks_current_value(self, leaf: Leaf) -> bool:
         return leaf.track.is_out or leaf in self._withheld
 
-    def _date_backlog(self, batch: Batch) -> Batch:
+    def date_backlog(self, batch: Batch) -> Batch:
         """Give a time to the events without one that `after` will withhold."""
         origin = self.graph.origins.get(batch.layout)
-        if origin is None or not origin.sends_backlog_first or batch.kind is not BatchKind.EVENT:
+        is_event = batch.kind is BatchKind.EVENT and batch.cause is _EVENT
+        if origin is None or not (origin.sends_backlog_first and is_event):
             return batch
         rows = {
             row: leaf
@@ -191,34 +194,7 @@ class Replay:
             for batch in self._image.snapshot(layout).current_batches(sorted(released)):
                 batch.kind, batch.cause, batch.time_quality = BatchKind.EVENT, BatchCause.INTEGRITY, q.GOOD
                 batch.source_time_ns, batch.received_ns, batch.monotonic_ns = None, wall_ns, now_ns
-                yield from self._calculated.after(batch)
-
-    def _steps(self, batch: Batch) -> Iterable[Batch]:
-        """Divide events where a point repeats, as the calculation does, and replayed ones by their times."""
-        times = batch.source_time_ns
-        if batch.cause is not BatchCause.EVENT or batch.columns is None or batch.part is not None:
-            return (batch,)
-        rows = self._leaves_of(batch)
-        if len(rows) < 2 or times is None or not self.is_timed(batch.layout):
-            return (batch,)
-        is_replay = (
-            self.graph.origins[batch.layout].replays
-            and any(
-                leaf.track.is_out or (item_at(times, row) or 0) < leaf.track.returned_ns for row, leaf in rows
-            )
-            and all(leaf.is_countable(batch.values[row]) and item_at(times, row) for row, leaf in rows)
-        )
-        starts, seen, last_ns = [0], set[Leaf](), None
-        for row, leaf in rows:
-            if leaf in seen or (is_replay and seen and item_at(times, row) != last_ns):
-                starts.append(row)
-                seen.clear()
-            seen.add(leaf)
-            last_ns = item_at(times, row)
-        if len(starts) == 1:
-            return (batch,)
-        ends = [*starts[1:], len(batch.values)]
-        return [select_rows(batch, [*range(start, end)]) for start, end in zip(starts, ends, strict=True)]
+                yield from self._calculated.read(batch)
 
     def _leaves_of(self, batch: Batch) -> list[tuple[int, Leaf]]:
         leaves = self.graph.leaves.get(batch.layout)
@@ -247,7 +223,7 @@ class Replay:
         leaf.track.origin.busy_ns = now_ns
         self._replayed.add(event.time_ns)
         if leaf.feeds_memory and event.is_event and event.state[0] is True and leaf.track.changes == [event]:
-            self._calculated.expect_rise(leaf.name)
+            expect_rise(self._calculated.network, leaf.name)
         for user in leaf.users:
             self._make_due(user, event.time_ns, now_ns)
 
@@ -422,8 +398,8 @@ class Replay:
     def _recall(
         self, past: list[PastStates], wall_ns: int, now_ns: int, partial: Collection[str] = ()
     ) -> Iterator[Batch]:
-        context = UpdateContext(wall_ns, now_ns, BatchCause.HISTORY, BatchKind.EVENT)
-        for batch in self._calculated.recall(past, context, partial) if past or partial else ():
+        now = event_at(wall_ns, now_ns)
+        for batch in recall(self._calculated.network, past, now, partial) if past or partial else ():
             if batch.is_late:
                 self._record_results(batch)
             yield batch

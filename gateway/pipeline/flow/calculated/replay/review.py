@@ -7,10 +7,10 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from gateway.core.quality import BAD, GOOD, Quality, worst
+from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
 from gateway.pipeline.flow.calculated.replay.formulas import UNKNOWN, Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of, with_inputs
 from gateway.pipeline.flow.calculated.replay.tracks import Change
-from gateway.pipeline.flow.calculated.virtual_evaluation import IN_TRANSIT_NS
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
 

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from gateway.core.point import Layout, Value, ValueType
+from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, GOOD, Quality
-from gateway.pipeline.flow.calculated.virtual_memory import Sample
-from gateway.pipeline.flow.calculated.virtual_parts import CalculatedTag, UnseenChanges, UpdateContext
+from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag, UnseenChanges
+from gateway.pipeline.flow.calculated.instants import Instant, is_state
+from gateway.pipeline.flow.calculated.memory import Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 
 
@@ -26,7 +27,7 @@ def find_edges(plan: VirtualPlan, tags: Sequence[CalculatedTag]) -> None:
         for layouts, is_read in ((plan.read, True), (plan.layouts, False))
         for layout in (layouts if totals else ())
         for point in layout.points
-        if point.type is ValueType.BOOL or point.labels or point.states
+        if is_state(point)
     }
     read = {point.name: layout for layout in (plan.read if totals else ()) for point in layout.points}
     stateless = {tag.index: tag for tag in tags if tag.is_stateless} if totals else {}
@@ -80,7 +81,7 @@ def note_unseen_changes(
 
 
 def count_despite_bad_input(
-    tag: CalculatedTag, values: Sequence[Value], qualities: Sequence[Quality], event: UpdateContext
+    tag: CalculatedTag, values: Sequence[Value], qualities: Sequence[Quality], event: Instant
 ) -> None:
     """Count an event with the last states of the bad inputs, and mark the total if these may be wrong."""
     memory = tag.memory

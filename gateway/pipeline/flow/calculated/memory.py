@@ -1,7 +1,8 @@
 """Calculated tags that use `prev`, `prev(tag)`, `dt` or `now`: their state, and which time `dt` covers.
 
 An expression with both `prev` and `dt` is an accumulator, such as `prev + power * dt`. Time during which an
-input was bad or stale is never part of its `dt`.
+input was bad or stale is never part of its `dt`. A total marks the step that lacks such input: its
+first result after the gap is `uncertain/partial`, and the next ones are good again.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import msgspec
 
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
-from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, STALE, UNCERTAIN, Quality, worst
+from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, REPLACED, STALE, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
 
@@ -33,20 +34,18 @@ class Memory:
     """The last result of one tag that was not bad, and the sample that `prev(tag)` and `dt` refer to."""
 
     __slots__ = (
-        "_accumulates",
-        "_is_interrupted",
-        "_point",
-        "_spans_outages",
-        "is_partial",
-        "result",
-        "sample",
-    )
+        "_accumulates", "_has_gap", "_is_interrupted", "_lacks_step", "_point", "_spans_outages",
+        "is_partial", "result", "sample", "shows_gap",
+    )  # fmt: skip
 
     def __init__(self, point: VirtualPoint, result: Value, sample: Sample) -> None:
         self._point = point
         self._accumulates = "prev" in point.names and "dt" in point.names
         self._spans_outages = not is_time_a_factor(point.shown.expression.tree)
         self._is_interrupted = False  # an input was unknown at some time since `sample`
+        self._has_gap = False  # an input was unknown at some time since the last good result
+        self._lacks_step = False  # the `prev(tag)` from before the gap is lost
+        self.shows_gap = False  # the last result was marked for it
         self.is_partial = False  # `result` may lack edges, or have too many
         self.result = result
         self.sample = sample
@@ -55,6 +54,15 @@ class Memory:
     def is_interrupted(self) -> bool:
         """Whether an input has been unknown at some time since `sample`."""
         return self._is_interrupted
+
+    def continue_after_gap(self) -> None:
+        """Record that `result` is from an earlier run or configuration, whose last sample is lost."""
+        self._has_gap, self._lacks_step = True, self._point.needs_previous_sample
+
+    def end_mark(self) -> bool:
+        """Return whether the last result was marked for a gap that has ended, and forget that."""
+        has_ended, self.shows_gap = self.shows_gap and not self._has_gap, False
+        return has_ended
 
     def is_at_rest(self) -> bool:
         """Return whether the result stays the same while no input changes and no time passes."""
@@ -73,6 +81,11 @@ class Memory:
         )
         memory = Memory(point, self.result, sample)
         memory._is_interrupted, memory.is_partial = self._is_interrupted, self.is_partial
+        memory._has_gap, memory._lacks_step, memory.shows_gap = (
+            self._has_gap,
+            self._lacks_step,
+            self.shows_gap,
+        )
         return memory
 
     def interrupt(self, received_ns: int, monotonic_ns: int) -> None:
@@ -81,9 +94,9 @@ class Memory:
             self._accumulate_previous(
                 Sample(self.sample.values, None, received_ns, monotonic_ns, is_held=True)
             )
-        self._is_interrupted = True
+        self._is_interrupted = self._has_gap = True
 
-    def update(self, sample: Sample, quality: Quality) -> ValueAndQuality:
+    def update(self, sample: Sample, quality: Quality, *, counts_edges: bool = True) -> ValueAndQuality:
         """Return the result for a sample whose `quality` is not bad, and remember both."""
         if quality & STALE:
             self.interrupt(sample.received_ns, sample.monotonic_ns)
@@ -102,10 +115,21 @@ class Memory:
                 self.result, result_quality = value, worst(result_quality, UNCERTAIN | PARTIAL)
             else:
                 self.result, self.is_partial = value, False
+            if self._has_gap or self.shows_gap or quality:
+                result_quality = worst(result_quality, self._mark(sample, quality, counts_edges=counts_edges))
         elif not self._accumulates:
             return value, result_quality
         self.sample, self._is_interrupted = sample, bool(quality & STALE)
         return value, result_quality
+
+    def _mark(self, sample: Sample, quality: Quality, *, counts_edges: bool) -> Quality:
+        """Return the mark for a step across a gap. A difference of two readings spans it without loss."""
+        point, is_missing_input = self._point, bool(quality & STALE) or quality & REPLACED == REPLACED
+        misses_scans = not sample.is_held and (counts_edges or not point.needs_previous_sample)
+        is_lossy = point.is_total and (self._accumulates or misses_scans or self._lacks_step)
+        self.shows_gap = self._has_gap and is_lossy and not is_missing_input
+        self._has_gap, self._lacks_step = is_missing_input, self._lacks_step and is_missing_input
+        return UNCERTAIN | PARTIAL if self.shows_gap else 0
 
     def advance(self, sample: Sample, quality: Quality) -> None:
         """Account for a change of the inputs between two scans of an accumulator.
@@ -115,6 +139,7 @@ class Memory:
         """
         if quality & (BAD | STALE):
             self._is_interrupted = self._is_interrupted or self._accumulate_previous(sample)
+            self._has_gap = True
         elif sample.is_held or self._is_interrupted:
             unchanged, result_quality = self._evaluate(sample, sample.values, 0.0, 0)
             is_integral = not result_quality & BAD and unchanged == self.result

@@ -1,0 +1,177 @@
+"""The runtime state of one calculated tag."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from gateway.core.point import Layout, Value
+from gateway.core.quality import BAD, CONFIG_FAULT, INVALID, Quality, worst
+from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
+from gateway.pipeline.flow.calculated.instants import Instant
+from gateway.pipeline.flow.calculated.memory import Memory, Sample
+from gateway.pipeline.flow.calculated.results import ResultBlock
+from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots, worst_of
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
+from gateway.pipeline.flow.reporting.batch_rows import picker
+
+if TYPE_CHECKING:  # the first two are loaded only when they are used
+    from gateway.pipeline.flow.calculated.detectors import DetectorRunner
+    from gateway.pipeline.flow.calculated.tallies import TalliedExpression
+    from gateway.pipeline.flow.calculated.triggers import JointTags
+
+
+class UnseenChanges(msgspec.Struct):
+    """The device tags behind a counter of edges, and how they have changed since it became bad."""
+
+    layouts: dict[int, Layout]  # by slot
+    states: list[int]  # the slots of the booleans and named states among them
+    last: dict[int, Value] = {}  # of those that were not bad
+    count: int = 0
+
+
+class CalculatedTag:
+    """What triggers a tag, and what it remembers."""
+
+    __slots__ = (
+        "_is_rate", "_scanned_ns", "block", "detector", "edges", "follows_changes", "gateway_time_ns",
+        "has_own_scan", "has_scanned_dt", "index", "is_only_scanned", "is_outdated", "is_simple",
+        "is_stateless", "joint", "memory", "order", "pick", "point", "saved", "slots", "tallied", "unseen",
+    )  # fmt: skip
+
+    def __init__(
+        self, point: VirtualPoint, order: int, slots: Slots, block_of: Mapping[int, ResultBlock]
+    ) -> None:
+        self.point: Final = point
+        self.order: Final = order  # it follows the tags that it uses
+        self.index: Final = slots.of[point.shown.point.name]
+        self.block: Final = block_of[self.index]
+        self.slots: Final = tuple([slots.of[source.tag] for source in point.inputs])
+        self.pick: Final = picker(self.slots)
+        for slot in set(self.slots):
+            slots.users[slot].append(self)
+        self.joint: JointTags | None = None  # set if it has inputs in several polled layouts
+        self.is_only_scanned = False  # nothing but the scans of `joint` triggers it
+        with_class = [isinstance(source, str) for source in point.sources]
+        self.has_own_scan = all(with_class)  # only scan classes trigger it
+        # Whether the result depends only on the current inputs, and is recalculated on each change.
+        self.is_stateless = not (any(with_class) or point.is_stateful)
+        self.tallied: TalliedExpression | None = None
+        expression = point.shown.expression
+        if self.is_stateless and expression.reduced and point.rule is expression.quality_rule:
+            from gateway.pipeline.flow.calculated.tallies import TalliedExpression
+
+            self.tallied = TalliedExpression(expression.reduced, self.slots, slots)
+        self.is_simple = self.is_stateless and point.rule is None and self.tallied is None
+        self.has_scanned_dt = any(with_class) and "dt" in point.names
+        self.follows_changes = self.has_own_scan and "dt" in point.names and "prev" in point.names
+        self._is_rate = (
+            self.has_scanned_dt
+            and "prev" not in point.names
+            and not is_time_a_factor(point.shown.expression.tree)
+        )
+        self._scanned_ns: int | None = None  # the device time of its inputs at the last calculation
+        self.is_outdated = True  # an input has changed since the last calculation
+        self.gateway_time_ns = 0  # of its result, if that has no device time
+        # Of a total that compares states with `prev(tag)`: the device of each, by slot. None if calculated.
+        self.edges: Mapping[int, str | None] = {}
+        self.unseen: UnseenChanges | None = None  # only if `edges` has a calculated or polled input
+        self.memory: Memory | None = None
+        self.saved: Count | None = None  # from which it continues while it has no memory
+        self.detector: DetectorRunner | None = None
+        if point.detector is not None:
+            from gateway.pipeline.flow.calculated.detectors import DetectorRunner
+
+            self.detector = DetectorRunner(point.detector)
+
+    @property
+    def prev(self) -> Value:
+        """The last result that was not bad, or else the saved one, or else `start`."""
+        if self.memory is not None:
+            return self.memory.result
+        value = saved_value(self.point, self.saved)
+        return self.point.start if value is None else value
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether `prev` may lack edges, or have too many."""
+        if self.memory is not None:
+            return self.memory.is_partial
+        return (
+            self.saved is not None
+            and self.saved.is_partial
+            and saved_value(self.point, self.saved) is not None
+        )
+
+    def mark_partial(self) -> None:
+        """Set `is_partial` of a total."""
+        if self.memory is not None:
+            self.memory.is_partial = True
+        elif isinstance(value := self.prev, int | float):
+            self.saved = msgspec.structs.replace(count_of(self.point, value), is_partial=True)
+
+    def begin(self, sample: Sample) -> Memory:
+        """Create the memory, which continues from the saved state."""
+        memory = Memory(self.point, self.prev, sample)
+        memory.is_partial, self.memory = self.is_partial, memory
+        if saved_value(self.point, self.saved) is not None:
+            memory.continue_after_gap()
+        return memory
+
+    def update(self, sample: Sample, quality: Quality) -> ValueAndQuality:
+        """Return the result of a tag with a memory for a sample that is not bad."""
+        if (memory := self.memory) is None:
+            memory = self.begin(sample)
+            # A device that reports changes may send no second sample for months.
+            is_known = sample.is_held and self.point.is_total and memory.is_at_rest()
+            if self.point.needs_previous_sample and not is_known:
+                return None, worst(quality, NEVER_READ)
+        return memory.update(sample, quality, counts_edges=bool(self.edges))
+
+    def detect(self, values: Sequence[Value], quality: Quality, instant: Instant) -> ValueAndQuality:
+        """Run the detector. Only good inputs are passed to it, so that it does not learn from others."""
+        detector = self.detector
+        assert detector is not None
+        if self.point.names or self.point.needs_previous_sample:  # a detector has no `prev`, `dt` or `now`
+            return None, BAD | CONFIG_FAULT
+        if quality:
+            detector.interrupt()
+            return None, worst(quality, BAD)
+        try:
+            watched = self.point.shown.expression.call(*values)
+        except (ArithmeticError, ValueError):  # a division by zero, the root of a negative number
+            detector.interrupt()
+            return None, BAD | INVALID
+        score, quality = detector.evaluate(
+            watched, instant.received_ns, instant.monotonic_ns, is_held=instant.is_change_driven
+        )
+        return (None, quality) if score is None else self.point.shown.coerce(score, quality)
+
+    def skips_unchanged(self, instant: Instant) -> bool:
+        """Return whether it has a detector that already counts the time for which a value is held."""
+        return self.detector is not None and self.detector.is_change_driven and instant.is_change_driven
+
+    def keeps_device_time(self, source_ns: int | None) -> bool:
+        """Return whether the device time of the inputs can measure `dt` for a tag that has a scan class.
+
+        That time stands still between events, so only a rate can use it, and only when it is new.
+        """
+        is_new, self._scanned_ns = source_ns != self._scanned_ns, source_ns
+        return is_new and self._is_rate
+
+    def advance(self, values: tuple[Value, ...], qualities: Sequence[Quality], instant: Instant) -> None:
+        """Pass a change of the inputs to an accumulator that waits for its next scan."""
+        self.is_outdated = False
+        if self.memory is not None:
+            sample = Sample(values, None, instant.received_ns, instant.monotonic_ns, instant.is_change_driven)
+            self.memory.advance(sample, worst_of(qualities))
+
+    def interrupt(self, instant: Instant) -> None:
+        """Record that an input is bad."""
+        if self.memory is not None:
+            self.memory.interrupt(instant.received_ns, instant.monotonic_ns)
+        if self.detector is not None:
+            self.detector.interrupt()

@@ -1,0 +1,161 @@
+"""Calculates a tag's value, quality and time from its inputs. `engine.py` decides when."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from gateway.core.batch import BatchCause
+from gateway.core.point import Layout, Value
+from gateway.core.quality import BAD, GOOD, STALE, UNCERTAIN, Quality, worst
+from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
+from gateway.pipeline.flow.calculated.edges import count_despite_bad_input, note_unseen_changes
+from gateway.pipeline.flow.calculated.instants import Instant
+from gateway.pipeline.flow.calculated.memory import Sample
+from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots, worst_of
+from gateway.pipeline.flow.calculated.triggers import JointTags
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
+
+IN_TRANSIT_NS: Final = 1_000_000_000  # an event delayed by up to this long does not count as late
+
+
+class Evaluator:
+    """Stores the results of tags in their slots."""
+
+    def __init__(self, plan: VirtualPlan, slots: Slots) -> None:
+        self._awaiting_drivers: Final = plan.awaiting_drivers
+        self._slots: Final = slots
+        self.is_unsaved = False  # totals cannot be saved, so a restart would set them back
+        self.replays: Callable[[Layout], bool] = lambda _: False  # its device sends the events of an outage
+        self.awaited_ns: Final[dict[int, int]] = {}  # by slot: when it is overdue if unread; monotonic
+        self.showing_gaps: Final[set[CalculatedTag]] = set()  # totals whose mark no scan will end
+
+    def calculate(self, tags: Iterable[CalculatedTag], instant: Instant) -> None:
+        """Calculate tags, which must be in order, for an instant at which an input of each was read."""
+        slots = self._slots
+        for tag in tags:
+            joint = tag.joint
+            is_waiting = joint is not None and joint.is_open and instant.cause is not BatchCause.HISTORY
+            if is_waiting and tag.is_only_scanned:
+                continue
+            if slots.has_times:
+                self._set_source_time(tag)
+            if tag.is_outdated or not (tag.is_stateless or tag.skips_unchanged(instant)):
+                tag.is_outdated = is_waiting
+                if is_waiting:
+                    assert joint is not None
+                    joint.scan.follow(instant)
+                    result = self._result_before(tag, joint, instant)
+                elif tag.tallied is None:
+                    result = self._result(tag, tag.pick(slots.values), tag.pick(slots.qualities), instant)
+                else:
+                    result = self._coerce(tag, *tag.tallied.result())
+                slots.set_result(tag.index, *result)
+            if slots.has_times:
+                is_ours = slots.source_ns[tag.index] is None and not slots.qualities[tag.index] & BAD
+                tag.gateway_time_ns = instant.received_ns if is_ours else 0
+
+    def requalify(self, tag: CalculatedTag, instant: Instant, *, ended: Quality = STALE) -> None:
+        """Follow the quality of inputs that were not read again: `prev + x` must not count a value twice.
+
+        The tag loses the reason `ended`, unless an input has it.
+        """
+        if tag.is_stateless:
+            self.calculate((tag,), instant)
+            return
+        value, quality = self._slots.result(tag.index)
+        if not quality & BAD:
+            quality = GOOD if quality & ~ended == UNCERTAIN else quality & ~ended
+            for own in tag.pick(self._slots.qualities):  # the tag becomes bad when it is next calculated
+                quality = worst(quality, UNCERTAIN if own & BAD else own)
+            self._slots.set_result(tag.index, value, self._with_marks(tag, quality))
+
+    def _with_marks(self, tag: CalculatedTag, quality: Quality) -> Quality:
+        return worst(quality, UNCERTAIN) if self.is_unsaved and tag.point.is_total else quality
+
+    def _set_source_time(self, tag: CalculatedTag) -> None:
+        """Give a tag the newest device time of its inputs, if all have one."""
+        slots = self._slots
+        times = tag.pick(slots.source_ns)
+        is_overridden = slots.hidden and not slots.hidden.keys().isdisjoint(tag.slots)
+        newest_ns = None if None in times or is_overridden else max(times, default=None)
+        if tag.has_scanned_dt and not tag.keeps_device_time(newest_ns):
+            slots.set_gateway_time(tag.index)
+            return
+        # An event that was in transit would date this result before the one that it replaces, and
+        # the time of a value does not say when it became stale.
+        if newest_ns is not None and (
+            0 < tag.gateway_time_ns - newest_ns <= IN_TRANSIT_NS
+            or (tag.point.shown.expression.quality_rule and any(tag.pick(slots.qualities)))
+        ):
+            newest_ns = None
+        doubts = tag.pick(slots.time_quality)
+        slots.source_ns[tag.index] = newest_ns
+        slots.time_quality[tag.index] = worst_of(doubts) if any(doubts) else GOOD
+
+    def _result_before(self, tag: CalculatedTag, joint: JointTags, instant: Instant) -> ValueAndQuality:
+        """Return a tag's result without the scans of an unfinished instant."""
+        states = [
+            self._result_before(joint.mixed[slot], joint, instant)
+            if slot in joint.mixed and slot not in self._slots.hidden
+            else joint.before.get(slot) or (self._slots.values[slot], self._slots.qualities[slot])
+            for slot in tag.slots
+        ]
+        values, qualities = zip(*states, strict=True)
+        return self._result(tag, values, qualities, instant)
+
+    def _result(
+        self, tag: CalculatedTag, values: tuple[Value, ...], qualities: Sequence[Quality], instant: Instant
+    ) -> ValueAndQuality:
+        if tag.point.rule is not None:
+            return self._coerce(tag, *tag.point.rule.result(values, qualities))
+        quality = worst_of(qualities) if any(qualities) else GOOD
+        if quality & BAD:
+            self._interrupt(tag, instant)
+            return None, quality
+        if tag.is_stateless:
+            return tag.point.shown.evaluate(values, quality)
+        if tag.detector is not None:
+            return tag.detect(values, quality, instant)
+        sample = Sample(
+            values,
+            self._slots.source_ns[tag.index],
+            instant.received_ns,
+            instant.monotonic_ns,
+            instant.is_change_driven,
+        )
+        value, quality = tag.update(sample, quality)
+        if sample.is_held and tag.memory is not None and tag.memory.shows_gap:
+            self.showing_gaps.add(tag)
+        return value, self._with_marks(tag, quality)
+
+    def _coerce(self, tag: CalculatedTag, value: Value, quality: Quality) -> ValueAndQuality:
+        if (self.awaited_ns or self._awaiting_drivers) and self._awaits_input(tag):
+            return None, NEVER_READ
+        return (value, quality) if quality & BAD else tag.point.shown.coerce(value, quality)
+
+    def _awaits_input(self, tag: CalculatedTag) -> bool:
+        """Return whether a tag would take an input for bad whose first reading is not overdue yet."""
+        qualities = self._slots.qualities
+        if tag.point.shown.point.name in self._awaiting_drivers and all(
+            qualities[slot] == NEVER_READ for slot in tag.slots
+        ):
+            return True
+        return (
+            bool(self.awaited_ns and tag.point.shown.expression.quality_rule)
+            and NEVER_READ in tag.pick(qualities)
+            and any(qualities[slot] == NEVER_READ and slot in self.awaited_ns for slot in tag.slots)
+        )
+
+    def _interrupt(self, tag: CalculatedTag, instant: Instant) -> None:
+        """Record that an input is bad. A counter of edges must not lose the events of the others."""
+        values, qualities = self._slots.values, self._slots.qualities
+        if tag.unseen is not None and instant.cause is not BatchCause.HISTORY:
+            note_unseen_changes(tag, values, qualities, self.replays)
+        if tag.edges and instant.cause in {BatchCause.EVENT, BatchCause.HISTORY}:
+            if tag.memory is not None:
+                count_despite_bad_input(tag, values, qualities, instant)
+            elif instant.cause is BatchCause.HISTORY:  # a live event may be the input's first value
+                tag.mark_partial()
+        tag.interrupt(instant)

@@ -1,0 +1,147 @@
+"""Connects the calculated tags of a plan with their inputs, triggers and layouts."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import Final, TypeAlias
+
+from gateway.core.batch import Batch
+from gateway.core.point import Layout
+from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
+from gateway.pipeline.flow.calculated.edges import find_edges
+from gateway.pipeline.flow.calculated.evaluator import Evaluator
+from gateway.pipeline.flow.calculated.instants import Instant
+from gateway.pipeline.flow.calculated.results import ResultBlock
+from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots
+from gateway.pipeline.flow.calculated.triggers import Dependants, InputLayout, JointTags
+from gateway.pipeline.flow.calculated.virtual_plan import Source, VirtualPlan
+from gateway.pipeline.flow.scans.schedule import ScanGrid
+
+_ByTrigger: TypeAlias = defaultdict[Source | JointTags, list[CalculatedTag]]
+
+
+class Network:
+    """The calculated tags in the order of their dependencies, and the two ways to update them."""
+
+    def __init__(self, plan: VirtualPlan, grid: ScanGrid) -> None:
+        self.plan: Final = plan
+        slots = self.slots = Slots(plan)
+        self.evaluator: Final = Evaluator(plan, slots)
+        self.blocks: Final = [ResultBlock(layout, slots, n) for n, layout in enumerate(plan.layouts)]
+        block_of = {slot: block for block in self.blocks for slot in block.places}
+        self.tags: Final = [CalculatedTag(point, n, slots, block_of) for n, point in enumerate(plan.points)]
+        self.inputs: Final = {
+            layout: InputLayout(layout, plan.every_ns.get(layout.scan, 0), slots) for layout in plan.read
+        }
+        self.scan_classes: Final[dict[str, Dependants]] = {}
+        self.joints: Final[dict[frozenset[Layout], JointTags]] = {}
+        self.totals: Final[dict[Layout, list[CalculatedTag]]] = {}  # the tags with `prev`
+        for tag in self.tags:
+            if "prev" in tag.point.names:
+                self.totals.setdefault(tag.block.layout, []).append(tag)
+        find_edges(plan, self.tags)
+        self._connect(*self._find_triggers(grid))
+
+    def _find_triggers(self, grid: ScanGrid) -> tuple[_ByTrigger, _ByTrigger]:
+        """Return the tags that each trigger calculates, and the accumulators that follow its changes."""
+        polled = frozenset(layout for layout, source in self.inputs.items() if source.every_ns)
+        sources: dict[int, Collection[Source]] = {tag.index: tag.point.sources for tag in self.tags}
+        for layout, source in self.inputs.items():
+            sources.update(dict.fromkeys(source.slot_of.values(), (layout,)))
+        stateless = {tag.index: tag for tag in self.tags if tag.is_stateless}
+
+        def watch(tag: CalculatedTag, joint: JointTags) -> None:
+            for slot in tag.slots:
+                if polled.issuperset(sources[slot]):
+                    joint.before[slot] = None, NEVER_READ
+                elif slot in stateless and slot not in joint.mixed and not polled.isdisjoint(sources[slot]):
+                    joint.mixed[slot] = stateless[slot]
+                    watch(stateless[slot], joint)
+
+        triggered, following = _ByTrigger(list), _ByTrigger(list)
+        for tag in self.tags:
+            changed_by = triggers = frozenset[Source | JointTags](tag.point.sources)
+            if tag.has_own_scan:
+                changed_by = triggers.union(*[sources[slot] for slot in tag.slots]) - triggers
+            if len(scanned := polled & changed_by) > 1:
+                if scanned not in self.joints:
+                    self.joints[scanned] = JointTags([self.inputs[at] for at in scanned], grid, self.slots)
+                joint = tag.joint = self.joints[scanned]
+                tag.is_only_scanned, changed_by = triggers <= scanned, changed_by - scanned | {joint}
+                if not tag.is_only_scanned:
+                    watch(tag, joint)
+            for trigger in triggers if tag.has_own_scan else changed_by:
+                triggered[trigger].append(tag)
+            for trigger in changed_by if tag.follows_changes else ():
+                following[trigger].append(tag)
+        return triggered, following
+
+    def _connect(self, triggered: _ByTrigger, following: _ByTrigger) -> None:
+        def dependants(trigger: Source | JointTags) -> Dependants:
+            found = Dependants(triggered.get(trigger, ()), following.get(trigger, ()))
+            found.combine(self.slots)
+            return found
+
+        for layout, source in self.inputs.items():
+            source.dependants = dependants(layout)
+        self.scan_classes.update({name: dependants(name) for name in triggered if isinstance(name, str)})
+        for scanned in sorted(self.joints, key=len):
+            joint = self.joints[scanned]
+            joint.dependants = dependants(joint)
+            for layout in scanned:
+                self.inputs[layout].joints.append(joint)
+
+    def calculate(self, dependants: Dependants, instant: Instant) -> Iterator[Batch]:
+        """Calculate the tags of a trigger for one instant, and yield their results."""
+        self.evaluate(dependants, instant)
+        return report(dependants.blocks, instant)
+
+    def evaluate(self, dependants: Dependants, instant: Instant) -> None:
+        """As `calculate`, but leave the results unreported."""
+        is_done = dependants.combined is not None and dependants.combined.calculate()
+        has_rest = is_done and not self.slots.has_times
+        self.evaluator.calculate(dependants.others if has_rest else dependants.tags, instant)
+        for tag in dependants.accumulators:
+            if tag.is_outdated:
+                tag.advance(tag.pick(self.slots.values), tag.pick(self.slots.qualities), instant)
+
+    def spread(
+        self,
+        changed: Iterable[int],
+        update: Callable[[CalculatedTag], None],
+        among: Iterable[CalculatedTag] | None = None,
+    ) -> set[int]:
+        """Pass on a change that is no reading: `update` each tag, in order, that uses a changed slot.
+
+        Return the slots of the results that this has changed.
+        """
+        reached, results = set(changed), set[int]()
+        for tag in self.tags if among is None else among:
+            if not reached.isdisjoint(tag.slots):
+                before = self.slots.result(tag.index)
+                update(tag)
+                if self.slots.result(tag.index) != before:
+                    reached.add(tag.index)
+                    results.add(tag.index)
+        return results
+
+    def propagate(self, changed: Iterable[int], instant: Instant) -> Iterator[Batch]:
+        """Recalculate what uses the changed slots, as for a reading, and yield all unreported results."""
+
+        def update(tag: CalculatedTag) -> None:
+            if not tag.has_own_scan:
+                tag.is_outdated = True
+                self.evaluator.calculate((tag,), instant)
+            elif tag.follows_changes:
+                tag.advance(tag.pick(self.slots.values), tag.pick(self.slots.qualities), instant)
+
+        self.spread(changed, update)
+        return report(self.blocks, instant)
+
+
+def report(blocks: Iterable[ResultBlock], instant: Instant) -> Iterator[Batch]:
+    """Yield the results of some layouts. Each batch is built when the previous one has been put."""
+    for block in blocks:
+        if (batch := block.batch(instant)) is not None:
+            yield batch
