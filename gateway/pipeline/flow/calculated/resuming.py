@@ -24,14 +24,10 @@ from gateway.pipeline.flow.conversion.expressions import is_arithmetic
 from gateway.pipeline.flow.values.image import STALE_GRACE_NS, Image, stale_after_ns
 
 
-def totals_of(tags: Iterable[CalculatedTag], cause: Cause, now_ns: int) -> dict[str, Total]:
-    """Return the state of some tags that can leave the process."""
-    return by_identity(total for tag in tags if (total := _total_of(tag, cause, now_ns)))
-
-
 def take_snapshot(network: Network, cause: Cause, now_ns: int) -> StateSnapshot:
     """Return the state that `cause` passes on. After a reload, only the successor may use the tags."""
-    totals, slots = totals_of(network.tags, cause, now_ns), network.slots
+    totals = by_identity(total for tag in network.tags if (total := _total_of(tag, cause, now_ns)))
+    slots = network.slots
     if cause is not Cause.RELOAD:
         return StateSnapshot(totals)
     running = {

@@ -11,7 +11,6 @@ import msgspec
 from gateway.core.batch import Batch, BatchCause, BatchKind, all_columns, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, NOT_YET_READ, SPAN_START
-from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.snapshot import Cause, RunningSpans, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.span_series import Arrival, SpanSeries, evaluate
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
@@ -29,7 +28,6 @@ class SpanJoin:
         # in dependency order
         self._series: Final = [SpanSeries(point) for point in plan.points if point.grid is not None]
         self._names: Final = [series.point.shown.point.name for series in self._series]
-        self._numbers: Final = {name: number for number, name in enumerate(self._names)}
         self._users: Final[dict[str, list[tuple[int, int]]]] = {}  # (series, input position) by input
         for number, series in enumerate(self._series):
             for position, source in enumerate(series.point.inputs):
@@ -125,11 +123,6 @@ class SpanJoin:
         totals = by_identity(Total(series.count()) for series in self._series if series.point.is_saved)
         spans = RunningSpans(self._series, self._outputs, self._current, self._forced)
         return msgspec.structs.replace(snapshot, totals={**snapshot.totals, **totals}, spans=spans)
-
-    def counts_in(self, layout: Layout) -> list[Count]:
-        """Return the state of the totals in one layout."""
-        series = [self._series[self._numbers[point.name]] for point in layout.points]
-        return [each.count() for each in series if each.point.is_saved]
 
     def resume(self, snapshot: StateSnapshot, cause: Cause, image: Image) -> None:
         """Continue from a snapshot."""

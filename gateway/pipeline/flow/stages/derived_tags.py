@@ -350,17 +350,11 @@ class DerivedTags:
             return snapshot.with_partial(self._replay.unsettled())
         return snapshot
 
-    def counts_in(self, layout: Layout) -> list[Count]:
-        """Return what a restart needs of the tags with `prev` in a layout of results, as of the last one."""
+    def counted_events(self) -> object:
+        """Return something that differs whenever an edge has changed the saved state of a counter or latch."""
         if self.calculated is None:
-            return []
-        if self._spans is not None and layout.is_of_spans:
-            return self._spans.join.counts_in(layout)
-        from gateway.pipeline.flow.calculated.resuming import totals_of
-
-        totals = totals_of(self.calculated.network.totals.get(layout, ()), Cause.RESTART, 0)
-        unsettled = () if self._replay is None else self._replay.unsettled()
-        return [total.count for total in StateSnapshot(totals).with_partial(unsettled).totals.values()]
+            return None
+        return self.calculated.network.counted_edges(), self._replay and self._replay.unsettled()
 
     def resume(self, snapshot: StateSnapshot, cause: Cause) -> None:
         """Let the calculated tags continue from a snapshot."""

@@ -208,7 +208,7 @@ def test_a_buffer_before_the_very_first_response_marks_a_counter_of_several_inpu
     assert rig.current("stages") == (0, PARTIAL)
 
 
-def test_only_a_counted_event_asks_for_a_save():
+def test_only_a_counted_edge_asks_for_a_save():
     rig = started(
         TEXT
         + "      sum: {expr: prev + x/u, start: 0}\n"
@@ -216,7 +216,9 @@ def test_only_a_counted_event_asks_for_a_save():
     )
     before = rig.hub.derived.counted_events()
     happen(rig, "x/u", [2.0, 3.0])
-    rig.scan(on=True)
     assert rig.hub.derived.counted_events() == before
     happen(rig, "x/a", [True])
-    assert rig.hub.derived.counted_events() != before
+    after_event = rig.hub.derived.counted_events()
+    assert after_event != before
+    rig.scan(on=True)
+    assert rig.hub.derived.counted_events() != after_event
