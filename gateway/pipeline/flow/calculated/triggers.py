@@ -9,7 +9,7 @@ from typing import Final
 from gateway.core.batch import Batch, ScanPart, columns_of
 from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
-from gateway.pipeline.flow.calculated.instants import JointScan, ScannedLayout
+from gateway.pipeline.flow.calculated.instants import Instant, JointScan, ScannedLayout
 from gateway.pipeline.flow.calculated.slots import Slots
 from gateway.pipeline.flow.conversion.expressions import FastPath, ValueAndQuality
 from gateway.pipeline.flow.reporting.batch_rows import picker

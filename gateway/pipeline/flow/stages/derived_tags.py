@@ -351,7 +351,7 @@ class DerivedTags:
         return snapshot
 
     def counted_events(self) -> object:
-        """Return something that differs whenever an edge has changed the saved state of a counter or latch."""
+        """Return something that differs whenever an edge has changed a counter or a latch."""
         if self.calculated is None:
             return None
         return self.calculated.network.counted_edges(), self._replay and self._replay.unsettled()
