@@ -62,7 +62,7 @@ reports:
     kind: defect
     risk: wrong
     proof: [tests/pipeline/delivery/test_counters.py::test_a_count_after_many_events_is_right_or_marked_after_a_kill]
-    when: "After a kill or a power cut, a counter with `prev(tag)` lacks the events of about the last second, and stays good. It can lack a minute if its input is polled, or if such counters have together changed in more than about ten seconds of the last ten minutes. A total that is less than a minute old can be lost altogether. This applies to every driver."
+    when: "After a kill or a power cut, a counter with `prev(tag)` lacks the events of about the last second, and stays good. It can lack a minute if such counters have together changed in more than about ten seconds of the last ten minutes. A total that is less than a minute old can be lost altogether. This applies to every driver."
     remedy: "Read the device's own counter, or count the events in the history."
   a counter is marked if it misses trips that no replay supplies:
     status: done

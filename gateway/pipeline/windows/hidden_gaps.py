@@ -1,6 +1,7 @@
 """Marks spans as partial for causes that the values of their input do not show.
 
-These are a time during which a whole batch may have been missed, and an inner span that is reported too late.
+These are a time during which a whole batch may have been missed, an inner span that is reported too late, and
+a step of a calculated total that lacks input.
 """
 
 from __future__ import annotations
@@ -8,13 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from gateway.core.batch import Batch, columns_of
+from gateway.core.point import Layout
+from gateway.core.quality import PARTIAL, SUBSTITUTED
 from gateway.pipeline.windows.group import SpanGroup
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.plan import WindowPlan
 
 
 class HiddenGaps:
-    """Watches the `while` conditions of batches that other windows aggregate."""
+    """Watches the `while` conditions of batches that other windows aggregate, and the inputs of `delta`."""
 
     def __init__(self, plan: WindowPlan, groups: Sequence[SpanGroup | LateGroup]) -> None:
         self._lagging: Final = plan.lagging
@@ -29,6 +33,21 @@ class HiddenGaps:
                 grid = plan.grids.get(group.plan.sources[tag.source])
                 if grid is not None and grid in conditions:
                     self.batches.setdefault(group, []).append((column, conditions[grid]))
+        # by calculated layout: (the column of the input, the group, the column of its `delta`)
+        self.deltas: Final[dict[Layout, list[tuple[int, SpanGroup | LateGroup, int]]]] = {}
+        for group in groups:
+            for column, tag in enumerate(group.plan.tags):
+                source = group.plan.sources[tag.source]
+                if tag.function == "delta" and source in plan.calculated and source not in plan.of_spans:
+                    self.deltas.setdefault(source, []).append((tag.column, group, column))
+
+    def mark_short_steps(self, batch: Batch) -> None:
+        """Mark each `delta` of a total that has missed input. Unlike a meter, it never makes up for that."""
+        qualities = zip(columns_of(batch), batch.quality_column(), strict=True)
+        short = {column for column, quality in qualities if quality & (PARTIAL | SUBSTITUTED) == PARTIAL}
+        for source_column, group, column in self.deltas[batch.layout] if short else ():
+            if source_column in short:
+                group.mark_partial(column)
 
     def mark(self, group: SpanGroup | LateGroup) -> None:
         """Mark the affected tags of a group. Call it before the group publishes a result."""

@@ -31,11 +31,12 @@ figures:
     remedy: "Use `delta` with `every`."
   a meter that was stuck at 0 is replaced without a note: {status: todo, kind: defect, why: "the amounts are right, but have the note that an entry does not fit, because the readings show no step"}
   a right count of edges is not marked: {status: todo, kind: defect, why: "it is marked if two stages rise while a third input is bad"}
-  a total with dt is marked after it has omitted time:
+  a total marks its step across a gap, and so does its delta: {status: done, proof: [tests/pipeline/windows/test_gaps_of_totals.py]}
+  a total with dt stays marked after it has omitted time:
     status: exempt
     risk: lost
-    when: "A total such as `prev + power * dt` omits the time between the last scan before a restart and the first one after it, and stays good. So does a takeover by a standby that could not read the device."
-    remedy: "Use `total` with `every`, which marks such a span as partial."
+    when: "A total such as `prev + power * dt` omits the time of an outage or a restart. Only its first result afterwards is marked, so a receiver that misses that result, or the history's `delta`, gets a low and good difference."
+    remedy: "Use a window with `delta` or `total`, which marks such a span as partial."
     why: "a total never ends, so its mark would never end either"
     proof: [tests/pipeline/windows/test_continuity.py::test_the_same_for_totals_that_span_two_scans]
 

@@ -46,11 +46,11 @@ WINDOWS = {
     for kind, span in SPANS.items()
 }
 DEFECTS = {
-    ("restart", "integral"): "a total omits the time between the last scan and the first, without a mark",
     (
-        "cold takeover",
+        event,
         "integral",
-    ): "a total omits the time between the last scan and the first, without a mark",
+    ): "a total omits the time between the last scan and the first, and marks only that step"
+    for event in ("restart", "cold takeover")
 }
 
 

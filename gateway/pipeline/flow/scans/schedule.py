@@ -41,7 +41,8 @@ class Entry(Generic[Key]):
     """One scan class of one device. If `every_ns` is 0, each scan starts when the previous one ends."""
 
     __slots__ = (
-        "every_ns", "group", "is_running", "is_waiting", "key", "next_ns", "overruns", "scans", "slot_ns",
+        "every_ns", "first_ns", "group", "is_running", "is_waiting", "key", "next_ns", "overruns", "scans",
+        "slot_ns",
     )  # fmt: skip
 
     def __init__(self, *, key: Key, group: Hashable, every_ns: int, first_ns: int, slot_ns: int) -> None:
@@ -49,6 +50,7 @@ class Entry(Generic[Key]):
         self.group: Final = group
         self.every_ns: Final = every_ns
         self.slot_ns: Final = slot_ns
+        self.first_ns: Final = first_ns  # the period that follows may be short
         self.next_ns = first_ns
         self.is_running = False
         self.is_waiting = False
@@ -100,7 +102,7 @@ class ScanSchedule(Generic[Key]):
                 entry.next_ns = now_ns + entry.every_ns - (now_ns - entry.slot_ns) % entry.every_ns
                 self._push(entry)
             if entry.is_running or entry.is_waiting:
-                entry.overruns += 1 if is_slot and entry.scans > 1 else 0  # the first period may be short
+                entry.overruns += 1 if is_slot and due_ns >= entry.first_ns + entry.every_ns else 0
             else:
                 started += self._admit(entry)
         return started

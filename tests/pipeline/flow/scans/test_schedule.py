@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.pipeline.flow.scans.schedule import ScanSchedule, on_grid, staggered_start
+from gateway.pipeline.flow.scans.schedule import ScanGrid, ScanSchedule, on_grid, staggered_start
 
 MS = 1_000_000
 
@@ -20,6 +20,16 @@ def test_scans_stay_on_the_grid_regardless_of_their_duration() -> None:
     assert schedule.due(109 * MS) == ["a"]
     schedule.done("a", 110 * MS)
     assert schedule.deadline_ns() == 205 * MS
+
+
+def test_a_link_that_starts_later_scans_at_once_and_then_with_the_others() -> None:
+    grid, schedule = ScanGrid(), ScanSchedule[str]()
+    grid.origin_ns(5 * MS)
+    schedule.add("a", group="d", every_ns=100 * MS, first_ns=280 * MS, slot_ns=grid.origin_ns(280 * MS))
+    assert schedule.due(280 * MS) == ["a"]
+    assert schedule.deadline_ns() == 305 * MS == grid.period_start_ns(404 * MS, 100 * MS)
+    assert schedule.due(305 * MS) == []
+    assert schedule.entries()[0].overruns == 0  # the first period was short
 
 
 def test_running_scan_is_not_restarted_and_counts_as_an_overrun() -> None:
