@@ -354,8 +354,7 @@ class TimeWindows:
                 self._has_openings = True
         if source is not None and not source.is_of_spans:
             source.add_batch(batch)
-        if batch.quality and batch.layout in self._gaps.deltas:
-            self._gaps.mark_short_steps(batch)
+        self._gaps.mark_short_steps(batch)
         if self._has_openings and batch.layout not in self.plan.calculated:
             self._has_openings = False
             yield from self._openings([group for group in self._so_far if group.plan.condition is not None])

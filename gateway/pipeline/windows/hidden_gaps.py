@@ -34,18 +34,20 @@ class HiddenGaps:
                 if grid is not None and grid in conditions:
                     self.batches.setdefault(group, []).append((column, conditions[grid]))
         # by calculated layout: (the column of the input, the group, the column of its `delta`)
-        self.deltas: Final[dict[Layout, list[tuple[int, SpanGroup | LateGroup, int]]]] = {}
+        self._deltas: Final[dict[Layout, list[tuple[int, SpanGroup | LateGroup, int]]]] = {}
         for group in groups:
             for column, tag in enumerate(group.plan.tags):
                 source = group.plan.sources[tag.source]
                 if tag.function == "delta" and source in plan.calculated and source not in plan.of_spans:
-                    self.deltas.setdefault(source, []).append((tag.column, group, column))
+                    self._deltas.setdefault(source, []).append((tag.column, group, column))
 
     def mark_short_steps(self, batch: Batch) -> None:
         """Mark each `delta` of a total that has missed input. Unlike a meter, it never makes up for that."""
+        if not batch.quality or batch.layout not in self._deltas:
+            return
         qualities = zip(columns_of(batch), batch.quality_column(), strict=True)
         short = {column for column, quality in qualities if quality & (PARTIAL | SUBSTITUTED) == PARTIAL}
-        for source_column, group, column in self.deltas[batch.layout] if short else ():
+        for source_column, group, column in self._deltas[batch.layout] if short else ():
             if source_column in short:
                 group.mark_partial(column)
 
