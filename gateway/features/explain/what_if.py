@@ -11,12 +11,12 @@ from gateway.core.batch import Batch
 from gateway.core.point import INTERNAL_PREFIX, Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality
 from gateway.pipeline.flow.calculated.engine import Calculator
+from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.windows.plan import WindowPlan
 
 ValueAndQuality: TypeAlias = tuple[Value, Quality]
 _NEVER_READ: Final[ValueAndQuality] = (None, BAD | NOT_YET_READ)
-_FAR_FUTURE_NS: Final = 1 << 62  # late enough for every scan class to be due
 
 
 class Change(msgspec.Struct, frozen=True):
@@ -94,7 +94,9 @@ def _evaluate_tags(
     _collect(results, virtual.initial_values(0, 0))
     for layout in plan.read:
         _collect(results, virtual.read(_batch(layout, inputs)))
-    _collect(results, virtual.due(0, _FAR_FUTURE_NS))
+    _collect(results, virtual.stop_waiting(0, only_overdue=False))
+    for scan_class in virtual.network.scan_classes.values():
+        _collect(results, virtual.network.calculate(scan_class, Instant(0, 0)))
     return results
 
 

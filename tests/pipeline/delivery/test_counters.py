@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from gateway.core.quality import PARTIAL, UNCERTAIN
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.counters import EVENT_SAVES_MAX, SAVE_EVERY_NS, CounterStore
 from gateway.pipeline.flow.calculated.counters import FILE, Count, CounterFile
@@ -55,7 +56,7 @@ def test_counters_resume_after_a_restart(tmp_path: Path) -> None:
     first.close()
     second = Restarted(tmp_path)
     second.read(50)  # the downtime is not counted
-    assert second.plant.current("hall/energy") == (105.0, 0)
+    assert second.plant.current("hall/energy") == (105.0, UNCERTAIN | PARTIAL)
     assert second.plant.current("hall/seen") == (True, 0)
     second.read(7)
     second.close()
@@ -66,7 +67,7 @@ def test_counters_resume_after_a_restart(tmp_path: Path) -> None:
     assert changed.plant.current("hall/energy") == (7.0, 0)
     fourth = Restarted(tmp_path)
     fourth.read(1)
-    assert fourth.plant.current("hall/energy") == (112.0, 0)
+    assert fourth.plant.current("hall/energy") == (112.0, UNCERTAIN | PARTIAL)
 
 
 def test_counters_are_saved_each_minute_and_only_if_changed(tmp_path: Path) -> None:
@@ -83,7 +84,8 @@ def test_counters_are_saved_each_minute_and_only_if_changed(tmp_path: Path) -> N
     asyncio.run(rig.tasks.pop())
     assert (tmp_path / FILE).stat() == written
     killed = Restarted(tmp_path)
-    killed.read(1)
+    killed.read(0)
+    killed.read(0)
     assert killed.plant.current("hall/energy") == (100.0, 0)
 
 
@@ -177,6 +179,7 @@ def test_reload_that_adds_tags_to_a_pattern_keeps_the_count(tmp_path: Path) -> N
     plant.reload(tag, "u: {expr: pump-1/u}")
     plant.clock.now_ns += S
     plant.read("pump-1", 3, 1, True)
+    plant.read("pump-2", 4, 1)
     assert plant.current("hall/energy") == (17.0, 0)
 
 
@@ -222,5 +225,6 @@ def test_a_count_after_many_events_is_right_or_marked_after_a_kill(tmp_path: Pat
             asyncio.run(rig.tasks.pop())
     killed = Restarted(tmp_path, "n: {expr: prev + 1 if pump-1/on else prev, start: 0}")
     killed.read(1)
+    killed.read(1)  # only the first result after a start is marked
     count, quality = killed.plant.current("hall/n")
     assert quality or count == 2 * EVENT_SAVES_MAX

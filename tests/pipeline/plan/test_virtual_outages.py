@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.batch import BatchCause, BatchKind
-from gateway.core.quality import BAD, NOT_YET_READ
+from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN
 from gateway.pipeline.flow.calculated.detection import DetectorSettings
 from gateway.pipeline.flow.calculated.detectors import DetectorRunner
 from tests.pipeline.flow.hub_rig import S
@@ -29,7 +29,7 @@ def test_an_accumulator_excludes_an_outage(tmp_path: Path, expr: str, is_reporte
         plant.read("pump-1", None, None, None, quality=LOST)
     wait(plant, 100)
     plant.read("pump-1", 500, 0, True)
-    assert plant.current("hall/energy") == (20.0, 0)
+    assert plant.current("hall/energy") == (20.0, UNCERTAIN | PARTIAL)
     wait(plant, 1)
     plant.read("pump-1", 500, 0, True)
     assert plant.current("hall/energy") == (520.0, 0)
@@ -53,7 +53,7 @@ def test_a_product_with_dt_restarts_after_an_outage_and_a_rate_spans_it(tmp_path
     wait(plant, 1)
     plant.read("pump-1", 22, 22, True)
     assert plant.current("hall/slice") == plant.current("pump-1/i") == (11.0, 0)
-    assert plant.current("hall/smooth") == (2.0, 0)
+    assert plant.current("hall/smooth") == (2.0, UNCERTAIN | PARTIAL)
 
 
 @pytest.mark.parametrize("expr", INTEGRALS)
@@ -69,7 +69,7 @@ def test_the_time_before_an_event_counts_with_the_value_before_it(tmp_path: Path
     plant.read("pump-1", None, None, None, quality=LOST)
     wait(plant, 50)
     plant.read("pump-1", 9, 0, True, cause=BatchCause.INTERROGATION)
-    assert plant.current("hall/energy") == (170.0, 0)
+    assert plant.current("hall/energy") == (170.0, UNCERTAIN | PARTIAL)
 
 
 def test_an_expression_that_counts_events_is_evaluated_once_for_each(tmp_path: Path) -> None:

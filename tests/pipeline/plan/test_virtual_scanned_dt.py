@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.batch import BatchCause, BatchKind
+from gateway.core.quality import PARTIAL, UNCERTAIN
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import INTEGRALS, LOST, STATION, ConfiguredHub, station, wait
 
@@ -53,7 +54,7 @@ def test_only_the_outage_is_excluded(tmp_path: Path, expr: str, outage_s: int, c
     wait(plant, outage_s)
     plant.read("pump-1", 10, 0, True, cause=cause)
     wait(plant, 6)
-    assert plant.current("hall/energy") == (180.0, 0)
+    assert plant.current("hall/energy") == (180.0, UNCERTAIN | PARTIAL)
 
 
 def test_products_rates_and_counters_see_the_period_of_the_scan(tmp_path: Path) -> None:

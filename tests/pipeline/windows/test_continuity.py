@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from gateway.core.quality import PARTIAL, UNCERTAIN
 from tests.pipeline.windows.interruption_rig import Run, readings
 from tests.pipeline.windows.span_rig import SpanSite
 
@@ -155,4 +156,4 @@ def test_a_total_keeps_the_step_when_its_input_is_renamed(tmp_path, edit, keys, 
     site.run(2, a={"water": 100})
     edit(site, tags("mains", keys))
     site.run(2, a={"mains": 105})
-    assert site.current("a/rise") == (step, 0)
+    assert site.current("a/rise") == (step, 0 if step else UNCERTAIN | PARTIAL)

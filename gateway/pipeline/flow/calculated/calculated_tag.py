@@ -38,8 +38,9 @@ class CalculatedTag:
 
     __slots__ = (
         "_is_rate", "_scanned_ns", "block", "detector", "edges", "follows_changes", "gateway_time_ns",
-        "has_own_scan", "has_scanned_dt", "index", "is_only_scanned", "is_outdated", "is_simple",
-        "is_stateless", "joint", "memory", "order", "pick", "point", "saved", "slots", "tallied", "unseen",
+        "has_missed_input", "has_own_scan", "has_scanned_dt", "index", "is_only_scanned", "is_outdated",
+        "is_simple", "is_stateless", "joint", "memory", "order", "pick", "point", "saved", "slots",
+        "tallied", "unseen",
     )  # fmt: skip
 
     def __init__(
@@ -81,6 +82,7 @@ class CalculatedTag:
         self.unseen: UnseenChanges | None = None  # only if `edges` has a calculated or polled input
         self.memory: Memory | None = None
         self.saved: Count | None = None  # from which it continues while it has no memory
+        self.has_missed_input = False  # since `saved`
         self.detector: DetectorRunner | None = None
         if point.detector is not None:
             from gateway.pipeline.flow.calculated.detectors import DetectorRunner
@@ -117,7 +119,7 @@ class CalculatedTag:
         """Create the memory, which continues from the saved state."""
         memory = Memory(self.point, self.prev, sample)
         memory.is_partial, self.memory = self.is_partial, memory
-        if saved_value(self.point, self.saved) is not None:
+        if self.has_missed_input and saved_value(self.point, self.saved) is not None:
             memory.continue_after_gap()
         return memory
 

@@ -57,6 +57,7 @@ def resume(
         before = snapshot.running.get(tag.point.reload_key)
         if (total := snapshot.total_of(tag.point)) is not None:
             tag.saved = total.count
+            tag.has_missed_input = _has_missed_input(tag, before, cause)
             if tag.detector is not None and (learned := saved_value(tag.point, total.count)) is not None:
                 tag.detector.restore(str(learned))
             if before is None and total.count.readings:
@@ -69,6 +70,14 @@ def resume(
     if network.plan.quality_aware:
         _await_first_readings(network, snapshot.unread, now.monotonic_ns)
     return ()
+
+
+def _has_missed_input(tag: CalculatedTag, before: RunningTag | None, cause: Cause) -> bool:
+    """Return whether a tag loses a step if it continues from its saved value alone."""
+    if before is None:
+        return cause is Cause.RESTART or tag.point.needs_previous_sample or "dt" in tag.point.names
+    old = before.tag
+    return old.has_missed_input or old.memory is not None or old.prev != tag.prev
 
 
 def _load_inputs(network: Network, image: Image) -> None:
@@ -131,6 +140,7 @@ def _continue_totals(network: Network, snapshot: StateSnapshot, now: Instant) ->
         if total is None or (value := saved_value(tag.point, total.count)) is None:
             continue
         tag.saved, tag.memory = total.count, _memory_from(total, value, tag, now)
+        tag.has_missed_input = True
         quality = slots.result(tag.index)[1]
         if tag.memory is None or quality & BAD:
             continue
