@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import random
-from itertools import accumulate
+from itertools import accumulate, pairwise
 
 import pytest
 
-from gateway.core.aggregates.delta import _state_of, rise_state
+from gateway.core.aggregates.delta import _state_of, join_rise, proven_rise, rise_result, rise_state
 from gateway.core.aggregates.delta_state import CounterRule
 from gateway.core.aggregates.meter import (
     Meter,
@@ -22,8 +22,7 @@ from gateway.core.aggregates.meter import (
     rebase,
 )
 from gateway.core.point import Point, ValueType
-
-MARKER = 2**32 - 1
+from tests.core.generated_meter import MARKER, amounts, generate
 
 
 def replay(readings, *, falls=False):
@@ -41,33 +40,43 @@ def replay(readings, *, falls=False):
     [
         ([50_000, 50_001, 50_007], (7, True, "")),
         ([50_000, 49_999, 49_990], (-10, True, "")),
-        ([50_000, 0, 0, 50_002], (2, True, "reset dropout")),
-        ([50_000, 0, 1, 50_002], (2, True, "reset recovery")),
-        ([50_000, 0, 5, 0, 50_002], (2, True, "reset reset dropout")),
-        ([50_000, 20_000, 0, 50_002], (2, True, "reset reset dropout")),
-        ([50_000, MARKER, 50_002], (2, True, "leap dropout")),
-        ([50_000, MARKER, 0, 50_002], (2, True, "leap reset dropout")),
-        ([50_000, 0, MARKER, 50_002], (2, True, "reset leap dropout")),
-        ([20_000_000_000, 5, 20_000_000_002], (2, True, "reset dropout")),
-        ([50_000, 50_010, 60_000, 50_030, 50_060], (60, False, "correction")),
-        ([50_000, 900_000, 900_000, 50_002], (2, False, "correction")),
+        ([50_000, 0, 0, 50_002], (2, True, "reset return")),
+        ([50_000, 0, 1, 50_002], (2, True, "reset return")),
+        ([50_000, 0, 5, 0, 50_002], (2, True, "reset reset return")),
+        ([50_000, 20_000, 0, 50_002], (2, True, "reset reset return")),
+        ([50_000, MARKER, 50_002], (2, True, "leap return")),
+        ([50_000, MARKER, 0, 50_002], (2, True, "leap reset return")),
+        ([50_000, 0, MARKER, 50_002], (2, True, "reset leap return")),
+        ([20_000_000_000, 5, 20_000_000_002], (2, True, "reset return")),
+        ([50_000, 50_010, 60_000, 50_030, 50_060], (60, False, "return")),
+        ([50_000, 900_000, 900_000, 50_002], (2, False, "return")),
         ([50_000, 60_000, 3], (10_003, False, "reset")),
-        ([50_000, 60_000, 0, 60_002], (10_002, True, "reset dropout")),
+        ([50_000, 60_000, 0, 60_002], (10_002, True, "reset return")),
         ([65_400, 264], (400, False, "wrap")),
-        ([65_400, 0, 65_402], (2, True, "wrap dropout")),
+        ([65_400, 0, 65_402], (2, True, "wrap return")),
         ([1020, 3, 10], (10, False, "reset")),
         ([1020, 1000], (-20, False, "correction")),
-        ([5, 0, 6], (1, False, "reset dropout")),
-        ([50_000, 0, 1000, 2000, 0, 2001], (2001, False, "reset reset dropout")),
+        ([5, 0, 6], (1, False, "reset return")),
+        ([50_000, 0, 1000, 2000, 0, 2001], (2001, False, "reset reset return")),
         ([100, 90_000_000], (0, False, "leap")),
         ([100, 90_000_000, 90_000_004], (89_999_904, False, "leap")),
-        ([100, 90_000_000, 90_000_004, 102], (2, False, "leap correction")),
-        ([412, 8123, 413, 414, 8123, 415], (3, False, "correction correction")),
-        ([0.25, 8123.0, 0.5], (0.25, False, "correction")),
-        ([5.125, 0.0, 5.25], (0.125, True, "reset dropout")),
+        ([100, 90_000_000, 90_000_004, 102], (2, False, "leap return")),
+        ([412, 8123, 413, 414, 8123, 415], (3, False, "return return")),
+        ([0.25, 8123.0, 0.5], (0.25, False, "return")),
+        ([5.125, 0.0, 5.25], (0.125, True, "reset return")),
         ([8200, 7000, 7200], (200, False, "reset")),
         ([20_100, 18_900, 19_100], (200, False, "reset")),
         ([0, 50, 0, 20], (70, False, "reset")),
+        ([0, 8123, 0, 0, 1], (1, False, "start return")),
+        ([0, 8412, 8413], (8413, False, "start")),
+        ([0, 200, 450, 600], (600, True, "start")),
+        ([50_000, 0, 8123, 0, 50_002], (2, True, "reset return return")),
+        ([50_000, 0, 20_000, 900, 50_002], (2, False, "reset return return")),
+        ([50_000, 0, 70_000, 50_002], (2, False, "reset return return")),
+        ([50_000, 0, 49_900], (-100, False, "reset correction")),
+        ([200, 400, 600, 200, 400, 600], (1000, False, "reset")),
+        ([1000, 0, 500, 1000, 0, 500], (1500, False, "reset reset")),
+        ([1, 2, 5, 1], (5, False, "reset")),
     ],
 )
 def test_a_total_that_only_rises(readings, expected):
@@ -79,9 +88,9 @@ def test_a_total_that_only_rises(readings, expected):
     [
         ([30, 20, 10, 0, -10, -20, -30], (-60, True, "")),
         ([-30, -10, 0, 40], (70, True, "")),
-        ([5000, 4990, 0, 4970], (-30, True, "reset dropout")),
-        ([-5000, -5010, 0, -5030], (-30, True, "reset dropout")),
-        ([-5000, -5010, 2**31 - 1, -5030], (-30, True, "leap dropout")),
+        ([5000, 4990, 0, 4970], (-30, True, "reset return")),
+        ([-5000, -5010, 0, -5030], (-30, True, "reset return")),
+        ([-5000, -5010, 2**31 - 1, -5030], (-30, True, "leap return")),
         ([5000, 4990, 0, -10, -20], (-30, False, "reset")),
         ([32_760, -32_766], (10, False, "wrap")),
         ([-32_766, 32_760], (-10, False, "wrap")),
@@ -137,7 +146,40 @@ def test_ascending_readings_from_zero_have_the_state_that_each_step_gives(seed):
     assert rise_state(readings, None, None) == _state_of(readings, CounterRule.RISING)
 
 
-@pytest.mark.xfail(strict=True, reason="the second wrong reading is taken to confirm the first")
-@pytest.mark.parametrize("wrong", [(8123, 8123.5), (900, 7000)])
-def test_two_different_wrong_readings_in_a_row_count_nothing(wrong):
+@pytest.mark.parametrize("wrong", [(8123, 8123.5), (900, 7000), (900, 7000, 7000.5)])
+def test_different_wrong_readings_in_a_row_count_nothing(wrong):
     assert replay([412, 413, *wrong, 413.5, 414])[0] == 2
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_rule_counts_what_the_true_readings_give(seed):
+    rng = random.Random(seed)
+    for _ in range(30):
+        readings = generate(rng)
+        start = previous = meter = Meter(readings[0].value)
+        total = 0
+        for reading, amount in zip(readings, amounts(readings), strict=True):
+            meter, total = advance(meter, reading.value)[0], total + amount
+            if not reading.is_wrong:
+                assert increase(start, meter) == pytest.approx(total, abs=1e-5), reading
+                assert not (reading.is_reset and is_exact(previous, meter)), reading
+                previous = meter
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_window_counts_the_same_in_any_grouping(seed):
+    rng = random.Random(seed)
+    for _ in range(30):
+        readings = generate(rng)
+        values = [reading.value for reading in readings]
+        cuts = [0, *sorted(rng.sample(range(1, len(values)), 30)), len(values)]
+        states = [rise_state(values[start:end], None, None) for start, end in pairwise(cuts)]
+        while len(states) > 1:
+            index = rng.randrange(len(states) - 1)
+            states[index : index + 2] = [join_rise(states[index], states[index + 1])]
+        assert rise_result(states[0], 0) == pytest.approx(sum(amounts(readings)), abs=1e-5), values
+
+
+@pytest.mark.parametrize("readings", [(12_000, 12_010, 50_000), (0, 0, 38_000), (900, 0, 1, 38_001)])
+def test_a_leak_counts_for_alarms_with_its_first_reading(readings):
+    assert proven_rise(rise_state(readings, None, None)) >= 38_000

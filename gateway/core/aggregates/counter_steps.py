@@ -131,18 +131,3 @@ def wrapped_increase(before: Any, after: Any) -> int | None:
             if low <= after and before < end and wrapped <= (end - low) // WRAP_PART:
                 return int(wrapped)
     return None
-
-
-def is_recovery(peak: Any, trough: Any, low: Any, after: Any) -> bool:
-    """Return whether the step from `low` to `after` undoes the drop from `peak` to `trough`.
-
-    A meter that restarts may count from zero until it has loaded its total.
-    """
-    depth = peak - trough
-    return (
-        low > trough
-        and after > low + BURST_FACTOR * (low - trough)
-        and -depth / 16 <= after - peak <= depth / 4
-        and is_drop(peak, trough)
-        and not is_leap(trough, peak)
-    )

@@ -126,7 +126,7 @@ def _add_changes(delta: Delta, changes: Iterable[Change]) -> Step:
             continue
         earlier = pass_over(meter, before)
         meter, step = advance(earlier, after, may_fall=may_fall)
-        if step not in {Step.PLAIN, Step.WRAP}:
+        if step not in {Step.PLAIN, Step.START, Step.WRAP}:
             delta.estimated += increase(earlier, meter)
         if delta.is_cut:
             continue
@@ -157,7 +157,10 @@ def join_rise(older: Any, newer: Any) -> Packed:
         rise += right - left
     if last != left:
         for low, after in ((left, right), (right, later_second), *steps):
-            if after is not None and abs(after - low) > BURST_FACTOR * abs(low - first):
+            if after is not None and (
+                abs(after - low) > BURST_FACTOR * abs(low - first)
+                or (after > low * (1 + STEEP) > 0 and len(bursts) < CHANGES_MAX)
+            ):
                 if second is None and low == first:
                     second = after
                 else:
@@ -341,7 +344,7 @@ def aligned_rise(partner: Any, own: Any, *, is_fresh: bool) -> Packed | None:
         return pack(_join(theirs, reading))
     may_fall = mine.rule == CounterRule.SIGNED
     up, down = (advance(Meter(a), b, may_fall=may_fall)[1] for a, b in ((low, high), (high, low)))
-    if up is Step.PLAIN and down in {Step.PLAIN, Step.CORRECTION}:
+    if up in {Step.PLAIN, Step.START} and down in {Step.PLAIN, Step.CORRECTION}:
         offset, jumps = theirs.meter.offset - mine.meter.offset, theirs.meter.jumps - mine.meter.jumps
         meter = shift(mine.meter, offset, jumps)._replace(offset=theirs.meter.offset)
         moved = replace(mine, first=theirs.first, meter=meter, added=theirs.added, changes=(), gap=theirs.gap)

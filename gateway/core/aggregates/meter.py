@@ -6,9 +6,8 @@
     end = advance_all(start, [50_001, 0, 50_003])
     increase(start, end), is_exact(start, end)  # 3, True
 
-A drop is first taken for a reset, and the level before it is remembered. If the counter returns to that
-level, the drop was a dropout, and the total is again what it would have been without it. The same holds for
-the level before a steep rise. A rise that persists counts.
+A jump counts an estimate at once, and the level before it is remembered. If the meter returns to that level,
+all readings since then were wrong, and count nothing. Once it has counted on, the level is forgotten.
 """
 
 from __future__ import annotations
@@ -27,14 +26,15 @@ from gateway.core.aggregates.counter_steps import (
     is_drop,
     is_leap,
     is_marker,
-    is_recovery,
     is_steep,
     wrapped_increase,
 )
 from gateway.core.point import Point
 
 LEVELS_MAX: Final = 3  # jumps that are remembered at a time
-NEAR: Final = 4  # a reading is back at a level if it is within this part of the jump, or of the level
+NEAR: Final = 4  # a reading is near a level if it is within this part of the jump
+UNSAVED: Final = 16  # after a restart, a meter may lack this part of its total
+SIMILAR: Final = 2  # steep rises that differ by at most this factor are the meter's pace
 COLLAPSE: Final = 100  # a total that may fall was reset if one step leaves less than this part of it...
 SUDDEN_COLLAPSE: Final = 10  # ...or than this part, if the step is `COLLAPSE` times the one before
 
@@ -43,12 +43,12 @@ class Step(enum.Enum):
     """The interpretation of a reading."""
 
     PLAIN = "plain"  # the difference counts; this includes a fall that is only noise
-    CORRECTION = "correction"  # a drop that is not steep, or is back from a steep rise; it is subtracted
+    START = "start"  # a large first rise from 0; the 0 may have been wrong
+    CORRECTION = "correction"  # a drop that is not steep; it is subtracted
     WRAP = "wrap"  # the integer has overflowed
-    RESET = "reset"  # a restart at 0 or another meter, unless a later step is `DROPOUT` or `RECOVERY`
+    RESET = "reset"  # a restart at 0, or another meter
     LEAP = "leap"  # a rise that looks like a register's error; it counts once the meter counts on from there
-    DROPOUT = "dropout"  # the previous reading was wrong, and this one is back at the level before it
-    RECOVERY = "recovery"  # the meter counted from 0 for a while, and is back at its level
+    RETURN = "return"  # back at a remembered level; the readings since then were wrong
 
 
 class Level(NamedTuple):
@@ -58,6 +58,11 @@ class Level(NamedTuple):
     after: Any  # the reading to which it jumped
     offset: Any
     jumps: int
+
+    @property
+    def size(self) -> Any:
+        """The height or depth of the jump."""
+        return abs(self.after - self.before)
 
 
 class Meter(NamedTuple):
@@ -135,28 +140,12 @@ def pass_over(meter: Meter, reading: Any) -> Meter:
 
 def advance(meter: Meter, reading: Any, *, may_fall: bool = False) -> tuple[Meter, Step]:
     """Return the state after the next good reading, and the interpretation of that reading."""
-    last, offset, jumps, levels, stride = meter
-    if reading == last:
-        return meter, Step.PLAIN
-    if levels and (undone := _undo_jump(meter, reading, may_fall=may_fall)) is not None:
-        return undone
-    step, counted = _interpret_signed(last, reading, stride) if may_fall else _interpret(last, reading)
-    if step is Step.PLAIN:
-        stride = abs(counted) if may_fall else 0
-        if levels and not may_fall and last == levels[-1].after > levels[-1].before:
-            offset = levels[-1].offset  # the rise persists
-        levels = levels and _open_levels(levels, reading)
-        if not may_fall and is_steep(last, reading):
-            levels = (*levels, Level(last, reading, offset, jumps))[-LEVELS_MAX:]
-        return Meter(reading, offset, jumps, levels, stride), step
-    if not may_fall and levels and _is_steep_rise(levels[-1]):
-        levels = levels[:-1]
-    if abs(reading) < abs(last):  # an open drop has become deeper
-        levels = tuple([old._replace(after=reading) if _is_deeper(old, reading) else old for old in levels])
-    levels = (*levels, Level(last, reading, offset, jumps))[-LEVELS_MAX:]
-    if step is not Step.CORRECTION:
-        offset += last + counted - reading
-    return Meter(reading, offset, jumps + 1, levels, stride), step
+    if not meter.levels or (earlier := find_return(meter, reading, may_fall=may_fall)) is None:
+        return _count(meter, reading, may_fall=may_fall)
+    restored, step = _count(earlier, reading, may_fall=may_fall)
+    if not _is_certain(meter.levels[len(earlier.levels)], meter, reading):
+        restored = restored._replace(jumps=meter.jumps + 1)
+    return restored, Step.RETURN if step in {Step.PLAIN, Step.START} else step
 
 
 def advance_all(meter: Meter, readings: Sequence[Any], *, may_fall: bool = False) -> Meter:
@@ -169,6 +158,32 @@ def advance_all(meter: Meter, readings: Sequence[Any], *, may_fall: bool = False
         if reading != meter.last:
             meter = advance(meter, reading, may_fall=may_fall)[0]
     return meter
+
+
+def _count(meter: Meter, reading: Any, *, may_fall: bool) -> tuple[Meter, Step]:
+    """Count the step to a reading that is no return, and remember the level before it if it is a jump."""
+    last, offset, jumps, levels, stride = meter
+    if reading == last:
+        return meter, Step.PLAIN
+    step, counted = _interpret_signed(last, reading, stride) if may_fall else _interpret(last, reading)
+    if step is Step.PLAIN and may_fall:
+        return Meter(reading, offset, jumps, levels and _open_levels(levels, reading), abs(counted)), step
+    if step is Step.PLAIN:
+        if levels and last == levels[-1].after > levels[-1].before:
+            offset = levels[-1].offset  # a leap persists
+        if not is_steep(last, reading):
+            return Meter(reading, offset, jumps, levels and _open_levels(levels, reading)), step
+        if _keeps_pace(meter, reading):
+            jumps, levels = levels[-1].jumps, _open_levels(levels[:-1], reading)
+        elif not (last or levels) and _is_large(reading):
+            step = Step.START
+    if len(levels) >= LEVELS_MAX:
+        smallest = min(levels, key=lambda level: level.size)
+        levels = tuple([level for level in levels if level is not smallest])
+    levels = (*levels, Level(last, reading, offset, jumps))
+    if step in {Step.WRAP, Step.RESET, Step.LEAP}:
+        offset += last + counted - reading
+    return Meter(reading, offset, jumps + (step is not Step.PLAIN), levels, stride), step
 
 
 def _interpret(before: Any, after: Any) -> tuple[Step, Any]:
@@ -200,64 +215,71 @@ def _interpret_signed(before: Any, after: Any, stride: Any) -> tuple[Step, Any]:
     return Step.PLAIN, after - before
 
 
-def _undo_jump(meter: Meter, reading: Any, *, may_fall: bool) -> tuple[Meter, Step] | None:
-    """Return the result of `advance` if the reading shows that a remembered jump was not real."""
+def find_return(meter: Meter, reading: Any, *, may_fall: bool = False) -> Meter | None:
+    """Return the state before the wrong readings, if a new reading is back at a remembered level."""
+    if reading == meter.last or _keeps_pace(meter, reading):
+        return None
     for index, level in enumerate(meter.levels):
-        earlier = Meter(level.before, level.offset, level.jumps, meter.levels[:index], meter.stride)
-        if not may_fall and level.after > level.before and level.offset == meter.offset:  # a counted rise
-            if is_drop(meter.last, reading) and _is_back(level, reading):
-                restored = advance(earlier, reading)[0]
-                return restored._replace(jumps=meter.jumps + 1), Step.CORRECTION
-            continue
-        # Mirror a negative total, so that a dropout is always a drop.
-        sign = -1 if may_fall and level.before < 0 else 1
-        peak, trough, last, after = sign * level.before, sign * level.after, sign * meter.last, sign * reading
-        if trough > peak or (may_fall and -trough > peak):  # a leap
-            if last == trough and is_drop(abs(last), abs(after)):
-                restored, step = advance(earlier, reading, may_fall=may_fall)
-                return restored, Step.DROPOUT if step is Step.PLAIN else step
-            continue
-        if after <= last or is_marker(peak) or is_leap(peak, after):
-            continue
-        depth = peak - trough
-        if last == trough and (not is_drop(peak, after) or (may_fall and peak - after <= depth / NEAR)):
-            step = Step.DROPOUT
-        elif is_recovery(peak, trough, last, after):
-            step = Step.RECOVERY
-        else:
-            continue
-        is_clear = (
-            in_counts(depth, peak, after) >= FEW_COUNTS  # or else it may have been reset, and counted as much
-            and after - peak <= depth / NEAR
-            and (may_fall or not is_drop(peak, after))
-        )
-        return earlier._replace(last=reading, jumps=level.jumps if is_clear else meter.jumps + 1), step
+        if _is_back(level, meter.last, reading, may_fall=may_fall):
+            earlier = Meter(level.before, level.offset, level.jumps, meter.levels[:index], meter.stride)
+            return find_return(earlier, reading, may_fall=may_fall) or earlier
     return None
 
 
-def _is_steep_rise(level: Level) -> bool:
-    """Return whether a level precedes a rise that has been counted."""
-    return level.after > level.before and not is_leap(level.before, level.after)
+def _is_back(level: Level, last: Any, reading: Any, *, may_fall: bool) -> bool:
+    """Return whether a step leads back to a level: the nearer to it, the more the meter has moved since."""
+    if last == level.after and _is_leap(level):
+        return is_drop(abs(last), abs(reading))
+    sign = -1 if may_fall and level.before < 0 else 1  # so that a dropout is always a drop
+    before, after, last, reading = sign * level.before, sign * level.after, sign * last, sign * reading
+    lack_max = level.size / (NEAR if may_fall else UNSAVED) if after < before else 0
+    is_towards = reading > last if last < before else is_drop(last, reading)
+    is_short = is_drop(before, reading) and before - reading > lack_max
+    if not is_towards or is_short or is_marker(before) or is_leap(before, reading):
+        return False
+    if last == after or last < after < before:
+        return bool(before or _is_large(level.size, after))
+    if abs(reading - last) > BURST_FACTOR * abs(last - after):
+        return bool((reading - before) * NEAR <= min(before, level.size))
+    is_close = not (is_drop(before, reading) or is_steep(before, reading))
+    return is_close and (reading < last or is_steep(last, reading)) and _is_large(before) and not may_fall
 
 
-def _is_back(level: Level, reading: Any) -> bool:
-    """Return whether a reading continues from the level before a rise, rather than from a reset to 0."""
-    before, after = level[:2]
-    is_near = (reading - before) * NEAR <= max(before, (after - before) * STEEP)
-    return bool(before > 0 and not is_drop(before, reading) and (is_near or reading >= after / 2))
+def _is_certain(level: Level, meter: Meter, reading: Any) -> bool:
+    """Return whether no reset and no real rise explains a return equally well."""
+    top = meter.levels[-1]
+    last = top.before if meter.last == top.after and _is_leap(top) else meter.last
+    is_sudden = abs(reading - last) > BURST_FACTOR * (abs(last) - abs(level.after))
+    is_dropout = abs(level.after) < abs(level.before) and _is_large(level.size, level.before, reading)
+    is_near = (abs(reading) - abs(level.before)) * NEAR <= level.size
+    return bool(is_dropout and is_sudden and is_near) or (level is top and last != meter.last)
 
 
-def _is_deeper(level: Level, reading: Any) -> bool:
-    return bool(abs(reading) < abs(level.after) < abs(level.before))
+def _keeps_pace(meter: Meter, reading: Any) -> bool:
+    """Return whether a rise is like the steep one just before it, so that neither is a jump."""
+    if not meter.levels:
+        return False
+    level, rise = meter.levels[-1], reading - meter.last
+    is_counted_rise = meter.last == level.after > level.before >= 0 and not _is_leap(level)
+    return bool(is_counted_rise and level.size / SIMILAR <= rise <= level.size * SIMILAR)
+
+
+def _is_leap(level: Level) -> bool:
+    sign = -1 if level.after < min(0, -abs(level.before)) else 1
+    return is_leap(sign * level.before, sign * level.after)
+
+
+def _is_large(amount: Any, *readings: Any) -> bool:
+    """Return whether an amount is more than any counter may count by chance."""
+    return bool(in_counts(abs(amount), amount, *readings) >= FEW_COUNTS)
 
 
 def _open_levels(levels: tuple[Level, ...], reading: Any) -> tuple[Level, ...]:
-    """Return the levels to which a counter can still return after it has counted on to `reading`."""
-    return tuple(
-        [
-            level
-            for level in levels
-            if (abs(level.after) < abs(level.before) or is_leap(level.before, level.after))
-            and abs(reading - level.after) * (BURST_FACTOR - 1) < abs(level.before - level.after)
-        ]
-    )
+    """Forget the latest jumps, as far as the meter has confirmed them by counting on to `reading`."""
+    while levels:
+        level = levels[-1]
+        is_distinct = abs(level.after) < abs(level.before) or _is_large(level.before) or _is_leap(level)
+        if is_distinct and abs(reading - level.after) * (BURST_FACTOR - 1) < level.size:
+            break
+        levels = levels[:-1]
+    return levels

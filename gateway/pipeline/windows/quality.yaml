@@ -56,12 +56,7 @@ counters:
     remedy: "Put the alarm on a `delta` with the longer span."
     proof: [tests/pipeline/windows/test_continuity.py::test_a_standby_that_started_later_learns_of_the_outage, tests/pipeline/windows/test_continuity.py::test_a_sum_with_late_remembers_the_outage]
   a meter whose first reading is a wrong 0 is recognised:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If the very first reading of a meter is a wrong 0, its step to the real reading counts as consumption, which a window gives as exact. So does a wrong reading of a meter that still shows 0, or a second one within a dropout to 0, as an estimate."
-    remedy: "Set `invalid: [0]` on a counter that is never really 0."
-    why: "a new counter that starts with a burst has the same readings, and so has one that counts a batch in one step and is then reset"
+    proof: [tests/core/test_meter.py::test_a_total_that_only_rises, tests/pipeline/journal/queries/test_meter_pace.py::test_a_first_reading_of_zero_is_left_out_if_the_pace_contradicts_it]
   a window with late holds the current value:
     status: todo
     kind: defect
@@ -70,13 +65,13 @@ counters:
     remedy: "Synchronise the device's clock, or omit `late`."
     why: "such a window orders its values by their times, like the history"
   several wrong readings in a row are recognised:
-    status: todo
-    kind: defect
+    proof: [tests/core/test_meter.py::test_the_rule_counts_what_the_true_readings_give, tests/pipeline/journal/queries/test_meter_pace.py::test_wrong_readings_across_several_days_count_on_none_of_them]
+  wrong readings that rise like a counter are recognised:
+    status: exempt
     risk: wrong
-    when: "If a meter gives two or more different readings in a row that are too high, as in 413, 8,123, 8,123.5, 413, the rise can count in full, as an estimate."
+    when: "Wrong readings count, as an estimate, if they rise by similar steps, as in 413, 8,123, 16,000, 413. On a meter that shows 0 or under 100 counts, two different ones in a row can count too."
     remedy: "Give the tag a `range`. For a bill, [leave out that day](../operate/consumption.md#entries) and add \"same meter\"."
-    why: "a real burst that is followed by a reset has the same readings"
-    proof: [tests/core/test_meter.py::test_two_different_wrong_readings_in_a_row_count_nothing]
+    why: "a counter that is reset after a few readings has the same ones"
   a wrong reading at the end of a period is recognised:
     status: exempt
     risk: wrong

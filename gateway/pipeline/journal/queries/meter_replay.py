@@ -19,7 +19,17 @@ from gateway.core.aggregates.counter_steps import (
     is_marker,
     is_steep,
 )
-from gateway.core.aggregates.meter import Level, Meter, Step, advance, increase, is_exact, may_fall, rebase
+from gateway.core.aggregates.meter import (
+    Level,
+    Meter,
+    Step,
+    advance,
+    find_return,
+    increase,
+    is_exact,
+    may_fall,
+    rebase,
+)
 from gateway.core.changes.past_points import PastPoint, is_only_moved, is_redefined
 from gateway.core.consumption import Consumption, Doubt, MeterReading, ranked
 from gateway.core.point import Point
@@ -45,16 +55,12 @@ def _is_undated(sample: Sample) -> bool:
     return bool(sample.time_quality & CLOCK_NOT_SYNCHRONISED and not sample.is_device_time)
 
 
-def _key(level: Level) -> Level:
-    """Return what identifies a jump, even after it has become deeper."""
-    return level._replace(after=None)
-
-
 class _Period(msgspec.Struct, gc=False):
     first: MeterReading
     doubts: set[Doubt]
     amount: Any = 0
     last: MeterReading | None = None
+    totals: tuple[Any, Any] = (0, 0)  # the meter's, when it entered and left the period
 
     def result(self, start_ns: int, end_ns: int) -> Consumption:
         if self.last is None:
@@ -71,7 +77,6 @@ class _Jump(NamedTuple):
     period: int
     before_ns: int  # the time of the reading before it, which is long ago for an idle meter
     at_ns: int
-    counted: Any
 
 
 class MeterReplay:
@@ -103,7 +108,7 @@ class MeterReplay:
         self._index = -1  # of the period of the last reading; it can be before or after all periods
         self._entry: Meter | None = None  # the state at the start of that period
         self._periods: Final[dict[int, _Period]] = {}
-        self._jumped_in: Final[dict[Level, _Jump]] = {}  # the jumps that may still be undone, by `_key`
+        self._jumped_in: dict[Level, _Jump] = {}  # the jumps that may still be undone
         self._large: list[LargeStep] = []  # the steps that are judged by the meter's pace
         self._earliest_ns = 0
         self._fallen: Any = 0  # the sum of the plain falls of a total that may fall
@@ -119,7 +124,7 @@ class MeterReplay:
             return False
         count = len(self._boundaries_ns) - 1
         is_in_gap = self._index < count and self._held_until_ns(self.last) < self._boundaries_ns[-1]
-        jumps = [self._jumped_in.get(_key(level)) for level in self.meter.levels]
+        jumps = [self._jumped_in.get(level) for level in self.meter.levels]
         return is_in_gap or any(jump is not None and jump.period < count for jump in jumps)
 
     def too_fast_steps(self) -> set[LargeStep]:
@@ -322,63 +327,49 @@ class MeterReplay:
         before, fallen = self.meter, self._fallen
         assert before is not None
         self._note_step(before, value)
+        earlier = find_return(before, value, may_fall=self._may_fall)
         self.meter, step = advance(before, value, may_fall=self._may_fall)
-        levels, rise = self.meter.levels, value - before.last
+        if earlier is not None:
+            self._take_back(before.levels[len(earlier.levels)])
+            before = earlier
         if step is not Step.PLAIN:
             self._fallen = fallen
-        if step is Step.PLAIN:
+        rise = increase(before, self.meter) if step is Step.RESET else value - before.last
+        if step in {Step.RESET, Step.START}:
+            self._add_large(last, sample, before, max(rise, 0), is_reset=True)
+        elif step is Step.LEAP:
+            self._add_large(last, sample, before, 0, is_rescaled=True)
+        elif step is Step.PLAIN:
             is_gap = self._follows_outage(last, sample) and abs(rise) > NOISE * abs(before.last)
             if is_gap or (not self._may_fall and is_steep(before.last, value)):
                 self._add_large(last, sample, before, rise)
-        elif step is Step.RESET and (counted := increase(before, self.meter)) > 0:
-            self._add_large(last, sample, before, counted, is_reset=True)
-        elif step is not Step.LEAP and not (levels and levels[-1].before == before.last):
-            self._undo_jump(next(level for level in before.levels if level not in levels))
-        elif step in {Step.RESET, Step.LEAP}:
-            self._add_large(
-                last, sample, before, 0, is_reset=step is Step.RESET, is_rescaled=step is Step.LEAP
-            )
-        if step is Step.RESET and value == 0:
-            self._mark_rise_from_zero(before)
-        if levels or self._jumped_in:
-            jumped_in = {
-                _key(level): self._jumped_in.get(_key(level))
-                or _Jump(
-                    self._index, last.time_ns, sample.time_ns, self.meter.total - level.before - level.offset
-                )
-                for level in levels
-            }
-            self._jumped_in.clear()
-            self._jumped_in.update(jumped_in)
+        if self.meter.levels or self._jumped_in:
+            jump = _Jump(self._index, last.time_ns, sample.time_ns)
+            self._jumped_in = {level: self._jumped_in.get(level, jump) for level in self.meter.levels}
 
     def _add_large(self, last: Sample, sample: Sample, before: Meter, amount: Any, **kind: bool) -> None:
         times_ns = last.time_ns, sample.time_ns
         self._large.append(LargeStep(self._index, before.last, amount, *times_ns, self._counted(), **kind))
         self.reach = max(self.reach, abs(amount) / (BURST_FACTOR - 1) - abs(before.last - self.origin))
 
-    def _mark_rise_from_zero(self, meter: Meter) -> None:
-        """Mark the period of a single rise between two zeros: it is a batch, or a wrong reading."""
-        if meter.levels and (level := meter.levels[-1]).before == 0 and level.after == meter.last:
-            jump = self._jumped_in.get(_key(level))
-            if jump is not None and jump.period in self._periods:
-                self._periods[jump.period].doubts.add(Doubt.JUMP)
-
-    def _undo_jump(self, level: Level) -> None:
-        """Take back what a wrong reading has counted, and give later boundaries the last true one."""
-        jump: _Jump = self._jumped_in.pop(_key(level), _Jump(self._index, 0, NEVER_NS, 0))
-        since, time_ns, at_ns, counted = jump
+    def _take_back(self, level: Level) -> None:
+        """Remove what wrong readings have counted from each period, and give it the last true reading."""
+        since, time_ns, at_ns = self._jumped_in.pop(level, _Jump(self._index, 0, NEVER_NS))
         while self._large and self._large[-1].at_ns >= at_ns:
             self._large.pop()
-        for index, amount in ((since, -counted), (self._index, counted)) if since < self._index else ():
-            if (period := self._periods.get(index)) is not None:
-                period.amount += amount
+        total, reading = level.before + level.offset, MeterReading(time_ns, level.before)
         for index in range(since, self._index + 1) if since < self._index else ():
-            if (period := self._periods.get(index)) is not None:
-                period.doubts.add(Doubt.JUMP)
-                if index > since:
-                    period.first = MeterReading(time_ns, level.before)
-                if index < self._index:
-                    period.last = MeterReading(time_ns, level.before)
+            if (period := self._periods.get(index)) is None:
+                continue
+            period.doubts.add(Doubt.JUMP)
+            entered, left = period.totals
+            if index > since:
+                period.amount += entered - total
+                period.first, entered = reading, total
+            if index < self._index:
+                period.amount -= left - total
+                period.last, left = reading, total
+            period.totals = entered, left
 
     def _stuck_since(self) -> _Jump | None:
         """Return a large jump after which the meter has not counted, if any."""
@@ -387,9 +378,9 @@ class MeterReplay:
             return None
         level = meter.levels[-1]
         is_large = abs(level.after - level.before) * 2 > abs(level.before)
-        is_large &= not is_marker(level.before)  # a replay can begin within a dropout
+        is_large &= level.before != 0 and not is_marker(level.before)  # a replay can begin within a dropout
         is_stuck = is_large and level.after == meter.last and level.jumps != meter.jumps
-        return self._jumped_in.get(_key(level)) if is_stuck else None
+        return self._jumped_in.get(level) if is_stuck else None
 
     def _mark_stuck(self, until_ns: int) -> None:
         """Mark the periods in which the meter stood still after a jump, unless it soon counted again."""
@@ -438,6 +429,8 @@ class MeterReplay:
                 self._periods[index].doubts.add(Doubt.CLOCK)
             else:
                 self._periods[index] = _Period(reading, set() if doubt is None else {doubt})
+            assert self.meter is not None
+            self._periods[index].totals = self.meter.total, self.meter.total
             if self.last is not None and _is_undated(self.last):
                 self._periods[index].doubts.add(Doubt.UNSYNCHRONISED)
 
@@ -446,7 +439,7 @@ class MeterReplay:
         if period is None or entry is None or meter is None:
             return
         period.amount += increase(entry, meter)
-        period.last = reading
+        period.last, period.totals = reading, (period.totals[0], meter.total)
         if doubt is not None:
             period.doubts.add(doubt)
         if self.last is not None and _is_undated(self.last):

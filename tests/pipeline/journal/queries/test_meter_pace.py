@@ -38,11 +38,28 @@ def test_a_used_meter_is_marked_although_other_days_are_far_too_high(wrong, fact
     ]
 
 
-def test_one_reading_between_two_zeros_is_no_exact_consumption():
+def test_one_reading_between_two_zeros_counts_nothing():
     days = days_of([8123 if hour == 48 else 0 for hour in range(100)])
-    assert [day.doubt for day in days] == [None, Doubt.JUMP, Doubt.JUMP, Doubt.STUCK]
+    assert [(day.amount, day.doubt) for day in days] == [
+        (0, None),
+        (0, Doubt.JUMP),
+        (0, Doubt.JUMP),
+        (0, None),
+    ]
 
 
-def test_a_rise_from_zero_that_persists_counts():
+def test_a_rise_from_zero_that_persists_counts_as_an_estimate():
     days = days_of([8123 if hour >= 48 else 0 for hour in range(100)])
-    assert [(day.amount, day.doubt) for day in days] == [(0, None), (8123, None), (0, None), (0, None)]
+    assert [(day.amount, day.doubt) for day in days] == [(0, None), (8123, Doubt.JUMP), (0, None), (0, None)]
+
+
+def test_a_first_reading_of_zero_is_left_out_if_the_pace_contradicts_it():
+    days = days_of([8412 + hour if hour else 0 for hour in range(100)])
+    assert [(day.amount, day.doubt) for day in days[:2]] == [(23, Doubt.JUMP), (24, None)]
+
+
+def test_wrong_readings_across_several_days_count_on_none_of_them():
+    wrong = {hour: 900 if hour < 50 else 7000 + hour for hour in range(40, 80)}
+    days = days_of([wrong.get(hour, 400 + hour // 24) for hour in range(121)])
+    assert [day.amount for day in days] == [1, 0, 0, 3, 1]
+    assert [day.doubt for day in days] == [None, Doubt.JUMP, Doubt.JUMP, Doubt.JUMP, None]
