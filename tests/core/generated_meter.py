@@ -23,8 +23,8 @@ def amounts(readings: list[Reading]) -> list[float]:
     return counted
 
 
-def generate(rng: random.Random) -> list[Reading]:
-    """Return the readings of an unused, young or old meter, with wrong ones, and at most one leak or reset."""
+def generate(rng: random.Random, wrong_every: int = 10) -> list[Reading]:
+    """Return the readings of an unused, young or old meter, with wrong ones and perhaps a leak or reset."""
     level, per_count = rng.choice([0, 4000, 90_000, 8_000_000]), rng.choice([1, 0.1, 0.001])
     pace = min(level // 1000, 300)
     event, event_at = rng.choice(["", "leak", "reset"]) if level else "", rng.randrange(40, 120)
@@ -32,7 +32,7 @@ def generate(rng: random.Random) -> list[Reading]:
     for scan in range(1, 120):
         is_event = scan == event_at
         was_reset = event == "reset" and scan >= event_at  # too near to 0 to tell wrong readings from counts
-        if scan % 10 == 5 and not (is_event or was_reset):
+        if scan % wrong_every == 5 and not (is_event or was_reset):
             readings += [Reading(value, is_wrong=True) for value in _wrong_readings(rng, level)]
         used = level * 2 if is_event and event == "leak" else rng.randint(0, pace)
         level = used if is_event and was_reset else level + used

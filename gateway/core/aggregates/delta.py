@@ -41,6 +41,7 @@ from gateway.core.aggregates.delta_state import (
 from gateway.core.aggregates.meter import SUDDEN_COLLAPSE, Meter, Step, advance, increase, pass_over, shift
 
 CHANGES_MAX: Final = 32  # later changes of a period cannot undo a jump of an earlier one
+_BATCH_CHANGES_MAX: Final = 1024  # likewise, until new readings have been joined to their span
 _YOUNG_STEPS: Final = 64  # equal steps from 0 are steep 25 times, and uneven ones for longer
 
 
@@ -67,10 +68,10 @@ def _young_state(values: Sequence[Any]) -> Packed | None:
     if len(values) <= 2 * _YOUNG_STEPS or has_odd_rise(values[_YOUNG_STEPS:]):
         return None
     delta = Delta(values[0], Meter(values[0]), CounterRule.RISING)
-    _add_changes(delta, pairwise(values[: _YOUNG_STEPS + 1]))
+    _add_changes(delta, pairwise(values[: _YOUNG_STEPS + 1]), _BATCH_CHANGES_MAX)
     if delta.meter.jumps:
         return None
-    _add_changes(delta, _bursts(values, _YOUNG_STEPS))
+    _add_changes(delta, _bursts(values, _YOUNG_STEPS), _BATCH_CHANGES_MAX)
     delta.meter = pass_over(delta.meter, values[-1])
     return pack(delta)
 
@@ -114,11 +115,11 @@ def _is_burst(first: Any, before: Any, after: Any) -> bool:
 
 def _state_of(values: Sequence[Any], rule: CounterRule) -> Packed:
     delta = Delta(values[0], Meter(values[0]), rule)
-    _add_changes(delta, pairwise(values))
+    _add_changes(delta, pairwise(values), _BATCH_CHANGES_MAX)
     return pack(delta)
 
 
-def _add_changes(delta: Delta, changes: Iterable[Change]) -> Step:
+def _add_changes(delta: Delta, changes: Iterable[Change], limit: int = CHANGES_MAX) -> Step:
     """Apply the meter rule to changes, between which the counter moved plainly. Return the last step."""
     meter, step, may_fall = delta.meter, Step.PLAIN, delta.rule == CounterRule.SIGNED
     for before, after in changes:
@@ -130,12 +131,14 @@ def _add_changes(delta: Delta, changes: Iterable[Change]) -> Step:
             delta.estimated += increase(earlier, meter)
         if delta.is_cut:
             continue
-        # After a drop, any change may be the return to a level of an earlier period.
-        has_dropped = earlier.jumps or (not may_fall and any(new < old for old, new in delta.changes))
-        is_odd = step is not Step.PLAIN or (not may_fall and is_steep(before, after))
-        if is_odd or has_dropped or _is_burst(delta.first, before, after):
-            delta.changes = (*delta.changes, (before, after))
-            delta.is_cut = len(delta.changes) >= CHANGES_MAX
+        # A burst since the start, or since the last jump, may be the return to a level of an earlier period.
+        ends = (new for old, new in reversed(delta.changes) if new < old or is_odd_rise(old, new))
+        has_jumped = not may_fall and (earlier.jumps or any(new < old for old, new in delta.changes))
+        starts = (delta.first, next(ends, delta.first)) if has_jumped else (delta.first,)
+        is_odd = step is not Step.PLAIN or (earlier.jumps if may_fall else is_steep(before, after))
+        if is_odd or any(_is_burst(start, before, after) for start in starts):
+            delta.changes = (*delta.changes, (before, after))[:limit]
+            delta.is_cut = len(delta.changes) >= limit
     delta.meter = meter
     return step
 

@@ -34,6 +34,7 @@ from gateway.core.point import Point
 LEVELS_MAX: Final = 3  # jumps that are remembered at a time
 NEAR: Final = 4  # a reading is near a level if it is within this part of the jump
 UNSAVED: Final = 16  # after a restart, a meter may lack this part of its total
+FIRST_COUNTS: Final = 1000  # a counter may count less than this in its first step from 0
 SIMILAR: Final = 2  # steep rises that differ by at most this factor are the meter's pace
 COLLAPSE: Final = 100  # a total that may fall was reset if one step leaves less than this part of it...
 SUDDEN_COLLAPSE: Final = 10  # ...or than this part, if the step is `COLLAPSE` times the one before
@@ -175,7 +176,7 @@ def _count(meter: Meter, reading: Any, *, may_fall: bool) -> tuple[Meter, Step]:
             return Meter(reading, offset, jumps, levels and _open_levels(levels, reading)), step
         if _keeps_pace(meter, reading):
             jumps, levels = levels[-1].jumps, _open_levels(levels[:-1], reading)
-        elif not (last or levels) and _is_large(reading):
+        elif not (last or levels) and in_counts(reading, reading) >= FIRST_COUNTS:
             step = Step.START
     if len(levels) >= LEVELS_MAX:
         smallest = min(levels, key=lambda level: level.size)
@@ -238,11 +239,13 @@ def _is_back(level: Level, last: Any, reading: Any, *, may_fall: bool) -> bool:
     if not is_towards or is_short or is_marker(before) or is_leap(before, reading):
         return False
     if last == after or last < after < before:
-        return bool(before or _is_large(level.size, after))
+        return bool(before or in_counts(after, after) >= FIRST_COUNTS)
     if abs(reading - last) > BURST_FACTOR * abs(last - after):
         return bool((reading - before) * NEAR <= min(before, level.size))
     is_close = not (is_drop(before, reading) or is_steep(before, reading))
-    return is_close and (reading < last or is_steep(last, reading)) and _is_large(before) and not may_fall
+    is_paced = after > before and _is_similar(reading - last, level.size)
+    is_jump = reading < last or (is_steep(last, reading) and not is_paced)
+    return is_close and is_jump and _is_large(before) and not may_fall
 
 
 def _is_certain(level: Level, meter: Meter, reading: Any) -> bool:
@@ -261,7 +264,11 @@ def _keeps_pace(meter: Meter, reading: Any) -> bool:
         return False
     level, rise = meter.levels[-1], reading - meter.last
     is_counted_rise = meter.last == level.after > level.before >= 0 and not _is_leap(level)
-    return bool(is_counted_rise and level.size / SIMILAR <= rise <= level.size * SIMILAR)
+    return is_counted_rise and _is_similar(rise, level.size)
+
+
+def _is_similar(rise: Any, other: Any) -> bool:
+    return bool(other / SIMILAR <= rise <= other * SIMILAR)
 
 
 def _is_leap(level: Level) -> bool:

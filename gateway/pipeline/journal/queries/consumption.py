@@ -240,10 +240,11 @@ def _is_settled(replays: Sequence[MeterReplay] | None, reach: float, since_ns: i
         return False
     if last.time_ns < since_ns:  # another lane may have a later one
         return False
+    origin = meter.levels[0].before if meter.levels else meter.last  # to which the meter may return
+    if (origin == 0 or is_marker(origin)) and not meter.offset and length_ns < ZERO_LOOK_BACK_NS:
+        return False
     if meter.jumps:
         return True
-    if (meter.last == 0 or is_marker(meter.last)) and length_ns < ZERO_LOOK_BACK_NS:
-        return False
     return _has_moved(replays[-1], meter.last, reach)
 
 

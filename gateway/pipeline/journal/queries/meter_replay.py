@@ -330,7 +330,8 @@ class MeterReplay:
         earlier = find_return(before, value, may_fall=self._may_fall)
         self.meter, step = advance(before, value, may_fall=self._may_fall)
         if earlier is not None:
-            self._take_back(before.levels[len(earlier.levels)])
+            is_plausible = earlier.total <= before.total <= self.meter.total
+            self._take_back(before.levels[len(earlier.levels)], keeps_amounts=is_plausible)
             before = earlier
         if step is not Step.PLAIN:
             self._fallen = fallen
@@ -352,8 +353,11 @@ class MeterReplay:
         self._large.append(LargeStep(self._index, before.last, amount, *times_ns, self._counted(), **kind))
         self.reach = max(self.reach, abs(amount) / (BURST_FACTOR - 1) - abs(before.last - self.origin))
 
-    def _take_back(self, level: Level) -> None:
-        """Remove what wrong readings have counted from each period, and give it the last true reading."""
+    def _take_back(self, level: Level, *, keeps_amounts: bool) -> None:
+        """Remove what wrong readings have counted from each period, and give it the last true reading.
+
+        A meter that counted from 0 until it had loaded its total has dated its amounts, so these stay.
+        """
         since, time_ns, at_ns = self._jumped_in.pop(level, _Jump(self._index, 0, NEVER_NS))
         while self._large and self._large[-1].at_ns >= at_ns:
             self._large.pop()
@@ -362,14 +366,12 @@ class MeterReplay:
             if (period := self._periods.get(index)) is None:
                 continue
             period.doubts.add(Doubt.JUMP)
-            entered, left = period.totals
-            if index > since:
-                period.amount += entered - total
-                period.first, entered = reading, total
-            if index < self._index:
-                period.amount -= left - total
-                period.last, left = reading, total
-            period.totals = entered, left
+            period.first = reading if index > since else period.first
+            period.last = reading if index < self._index else period.last
+            if not keeps_amounts:
+                entered, left = period.totals
+                period.totals = total if index > since else entered, total if index < self._index else left
+                period.amount += entered - period.totals[0] + period.totals[1] - left
 
     def _stuck_since(self) -> _Jump | None:
         """Return a large jump after which the meter has not counted, if any."""
