@@ -8,8 +8,7 @@ compaction:
   an estimated consumption is identical before and after:
     status: todo
     kind: defect
-    why: "if a reading keeps jumping, the estimate depends on where the replay begins, and a compacted file is replayed from its start. Both results are marked as estimates"
-    proof: [tests/pipeline/journal/columnar/test_columnar_identity.py::test_the_estimate_for_a_reading_that_keeps_jumping_is_identical_after_compaction]
+    why: "if a reading keeps jumping, the estimate can depend on where the replay begins, and a compacted file is replayed from its start. Both results are marked as estimates"
   a power failure at any point loses nothing: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_safety.py::test_power_failure_at_any_point_loses_nothing]}
   damage is detected and reported as a gap: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_safety.py::test_any_flipped_bit_in_a_columnar_segment_is_harmless_or_a_reported_gap]}
   a few waiting records stop neither compaction nor expiry: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_backlog.py]}

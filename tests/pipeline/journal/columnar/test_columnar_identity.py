@@ -30,7 +30,7 @@ from tests.pipeline.journal.support import JOURNAL_DIR
 pytestmark = pytest.mark.slow
 
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 60))]
-JUMPING_SEED = 17  # its last query, for `delta`, is an expected failure
+JUMPING_SEED = 17  # its last query is for the `delta` of a reading that keeps jumping
 
 
 @pytest.fixture(autouse=True)
@@ -63,12 +63,9 @@ def queries(rng):
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_results_are_identical_before_and_after_compaction(seed):
-    check_compaction(seed, slice(-1) if seed == JUMPING_SEED else slice(None))
+    check_compaction(seed, slice(None))
 
 
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="the replay of a meter begins with a whole file"
-)
 def test_the_estimate_for_a_reading_that_keeps_jumping_is_identical_after_compaction():
     check_compaction(JUMPING_SEED, slice(-1, None))
 
