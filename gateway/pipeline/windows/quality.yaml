@@ -56,6 +56,7 @@ counters:
     remedy: "Put the alarm on a `delta` with the longer span."
     proof: [tests/pipeline/windows/test_continuity.py::test_a_standby_that_started_later_learns_of_the_outage, tests/pipeline/windows/test_continuity.py::test_a_sum_with_late_remembers_the_outage]
   a meter whose first reading is a wrong 0 is recognised:
+    status: done
     proof: [tests/core/test_meter.py::test_a_total_that_only_rises, tests/pipeline/journal/queries/test_meter_pace.py::test_a_first_reading_of_zero_is_left_out_if_the_pace_contradicts_it]
   a window with late holds the current value:
     status: todo
@@ -65,6 +66,7 @@ counters:
     remedy: "Synchronise the device's clock, or omit `late`."
     why: "such a window orders its values by their times, like the history"
   several wrong readings in a row are recognised:
+    status: done
     proof: [tests/core/test_meter.py::test_the_rule_counts_what_the_true_readings_give, tests/pipeline/journal/queries/test_meter_pace.py::test_wrong_readings_across_several_days_count_on_none_of_them]
   wrong readings that rise like a counter are recognised:
     status: exempt
