@@ -200,7 +200,7 @@ def test_a_value_that_is_recorded_again_leaves_a_pause_stale(monkeypatch):
 def test_the_oracle_allows_the_values_of_a_removed_rule_only_after_a_rollback():
     trace, _ = run(Story.parse((HERE / "stories/removed_rule_rolled_back.yaml").read_text()))
     trial, rollback = trace.noted("edition")[-2:]
-    from_s, to_s = trial.at_s + 1, rollback.at_s - 1
+    from_s, to_s = trial.at_s + 5, rollback.at_s - 1  # a value that was first read well within the trial
     held = next(item for item in trace.arrivals if item.receiver == "hook" and from_s < item.time_s < to_s)
     early = [item._replace(at_s=to_s) if item is held else item for item in trace.arrivals]
     by_hand = [

@@ -15,5 +15,5 @@ steps:
   - wait 12
   - engineer form remove 2:b
   - engineer trial remove_rule 2
-  - wait 5
+  - wait 9
   - gateway kill
