@@ -18,7 +18,11 @@ COVERS = (
     "gateway/pipeline/edit/templates.py",
 )
 ORDERS = b"MSH|^~\\&|||||||ORU^R01|1\rPID|||7^a\rOBR\rOBX||TX|||a\rOBX||TX|||b\rOBR\rOBX||ED|||^^^Hex^41\r"
-TABLES = [b'old,new\r\n007,"a, b"\r\n', b'sep=;\nold;new\n="1";\xfc\n', "old\tnew\na\tb\n".encode("utf-16")]
+TABLES = [
+    b'old,new\r\n007,"a, b"\r\n',
+    'sep=;\nold;new\n="1";ü\n'.encode(),
+    "old\tnew\na\tb\n".encode("utf-16"),
+]
 
 
 def lookup_table(data: bytes) -> None:
