@@ -127,6 +127,8 @@ import importlib, json, os, sys
 names, third_party = json.load(sys.stdin)
 for name in third_party:
     importlib.import_module(name)
+import sysconfig  # zoneinfo needs it, and it loads threading for a lock
+sys.modules.pop("threading", None)
 before = set(sys.modules)
 for name in names:  # a fork of an interpreter that loaded nothing of ours is as fresh as a new one
     sys.stdout.flush()

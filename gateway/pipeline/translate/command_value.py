@@ -27,6 +27,8 @@ EXPECTED: Final = {
     ValueType.BYTES: "base64 text in quotes",
     ValueType.STRUCTURE: "an array or an object",
 }
+_DEPTH_MAX: Final = 200
+_TOO_DEEP: Final = "found JSON nested too deeply, expected a JSON value or object"
 _EXPECTED_OF_KIND: Final = {
     PointKind.DOUBLE: "off (1) or on (2)",
     PointKind.STEP: "lower (1) or raise (2)",
@@ -63,20 +65,38 @@ def parse_json(payload: bytes) -> Any:
     except UnicodeDecodeError as error:
         raise InvalidPayloadError(f"found bytes that are not UTF-8 at {error.start}, expected JSON") from None
     try:
-        return json.loads(text, object_pairs_hook=_object, parse_constant=_no_constant)
+        decoded = json.loads(text, object_pairs_hook=_object, parse_constant=_no_constant)
     except json.JSONDecodeError as error:
         detail = f"character {error.pos + 1}: {error.msg}"
         raise InvalidPayloadError(
             f"found {quote_input(text)}, which is not JSON ({detail}), expected a JSON value or object"
         ) from None
     except RecursionError:
-        raise InvalidPayloadError("found JSON nested too deeply, expected a JSON value or object") from None
+        raise InvalidPayloadError(_TOO_DEEP) from None
     except InvalidPayloadError:
         raise
     except ValueError:
         raise InvalidPayloadError(
             f"found a number with too many digits, expected {INTEGER_MIN} to {INTEGER_MAX}"
         ) from None
+    if _is_too_deep(decoded):
+        raise InvalidPayloadError(_TOO_DEEP)
+    return decoded
+
+
+def _is_too_deep(decoded: object) -> bool:
+    """Return whether a value is too deep for recursive code. The parser's own limit may be far higher."""
+    level = [decoded]
+    for _ in range(_DEPTH_MAX):
+        level = [
+            member
+            for item in level
+            if isinstance(item, dict | list)
+            for member in (item.values() if isinstance(item, dict) else item)
+        ]
+        if not level:
+            return False
+    return True
 
 
 def value_from_json(point: Point, decoded: Any, command_kind: PointKind | None = None) -> Value:

@@ -74,14 +74,14 @@ class Sender:
 
     def try_once(self, data: bytes, *, within_s: float = 10.0) -> bytes:
         """Send a message and return the response, or empty bytes if there is none."""
-        from hl7.client import MLLPClient
+        from hl7.client import MLLPClient, MLLPException
 
         try:
             if self.client is None:
                 self.client = MLLPClient("127.0.0.1", self.port)
             self.client.socket.settimeout(scaled_timeout(within_s))
             response = self.client.send_message(data)
-        except OSError:
+        except (OSError, MLLPException):
             response = b""
         if not response:
             self.close()
