@@ -74,7 +74,7 @@ subscriptions:
   sampling intervals, queues, overflow, deadbands, triggers, modes, triggering links: {status: done, proof: &sampling [tests/drivers/opcua/subscriptions/test_opcua_sampling.py, tests/drivers/opcua/subscriptions/test_opcua_subscribe_interop.py]}
   publishing, keep-alives, priorities, lifetimes, limits: {status: done, proof: &publishing [tests/drivers/opcua/subscriptions/test_opcua_publishing.py]}
   Republish and TransferSubscriptions: {status: done, how: "a client gets every value exactly once despite lost messages and disconnections", proof: [tests/drivers/opcua/server/test_opcua_lossy_clients.py, tests/drivers/opcua/subscriptions/test_opcua_subscribe.py]}
-  CPU time per notification: {status: todo, kind: missing, why: "the goal in script/bench is a tenth of what the server of asyncua needs; against asyncua 3 it is met only in some runs"}
+  CPU time per notification: {status: todo, kind: defect, why: "the goal in script/bench is a tenth of what the server of asyncua needs; against asyncua 3 it is met only in some runs"}
   AggregateFilter: {status: done, how: "the same aggregates as in history", proof: [tests/drivers/opcua/server/test_opcua_aggregates.py]}
   a thousand simultaneous connection attempts: {status: done, how: "an active client still gets responses in the meantime", proof: [tests/drivers/opcua/server/test_opcua_crowds.py]}
   thousands of clients that disappear: {status: done, how: "memory use is unchanged after 10,000 such clients", proof: [tests/drivers/opcua/wire/test_opcua_cuts.py]}
@@ -177,7 +177,7 @@ client:
   serving arrays, UInt64 and DateTime: {status: done, how: "against asyncua's client; the tests of several dimensions use no client", proof: [tests/conversions/test_every_type.py, tests/conversions/test_native_encoding.py]}
   reading and writing arrays and structures, including server-defined types: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/datatypes/test_opcua_client_structures.py, tests/drivers/opcua/test_opcua_custom_types.py]}
   method calls; events, including alarms that are already active, and events missed in an outage from the server's history: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_methods.py]}
-  CPU time per received value: {status: todo, kind: missing, why: "the goal in script/bench is half of what the handler of asyncua needs; against asyncua 3 it is met only in some runs"}
+  CPU time per received value: {status: todo, kind: defect, why: "the goal in script/bench is half of what the handler of asyncua needs; against asyncua 3 it is met only in some runs"}
   types that servers before version 1.04 describe in a dictionary: {status: done, how: "against Eclipse Milo and asyncua", proof: [tests/drivers/opcua/test_opcua_type_lookup.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
   bit fields, fixed lengths and opaque types in a type dictionary: {status: todo, kind: not-planned, why: "tags of these types have bad quality, with the reason"}
   matrices and extreme values, read and written back: {status: done, proof: [tests/drivers/opcua/client/datatypes/test_opcua_client_values.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}

@@ -289,9 +289,9 @@ def test_rapid_set_points_are_queued_in_order_and_switch_is_busy(rig: Rig) -> No
     rig.send_at_once(
         *(("plain", {"id": f"quick-{value}", "v": value}) for value in (11, 12, 13)),
         ("pump", {"id": "on", "v": True}),
-        ("pump", {"id": "off", "v": False}),
+        ("pump", {"id": "again", "v": True}),
     )
-    assert "is busy with the command on" in rig.final("pump", "off")["reason"]
+    assert "is busy with the command on" in rig.final("pump", "again")["reason"]
     assert rig.final("pump", "on")["outcome"] == "unknown"
     assert rig.final("plain", "quick-13")["outcome"] == "unknown"
     until(lambda: rig.written(101)[before:] == [11, 12, 13], lambda: f"three writes: {rig.written(101)}")

@@ -303,8 +303,8 @@ def test_an_exception_in_a_thread_is_reported_without_patient_data() -> None:
     near, far = socket.socketpair()
     with near, far:
         result = subprocess.run(
-            [sys.executable, "-c", FAILING_THREAD, str(far.fileno())],
-            pass_fds=[far.fileno()],
+            [sys.executable, "-c", FAILING_THREAD],
+            stdin=far.fileno(),
             capture_output=True,
             text=True,
             timeout=scaled_timeout(60),

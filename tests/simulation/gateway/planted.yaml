@@ -282,7 +282,7 @@ outdated-totals-stay-good:
 windows-not-shared:
   with: [pair]
   edits:
-    - file: gateway/runtime/calculated_state.py
+    - file: gateway/runtime/window_state.py
       old: "else PairedWindows"
       new: "else TimeWindows"
 empty-newcomer-publishes:

@@ -1,4 +1,4 @@
 """Calculated tags, totals and detectors.
 
-Start with `virtual`.
+Start with `engine`.
 """
