@@ -1,7 +1,7 @@
 """Every shipped device map, from adding a simulated device to its dashboard. One gateway has all devices.
 
-The API does this for all maps, and a browser for one of each kind. Set `SCREENSHOTS` to a folder to see them.
-The connection test takes a process for each map, so it is `long` except for one of each kind and driver.
+The API does this for one map of each kind and driver, and a browser for one of each kind. The other maps are
+`long`. Set `SCREENSHOTS` to a folder to see the pages.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ ONE_OF_EACH_KIND = {
     if map_file.about.replaced_by is None
 }
 ONE_OF_EACH_DRIVER = {map_file.about.driver: name for name, map_file in MAPS.items()}
+USUAL = {*ONE_OF_EACH_KIND.values(), *ONE_OF_EACH_DRIVER.values()}
+NAMES = [name if name in USUAL else pytest.param(name, marks=pytest.mark.long) for name in MAPS]
 PLACEHOLDER = re.compile(r"\{n\}|\{index\}<|%7Bn%7D|>\s*(None|undefined|NaN)\s*<")
 ROW = re.compile(r'<tr class="([^"]*)"[^>]* data-name="[^"/]*/([^"]*)".*?"quality">([^<]*)', re.DOTALL)
 NEVER = 1e30  # a limit that raises no alarm
@@ -61,11 +63,13 @@ def alarm_of(tags):
 
 
 @pytest.fixture(scope="module")
-def simulated(tmp_path_factory):
-    """The site of the simulators, and the operations that add its devices."""
+def simulated(tmp_path_factory, request):
+    """The site of the simulators for the selected tests, and the operations that add its devices."""
+    items = (item for item in request.session.items if item.module is request.module)
+    selected = USUAL | {item.callspec.params["name"] for item in items if hasattr(item, "callspec")}
     links, devices = {}, {}
-    for name, map_file in MAPS.items():
-        links[name], devices[name] = link_and_device(map_file)
+    for name in filter(selected.__contains__, MAPS):
+        links[name], devices[name] = link_and_device(MAPS[name])
     background = Background()
     site, serving = simulate(tmp_path_factory.mktemp("devices"), links, devices)
     running = background.launch(serving)
@@ -74,7 +78,7 @@ def simulated(tmp_path_factory):
         site,
         {
             name: [{"op": "add", "path": [key, name], "value": sections[key][name]} for key in sections]
-            for name in MAPS
+            for name in devices
         },
     )
     assert not running.done(), running.result()
@@ -123,7 +127,7 @@ def erik(console, simulated, test_results, samples):
     """An engineer who has added all devices, each with an alarm."""
     client, (site, additions) = console.client("erik"), simulated
     edit(client, [operation for operations in additions.values() for operation in operations])
-    alarms = {name: alarm_of(site.devices[name].tags.values()) for name in MAPS}
+    alarms = {name: alarm_of(site.devices[name].tags.values()) for name in additions}
     edit(
         client,
         [
@@ -135,15 +139,7 @@ def erik(console, simulated, test_results, samples):
     return client
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        name
-        if name in {*ONE_OF_EACH_KIND.values(), *ONE_OF_EACH_DRIVER.values()}
-        else pytest.param(name, marks=pytest.mark.long)
-        for name in MAPS
-    ],
-)
+@pytest.mark.parametrize("name", NAMES)
 def test_a_new_device_passes_its_test(name, test_results):
     result = test_results[name]
     # On a CAN bus, the test checks only that there is traffic.
@@ -151,7 +147,7 @@ def test_a_new_device_passes_its_test(name, test_results):
     assert result["outcome"] == expected, result["summary"]
 
 
-@pytest.mark.parametrize("name", MAPS)
+@pytest.mark.parametrize("name", NAMES)
 def test_a_device_is_read_and_has_a_page_an_alarm_and_a_dashboard(name, erik, simulated, samples):
     assert [value for value in samples[name]["values"] if value["problem"]] == []
     tags = simulated[0].devices[name].tags
