@@ -34,7 +34,7 @@ class UnseenChanges(msgspec.Struct):
 
 
 class CalculatedTag:
-    """What triggers a tag, and what it remembers."""
+    """The triggers and the state of one calculated tag."""
 
     __slots__ = (
         "_is_rate", "_scanned_ns", "block", "detector", "edges", "follows_changes", "gateway_time_ns",
