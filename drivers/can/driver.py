@@ -33,7 +33,7 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.contracts.gated_driver import OWNS_BUS
 from gateway.core.contracts.shared_writes import Inhibit, Inhibits
-from gateway.core.driver import LinkReport, LinkState
+from gateway.core.driver import LinkReport
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameLog
 from gateway.core.health.wire_counts import WireCounts
@@ -230,7 +230,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         The device's state is ignored, because many devices send nothing until they are commanded. The
         protocols reject commands that need a response.
         """
-        return "" if self._connection.state is LinkState.UP else self._connection.reason_down
+        return self._connection.reason_down if self._bus is None else ""
 
     def read_now(self, device: str) -> None:
         """Poll a device now. For values that cannot be polled, the next message is published immediately."""
