@@ -25,9 +25,6 @@ shared documents.
 NUMBER_MAX: Final = 2**53  # integers below this are exact in every JSON parser
 SITES_MAX: Final = 64
 SITE_CHARACTERS_MAX: Final = 128
-# Limit (Shadows): Nesting depth of the JSON in a shadow message.
-# Beyond: The message is rejected and has no effect.
-LEVELS_MAX: Final = 200
 FORMAT: Final = 1
 # a smaller timestamp is probably in seconds: in ms it would be 1973 or earlier
 SECONDS_MAX: Final = 100_000_000_000
@@ -80,8 +77,8 @@ def decode_object(payload: bytes) -> dict[str, Any]:
     """Parse a JSON object that the state file can store. Raises `ShadowMessageError`."""
     try:
         message = parse_json(payload.removeprefix(b"\xef\xbb\xbf"))  # some editors add a byte order mark
-    except (InvalidPayloadError, RecursionError) as error:
-        raise ShadowMessageError(str(error) or "found JSON nested too deeply") from None
+    except InvalidPayloadError as error:
+        raise ShadowMessageError(str(error)) from None
     if not isinstance(message, dict):
         raise ShadowMessageError(
             f'found {describe_input(message)}, expected an object such as {{"desired": {{"sp": 80}}}}'
@@ -107,14 +104,6 @@ def _check_storable(message: dict[str, Any]) -> None:
 
     One such value would fail every save.
     """
-    level: list[Any] = [message]
-    for _ in range(LEVELS_MAX):
-        inner = (item for outer in level for item in (outer.values() if isinstance(outer, dict) else outer))
-        level = [item for item in inner if isinstance(item, dict | list)]
-        if not level:
-            break
-    else:
-        raise ShadowMessageError(f"found JSON nested too deeply, expected at most {LEVELS_MAX} levels")
     try:
         msgspec.json.encode(message)
     except UnicodeEncodeError:

@@ -27,8 +27,10 @@ EXPECTED: Final = {
     ValueType.BYTES: "base64 text in quotes",
     ValueType.STRUCTURE: "an array or an object",
 }
-_DEPTH_MAX: Final = 200
-_TOO_DEEP: Final = "found JSON nested too deeply, expected a JSON value or object"
+# Limit (Commands): Nesting depth of the JSON in a command or a shadow message.
+# Beyond: The message is rejected and has no effect.
+LEVELS_MAX: Final = 200
+_TOO_DEEP: Final = f"found JSON nested too deeply, expected at most {LEVELS_MAX} levels"
 _EXPECTED_OF_KIND: Final = {
     PointKind.DOUBLE: "off (1) or on (2)",
     PointKind.STEP: "lower (1) or raise (2)",
@@ -87,7 +89,7 @@ def parse_json(payload: bytes) -> Any:
 def _is_too_deep(decoded: object) -> bool:
     """Return whether a value is too deep for recursive code. The parser's own limit may be far higher."""
     level = [decoded]
-    for _ in range(_DEPTH_MAX):
+    for _ in range(LEVELS_MAX):
         level = [
             member
             for item in level

@@ -36,7 +36,7 @@ def test_a_message_that_raises_is_acknowledged_once(
     assert "RecursionError" in record.reason
 
 
-@reaches("gateway.features.shadows.messages.LEVELS_MAX")
+@reaches("gateway.pipeline.translate.command_value.LEVELS_MAX")
 @pytest.mark.parametrize("value", [rb'"\ud800"', rb'{"\udfff": 1}', b"[" * 300 + b"]" * 300], ids=range(3))
 def test_a_shadow_rejects_a_value_that_it_could_not_save(value: bytes) -> None:
     with pytest.raises(ShadowMessageError, match=r"surrogate|200 levels"):
