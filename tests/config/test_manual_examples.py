@@ -53,9 +53,10 @@ ELSEWHERE = [  # (page, start of the blocks, test that checks all such blocks)
     ("docs/connect/tags.md", " hall\n", "tests/pipeline/maps/test_docs_translation.py"),
     (
         "docs/connect/windows.md",
-        (" plant\n", " late\n", " daily\n", " oee\n"),
+        (" plant\n", " late\n", " oee\n"),
         "tests/pipeline/windows/test_docs_windows.py",
     ),
+    ("docs/connect/counters.md", " daily\n", "tests/pipeline/windows/test_docs_windows.py"),
     ("drivers/can/signals/README.md", PLAIN, "tests/drivers/can/signals/test_signals_docs.py"),
     ("drivers/dicom/README.md", " map\n", "tests/drivers/dicom/test_dicom_maps.py"),
     ("drivers/dnp3/README.md", PLAIN, "tests/drivers/dnp3/test_dnp3_site.py"),

@@ -53,7 +53,7 @@ queries:
     kind: defect
     risk: wrong
     when: "The history's `delta` can count the step of a changed scale or address as a good rise, if the clock was wrong at the time or the tag has had 32 such changes since."
-    remedy: "Change counters while the clock is synchronised, or use a [window](../connect/windows.md#changed-inputs) with `delta`."
+    remedy: "Change counters while the clock is synchronised, or use a [window](../connect/counters.md#changed-inputs) with `delta`."
     why: "a correction is located by its wall-clock time"
   restarts, old events and quiet devices give the same spans in any range: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py, tests/pipeline/journal/columnar/test_events_after_restart.py::test_no_range_changes_a_span_before_or_after_compaction]}
   old events give the same spans in any range although the clock was set back:

@@ -17,7 +17,8 @@ from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import ConfiguredHub
 
-TEXT = (Path(__file__).parents[3] / "docs/connect/windows.md").read_text()
+PAGES = Path(__file__).parents[3] / "docs/connect"
+TEXT = (PAGES / "windows.md").read_text() + (PAGES / "counters.md").read_text()
 HEAD = """\
 version: 1
 gateway: {name: gw1, time_zone: UTC}

@@ -10,7 +10,7 @@ import pytest
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN
 from tests.pipeline.windows.span_rig import SpanSite
 
-MANUAL = (Path(__file__).parents[3] / "docs/connect/windows.md").read_text()
+MANUAL = (Path(__file__).parents[3] / "docs/connect/counters.md").read_text()
 WORDS = {
     "grid/energy": "a/energy", "grid/price": "a/load", "grid/bought": "a/energy",
     "grid/sold": "b/energy", "grid/net": "c/energy",

@@ -248,7 +248,7 @@ def test_carry_within_one_counter_is_no_jump(tmp_path):
 
 @pytest.mark.parametrize("skew_s", [-1, 0, 2])
 def test_manuals_recipe_for_daily_counters(tmp_path, skew_s):
-    manual = (Path(__file__).parents[3] / "docs/connect/windows.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/connect/counters.md").read_text()
     recipe = re.search(r"```yaml daily\n(.*?)```", manual, re.DOTALL)[1]
     recipe = recipe.replace("plc/parts", "a/load").replace("every: day", "every: 10s")
     site = SpanSite(tmp_path, {f"x/{tag}": keys for tag, keys in re.findall(r"(\w+): +{(.*)}", recipe)})
