@@ -8,7 +8,14 @@ from itertools import accumulate, pairwise
 
 import pytest
 
-from gateway.core.aggregates.delta import _state_of, join_rise, proven_rise, rise_result, rise_state
+from gateway.core.aggregates.delta import (
+    _state_of,
+    carry_rise,
+    join_rise,
+    proven_rise,
+    rise_result,
+    rise_state,
+)
 from gateway.core.aggregates.delta_state import CounterRule
 from gateway.core.aggregates.meter import (
     Meter,
@@ -62,6 +69,7 @@ def replay(readings, *, falls=False):
         ([100, 90_000_000, 90_000_004], (89_999_904, False, "leap")),
         ([100, 90_000_000, 90_000_004, 102], (2, False, "leap return")),
         ([412, 8123, 413, 414, 8123, 415], (3, False, "return return")),
+        ([4.0, 82.0, 0.0, 4.125], (0.125, False, "reset return")),
         ([0.25, 8123.0, 0.5], (0.25, False, "return")),
         ([5.125, 0.0, 5.25], (0.125, True, "reset return")),
         ([8200, 7000, 7200], (200, False, "reset")),
@@ -166,14 +174,20 @@ def test_the_rule_counts_what_the_true_readings_give(seed):
                 previous = meter
 
 
-@pytest.mark.parametrize("seed", range(10))
-def test_a_window_counts_the_same_in_any_grouping(seed):
+@pytest.mark.parametrize("is_carried", [False, True])
+@pytest.mark.parametrize("seed", range(5))
+def test_a_window_counts_the_same_in_any_grouping(seed, is_carried):
+    """The steps of a sliding window are carried: each begins with the meter of the one before."""
     rng = random.Random(seed)
     for _ in range(30):
-        readings = generate(rng, wrong_every=30)  # a joined state keeps only its first `CHANGES_MAX` jumps
+        readings = generate(rng, wrong_every=6)
         values = [reading.value for reading in readings]
         cuts = [0, *sorted(rng.sample(range(1, len(values)), 30)), len(values)]
         states = [rise_state(values[start:end], None, None) for start, end in pairwise(cuts)]
+        if is_carried:
+            states = list(
+                accumulate(states, lambda old, new: join_rise(carry_rise(old, is_stale=False), new))
+            )
         while len(states) > 1:
             index = rng.randrange(len(states) - 1)
             states[index : index + 2] = [join_rise(states[index], states[index + 1])]

@@ -2,6 +2,7 @@
 
 Windows and the history join the states of adjacent periods in any grouping. A period's readings are first
 interpreted by themselves. If the period before it leaves a jump open, its changes are interpreted again.
+A carried period has known that jump from its start, so it can be added even if it has kept only some changes.
 """
 
 from __future__ import annotations
@@ -40,7 +41,8 @@ from gateway.core.aggregates.delta_state import (
 )
 from gateway.core.aggregates.meter import SUDDEN_COLLAPSE, Meter, Step, advance, increase, pass_over, shift
 
-CHANGES_MAX: Final = 32  # later changes of a period cannot undo a jump of an earlier one
+CHANGES_MAX: Final = 32  # that a carried period keeps
+_UNCARRIED_CHANGES_MAX: Final = 256  # later changes of another period cannot undo a jump of an earlier one
 _BATCH_CHANGES_MAX: Final = 1024  # likewise, until new readings have been joined to their span
 _YOUNG_STEPS: Final = 64  # equal steps from 0 are steep 25 times, and uneven ones for longer
 
@@ -119,9 +121,10 @@ def _state_of(values: Sequence[Any], rule: CounterRule) -> Packed:
     return pack(delta)
 
 
-def _add_changes(delta: Delta, changes: Iterable[Change], limit: int = CHANGES_MAX) -> Step:
+def _add_changes(delta: Delta, changes: Iterable[Change], limit: int | None = None) -> Step:
     """Apply the meter rule to changes, between which the counter moved plainly. Return the last step."""
     meter, step, may_fall = delta.meter, Step.PLAIN, delta.rule == CounterRule.SIGNED
+    limit = limit or (CHANGES_MAX if delta.is_carried else _UNCARRIED_CHANGES_MAX)
     for before, after in changes:
         if before == after:
             continue
@@ -137,7 +140,7 @@ def _add_changes(delta: Delta, changes: Iterable[Change], limit: int = CHANGES_M
         starts = (delta.first, next(ends, delta.first)) if has_jumped else (delta.first,)
         is_odd = step is not Step.PLAIN or (earlier.jumps if may_fall else is_steep(before, after))
         if is_odd or any(_is_burst(start, before, after) for start in starts):
-            delta.changes = (*delta.changes, (before, after))[:limit]
+            delta.changes = (*delta.changes, (before, after))
             delta.is_cut = len(delta.changes) >= limit
     delta.meter = meter
     return step
@@ -210,7 +213,7 @@ def _add_period(delta: Delta, newer: Delta) -> None:
     start, estimated = delta.meter, delta.estimated
     _add_changes(delta, newer.changes)
     delta.is_cut |= newer.is_cut
-    if not start.levels:
+    if not start.levels or (newer.is_cut and newer.is_carried):
         delta.meter = shift(newer.meter, start.offset, start.jumps)
         delta.estimated = estimated + newer.estimated
     elif newer.is_cut:

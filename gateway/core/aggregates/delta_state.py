@@ -59,6 +59,11 @@ class Delta(msgspec.Struct, gc=False):
         return self.meter.last - self.first + self.meter.offset + self.added
 
     @property
+    def is_carried(self) -> bool:
+        """Whether it began with the meter of the period before, and so knew its open jumps."""
+        return bool(self.is_anchored or self.gap_spans)
+
+    @property
     def is_estimate(self) -> bool:
         """Whether `rise` may differ from what was counted."""
         return bool(self.is_doubtful or self.meter.jumps or self.meter.offset)

@@ -245,7 +245,7 @@ def _is_back(level: Level, last: Any, reading: Any, *, may_fall: bool) -> bool:
     is_close = not (is_drop(before, reading) or is_steep(before, reading))
     is_paced = after > before and _is_similar(reading - last, level.size)
     is_jump = reading < last or (is_steep(last, reading) and not is_paced)
-    return is_close and is_jump and _is_large(before) and not may_fall
+    return is_close and is_jump and _is_large(before, reading) and not may_fall
 
 
 def _is_certain(level: Level, meter: Meter, reading: Any) -> bool:

@@ -68,13 +68,9 @@ counters:
   several wrong readings in a row are recognised:
     status: done
     proof: [tests/core/test_meter.py::test_the_rule_counts_what_the_true_readings_give, tests/pipeline/journal/queries/test_meter_pace.py::test_wrong_readings_across_several_days_count_on_none_of_them]
-  a sliding delta is right after more than 32 jumps:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a counter jumps more than 32 times within the span of a `delta` with `over`, the estimate can be far off. It is marked as partial."
-    remedy: "Use `every`, or exclude the wrong readings with `invalid` or `range`."
-    why: "a joined state keeps only its first 32 jumps"
+  a sliding delta is right after any number of jumps:
+    status: done
+    proof: [tests/core/test_meter.py::test_a_window_counts_the_same_in_any_grouping, tests/pipeline/windows/test_counters.py::test_a_sliding_window_stays_right_after_many_dropouts]
   wrong readings that rise like a counter are recognised:
     status: exempt
     risk: wrong

@@ -139,6 +139,12 @@ def test_a_sliding_window_undoes_a_restart_once(tmp_path: Path) -> None:
     assert actual[-1] == (0, 0)
 
 
+def test_a_sliding_window_stays_right_after_many_dropouts(tmp_path: Path) -> None:
+    readings = [reading for count in range(0, 240, 3) for reading in (50_000 + count, 0, 1)]
+    actual = results(tmp_path, "over: 4m", readings)
+    assert all(0 <= value <= 123 for value, _ in actual if value is not None)
+
+
 def test_the_history_finds_a_drop_before_the_query() -> None:
     past = HistoryModel()
     for value in (50_000, 0, *range(1, 20), 50_020):
