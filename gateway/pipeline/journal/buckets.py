@@ -308,6 +308,10 @@ class Track:
         self._record(self._later, sample, is_late=is_superseded)
         self.held = sample
 
+    def add_without_duration(self, sample: Sample) -> None:
+        """Add an event that replaces no value, whatever its time."""
+        self._record(self._later, sample, is_late=True)
+
     def add_run(self, run: Run, last: Sample) -> None:
         """Add a run that starts with the current sample and ends with `last`. The track has no functions."""
         run.add_to(self._later, self._spans)

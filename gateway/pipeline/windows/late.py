@@ -13,7 +13,7 @@ from functools import partial
 from itertools import pairwise
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from gateway.core.aggregates.delta import (
     corrected_rise,
@@ -32,7 +32,7 @@ from gateway.core.aggregates.time_functions import (
     next_span_state,
     upgrade_state,
 )
-from gateway.core.batch import Batch, BatchCause, BatchKind
+from gateway.core.batch import Batch, BatchCause, BatchKind, columns_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, PARTIAL, Quality, of_value, worst
@@ -84,7 +84,7 @@ class LateGroup:
         for column, tag in enumerate(plan.tags):
             self._tags.setdefault(plan.sources[tag.source], {}).setdefault(tag.column, []).append(column)
         self._current_samples: dict[int, Sample] = {}  # current input sample, by group column
-        self._quality: dict[int, Quality] = {}  # latest input quality, by group column
+        self._fillers: dict[int, Sample] = {}  # the newest stored event since the input has had no value
         self._before_outage_ns: dict[int, int] = {}  # time of the last sample before the latest outage
         self._spans: deque[OpenSpan] = deque()  # newest last
         self._changed_ns = NEVER_NS  # when a finished span is next republished
@@ -164,7 +164,8 @@ class LateGroup:
 
     def _values(self, column: int, start_ns: int, end_ns: int) -> SpanValues:
         tag, point = self.plan.tags[column], self.plan.layout.points[column]
-        source, current = self.plan.sources[tag.source], self._current_samples.get(column)
+        source = self.plan.sources[tag.source]
+        current = self._fillers.get(column, self._current_samples.get(column))
         if source in self._of_spans:
             return InnerSpanValues(tag, start_ns, end_ns, self._of_spans[source])
         holds_ns, after_ns = self._holds_ns.get(source, 0), self._before_outage_ns.get(column, 0)
@@ -173,6 +174,10 @@ class LateGroup:
     def _is_of_spans(self, column: int) -> bool:
         return self.plan.sources[self.plan.tags[column].source] in self._of_spans
 
+    def _quality(self, column: int) -> Quality:
+        current = self._current_samples.get(column)
+        return BAD | NOT_YET_READ if current is None else of_value(current.quality)
+
     def _schedule_next(self) -> None:
         self.next_ns = min(self._spans[-1].end_ns, self._changed_ns)
 
@@ -180,21 +185,16 @@ class LateGroup:
 
     def add_batch(self, batch: Batch, proven: Mapping[int, Value]) -> None:
         """Process a batch from one of the sources. `proven` is by row."""
-        tags = self._tags[batch.layout]
-        for row, source_column in enumerate(
-            range(len(batch.values)) if batch.columns is None else batch.columns
-        ):
+        tags, is_of_spans = self._tags[batch.layout], batch.layout in self._of_spans
+        add = self._add_older if batch.cause is BatchCause.HISTORY else self._add_current
+        for row, source_column in enumerate(columns_of(batch)):
             if source_column in tags:
                 sample = _sample(batch, row, source_column)
                 for column in tags[source_column]:
-                    if row in proven:
-                        value = self.plan.tags[column].inner_value(sample.value, proven[row])
-                        self._add_sample(column, msgspec.structs.replace(sample, value=value))
-                        for span in self._spans:
-                            if isinstance(values := span.values[column], InnerSpanValues):
-                                values.spans.mark_estimate(sample.time_ns, proven[row])
+                    if is_of_spans:
+                        self._add_inner_span(column, sample, proven.get(row))
                     else:
-                        self._add_sample(column, sample)
+                        add(column, sample)
 
     def correct_sum(self, column: int, time_ns: int, value: Value, amount: float | None, jumps: int) -> None:
         """As `SpanGroup.correct_sum`, before the value is added."""
@@ -204,24 +204,68 @@ class LateGroup:
             corrections = span.corrections if time_ns < span.end_ns else self._next_corrections
             corrections.setdefault(column, []).append((amount, jumps, is_in_outage(state)))
 
-    def _add_sample(self, column: int, sample: Sample) -> None:
+    def _add_inner_span(self, column: int, sample: Sample, proven: Value) -> None:
         if sample.time_ns <= self._spans_until_ns.get(column, -1):
             return
-        current = self._current_samples.get(column)
-        reaches_ns = sample.time_ns if current is None else min(current.time_ns, sample.time_ns)
-        if (current is None or column in self._first_ns) and not self._is_of_spans(column):
+        if sample.time_ns >= self._current_samples.get(column, sample).time_ns:
+            self._current_samples[column] = sample
+        value = self.plan.tags[column].inner_value(sample.value, proven)
+        for span in self._spans:
+            if isinstance(values := span.values[column], InnerSpanValues):
+                values.add_sample(replace(sample, value=value))
+                values.spans.mark_estimate(sample.time_ns, proven)
+        self._republish_for(sample)
+
+    def _add_current(self, column: int, sample: Sample) -> None:
+        """Add a value that the hub made current, no earlier than the value that it replaced."""
+        shown = self._current_samples.get(column)
+        held = self._fillers.pop(column, shown)
+        if held is not None and sample.time_ns < held.time_ns:
+            # The replaced value keeps a nanosecond, so that an outage still marks its span.
+            at_ns = held.time_ns + 1
+            sample = replace(sample, time_ns=at_ns, received_ns=max(at_ns, sample.received_ns))
+        if shown is not None and is_outage(sample.quality) and not is_outage(shown.quality):
+            self._before_outage_ns[column] = shown.time_ns
+        if sample.time_ns > self._spans_until_ns.get(column, -1):
+            self._current_samples[column] = sample
+            self._place(column, sample, held)
+
+    def _add_older(self, column: int, sample: Sample) -> None:
+        """Add an event that the hub did not make current. It has a duration only within an outage."""
+        if sample.time_ns <= self._spans_until_ns.get(column, -1):
+            return
+        shown = self._current_samples.get(column)
+        held = self._fillers.get(column, shown)
+        if held is None or sample.time_ns >= held.time_ns:
+            if shown is not None and not is_outage(shown.quality):
+                for span in self._spans:
+                    if isinstance(values := span.values[column], ReadingValues):
+                        values.count(sample)
+                self._republish_for(sample)
+                return
+            self._fillers[column] = sample
+        self._place(column, sample, held)
+
+    def _end_fillers(self) -> None:
+        """End the stored events of each outage that goes on, at the arrival of the last one."""
+        for column, filler in list(self._fillers.items()):
+            if (shown := self._current_samples.get(column)) is not None:
+                at_ns = filler.received_ns
+                self._add_current(column, replace(shown, time_ns=at_ns, received_ns=at_ns))
+
+    def _place(self, column: int, sample: Sample, held: Sample | None) -> None:
+        """Add a sample to the spans that it affects. `held` is the newest one before it."""
+        reaches_ns = sample.time_ns if held is None else min(held.time_ns, sample.time_ns)
+        if held is None or column in self._first_ns:
             self._first_ns[column] = min(sample.time_ns, self._first_ns.get(column, NEVER_NS))
-        if current is None or sample.time_ns >= current.time_ns:
-            if sample.quality and current and is_outage(sample.quality) and not is_outage(current.quality):
-                self._before_outage_ns[column] = current.time_ns
-            self._current_samples[column], self._quality[column] = sample, of_value(sample.quality)
         for span in reversed(self._spans):
             if span.end_ns <= reaches_ns:
                 break  # this span and earlier ones are unaffected
             span.values[column].add_sample(sample)
-        newest = self._spans[-1]
-        oldest_ns = self._spans[0].start_ns
-        if len(self._spans) > 1 and oldest_ns <= sample.time_ns < newest.start_ns:
+        self._republish_for(sample)
+
+    def _republish_for(self, sample: Sample) -> None:
+        if len(self._spans) > 1 and sample.time_ns < self.start_ns:
             self._changed_ns = min(self._changed_ns, sample.received_ns + REPUBLISH_DELAY_NS)
             self.next_ns = min(self.next_ns, self._changed_ns)
 
@@ -231,6 +275,7 @@ class LateGroup:
         """Return the next new or corrected results, if any. Call at `next_ns` or later."""
         newest = self._spans[-1]
         if newest.end_ns <= wall_ns and newest.end_ns <= self.next_ns:
+            self._end_fillers()
             batch = self._changed_results(newest, wall_ns, monotonic_ns)
             has_slept = wall_ns - newest.end_ns > CLOCK_CHECK_NS
             self._start_span(wall_ns if has_slept else newest.end_ns, is_partial=has_slept)
@@ -250,7 +295,7 @@ class LateGroup:
     def _result(self, span: OpenSpan, column: int, until_ns: int) -> tuple[Value, Quality]:
         tag, point = self.plan.tags[column], self.plan.layout.points[column]
         state, missing_ns = self._state(span, column, until_ns)
-        quality = self._quality.get(column, BAD | NOT_YET_READ)
+        quality = self._quality(column)
         is_whole, values = self._is_whole(span, column, missing_ns), span.values[column]
         if (
             not is_whole
@@ -344,11 +389,12 @@ class LateGroup:
             yield self._batch(newest, results, wall_ns, monotonic_ns)
         self._clock_offset_ns = wall_ns - monotonic_ns
         self._current_samples = {
-            column: msgspec.structs.replace(current, time_ns=wall_ns, received_ns=wall_ns)
+            column: replace(current, time_ns=wall_ns, received_ns=wall_ns)
             for column, current in self._current_samples.items()
         }
         self._spans.clear()
         self._before_outage_ns.clear()
+        self._fillers.clear()
         self._spans_until_ns = {at: ns for at, ns in self._spans_until_ns.items() if self._is_of_spans(at)}
         self._changed_ns = NEVER_NS
         if end_ns is None:
@@ -413,7 +459,7 @@ class LateGroup:
     def shared(self, column: int, saved: SavedTag) -> SharedTag:
         """As `SpanGroup.shared`."""
         span = self._spans[-1]
-        is_reading = self._is_of_spans(column) or not self._quality.get(column, BAD) & LEVEL_MASK
+        is_reading = self._is_of_spans(column) or not self._quality(column) & LEVEL_MASK
         is_whole = self._is_whole(span, column, self._state(span, column, saved.until_ns)[1])
         return SharedTag(saved, is_whole and is_reading, is_reading)
 
@@ -501,10 +547,9 @@ class LateGroup:
         self._spans.append(newest)
         for column, before in columns.items():
             if before in old._current_samples:
-                self._current_samples[column], self._quality[column] = (
-                    old._current_samples[before],
-                    old._quality[before],
-                )
+                self._current_samples[column] = old._current_samples[before]
+            if before in old._fillers:
+                self._fillers[column] = old._fillers[before]
             self._before_outage_ns[column] = old._before_outage_ns.get(before, 0)
             self._spans_until_ns[column] = old._spans_until_ns.get(before, -1)
             if before in old._published:
@@ -528,10 +573,10 @@ class LateGroup:
                 self._spans_until_ns[column] = self._until_ns(column)
                 continue
             if (current := self._current_samples.get(column)) is not None:
-                unread = msgspec.structs.replace(
+                unread = replace(
                     current, time_ns=wall_ns, received_ns=wall_ns, value=None, quality=BAD | NOT_YET_READ
                 )
-                self._add_sample(column, unread)
+                self._add_current(column, unread)
             self._spans_until_ns[column] = wall_ns - 1
         empty = self._span(min(newest.start_ns, wall_ns), newest.end_ns, is_partial=True)
         for column in counters:

@@ -59,6 +59,10 @@ class ReadingValues:
             self._track.hold_until(current.time_ns + self._holds_ns)
         self._track.add_sample(sample)
 
+    def count(self, sample: Sample) -> None:
+        """Add a value that never was in effect."""
+        self._track.add_without_duration(sample)
+
     def state(self, until_ns: int) -> tuple[State, int]:
         current, until_ns = self._track.held, min(until_ns, self._spans.to_ns)
         fresh_ns = current.time_ns + self._holds_ns if current is not None and self._holds_ns else until_ns

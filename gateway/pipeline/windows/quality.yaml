@@ -5,6 +5,7 @@ stack: {status: done, how: "custom; see docs/development/translation.md"}
 
 figures:
   good results agree with the complete series: {status: done, proof: [tests/pipeline/windows/test_span_model.py]}
+  a window sees the values that its tag showed, also with late: {status: done, proof: [tests/pipeline/windows/test_shown_values.py]}
   results of one instant take effect together: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_results_of_one_instant_are_not_mixed_with_older_ones]}
   a window of a window with the same device and spans: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_window_of_a_window_in_the_same_device_has_the_same_span]}
   a rolling sum always has the same number of inner spans: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_rolling_sum_always_has_the_same_number_of_spans]}
@@ -58,13 +59,6 @@ counters:
   a meter whose first reading is a wrong 0 is recognised:
     status: done
     proof: [tests/core/test_meter.py::test_a_total_that_only_rises, tests/pipeline/journal/queries/test_meter_pace.py::test_a_first_reading_of_zero_is_left_out_if_the_pace_contradicts_it]
-  a window with late holds the current value:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a value becomes current although it is dated before the previous one, a window with `late` keeps the previous value, as good, until the tag is reported again."
-    remedy: "Synchronise the device's clock, or omit `late`."
-    why: "such a window orders its values by their times, like the history"
   several wrong readings in a row are recognised:
     status: done
     proof: [tests/core/test_meter.py::test_the_rule_counts_what_the_true_readings_give, tests/pipeline/journal/queries/test_meter_pace.py::test_wrong_readings_across_several_days_count_on_none_of_them]

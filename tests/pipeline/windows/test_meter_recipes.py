@@ -10,7 +10,8 @@ import pytest
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN
 from tests.pipeline.windows.span_rig import SpanSite
 
-MANUAL = (Path(__file__).parents[3] / "docs/connect/counters.md").read_text()
+PAGES = Path(__file__).parents[3] / "docs/connect"
+MANUAL = (PAGES / "counters.md").read_text() + (PAGES / "windows.md").read_text()
 WORDS = {
     "grid/energy": "a/energy", "grid/price": "a/load", "grid/bought": "a/energy",
     "grid/sold": "b/energy", "grid/net": "c/energy",

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from gateway.core.aggregates.time_functions import FUNCTIONS, Times
+from gateway.core.batch import BatchCause
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.pipeline.windows.held_results import HeldResults
 from gateway.pipeline.windows.missing import TagHistory
@@ -51,7 +52,8 @@ def test_a_correction_has_the_value_that_the_partner_would_have(tmp_path, starte
         site.wait(60)
         if is_current_value_first:
             site.put_events(("u", 50, site.now_ns))
-        site.put_events(("u", 30, START + 1800 * SECOND), ("u", 50, START + 2700 * SECOND))
+        cause = BatchCause.HISTORY if is_current_value_first else BatchCause.EVENT
+        site.put_events(("u", 30, START + 1800 * SECOND), ("u", 50, START + 2700 * SECOND), cause=cause)
         site.wait(10)
     for name in {*names} - {"min"}:
         expected = active.published[f"hall/{name}"][-1][0]

@@ -17,6 +17,7 @@ from tests.support.data_checks import data_check
 
 SPAN_S = 10
 FUNCTIONS = ("mean", "min", "max")
+LATE = ["", ", late: 1m"]
 INPUTS = {"read": "a/load", "calculated": "site/sum"}
 
 
@@ -40,12 +41,13 @@ class Stations(SpanSite):
         )
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("late", LATE)
+@pytest.mark.parametrize("seed", range(3))
 @data_check()
-def test_a_span_in_which_a_tag_stood_still_has_its_value(tmp_path: Path, seed: int) -> None:
+def test_a_span_in_which_a_tag_stood_still_has_its_value(tmp_path: Path, seed: int, late: str) -> None:
     rng = random.Random(seed)
     windows = {
-        f"site/{name}-{function}": f"expr: {function}({tag}), every: {SPAN_S}s"
+        f"site/{name}-{function}": f"expr: {function}({tag}), every: {SPAN_S}s{late}"
         for name, tag in INPUTS.items()
         for function in FUNCTIONS
     }
@@ -69,8 +71,9 @@ def test_a_span_in_which_a_tag_stood_still_has_its_value(tmp_path: Path, seed: i
             assert [site.current(f"site/{name}-{function}") for function in FUNCTIONS] == [value] * 3
 
 
-def test_an_event_from_before_an_outage_ends_it_but_does_not_hide_it(tmp_path: Path) -> None:
-    site = Stations(tmp_path, {"site/mean": f"expr: mean(a/load), every: {SPAN_S}s"})
+@pytest.mark.parametrize("late", LATE)
+def test_an_event_from_before_an_outage_ends_it_but_does_not_hide_it(tmp_path: Path, late: str) -> None:
+    site = Stations(tmp_path, {"site/mean": f"expr: mean(a/load), every: {SPAN_S}s{late}"})
     site.read("a", {"load": 30})
     site.wait_until(12)
     site.read("a", None)
@@ -81,3 +84,16 @@ def test_an_event_from_before_an_outage_ends_it_but_does_not_hide_it(tmp_path: P
         (False, UNCERTAIN | PARTIAL),
         (True, 0),
     ]
+
+
+@pytest.mark.parametrize("late", LATE)
+@pytest.mark.parametrize("shown", [30, None])
+def test_an_older_event_never_replaces_what_the_tag_shows(
+    tmp_path: Path, late: str, shown: int | None
+) -> None:
+    site = Stations(tmp_path, {"site/mean": f"expr: mean(a/peak), every: {SPAN_S}s{late}"})
+    site.read("a", None if shown is None else {"peak": shown})
+    site.wait_until(16)
+    site.late_peak("a", 14, 99)
+    site.wait_until(30)
+    assert site.current("site/mean") == site.current("a/peak")
