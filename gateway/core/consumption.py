@@ -25,6 +25,7 @@ class Doubt(enum.Enum):
     MOVED = "the link's address changed, and the readings continue as if from the same meter"
     STUCK = "the reading has stood still since it dropped or jumped"
     INPUT = "an input of the calculation was reset, jumped or changed"
+    MISSED = "the calculated total lacks the time of an outage or a restart"
     CLOCK = "the clock was set back"
     UNSYNCHRONISED = "the gateway's clock was not synchronised"
     LEFT_OUT = "some days are left out"
@@ -35,7 +36,6 @@ class Doubt(enum.Enum):
     HOURS = "only hourly readings are kept, and the period does not start or end on a full hour of UTC"
 
 
-# a device's time that is further in the future is not used
 _IMPLIED: Final = {  # a reason makes these others redundant
     Doubt.REDEFINED: (Doubt.JUMP,),
     Doubt.JUMP: (Doubt.STUCK,),

@@ -28,6 +28,8 @@ from gateway.core.aggregates.meter import (
     may_fall,
     rebase,
 )
+from gateway.core.aggregates.meter_amounts import MeterAmounts
+from gateway.core.consumption import MeterReading
 from gateway.core.point import Point, ValueType
 from tests.core.generated_meter import MARKER, amounts, generate
 
@@ -172,6 +174,24 @@ def test_the_rule_counts_what_the_true_readings_give(seed):
                 assert increase(start, meter) == pytest.approx(total, abs=1e-5), reading
                 assert not (reading.is_reset and is_exact(previous, meter)), reading
                 previous = meter
+
+
+@pytest.mark.parametrize("length", [1, 3, 20])
+@pytest.mark.parametrize("seed", range(5))
+def test_each_period_has_what_the_true_readings_give(seed, length):
+    rng, hour_ns = random.Random(seed), 3600 * 10**9
+    for _ in range(20):
+        readings = generate(rng)
+        dated = MeterAmounts(MeterReading(0, readings[0].value), 0)
+        for hour, reading in enumerate(readings):
+            dated.enter(hour // length)
+            dated.add(reading.value, (hour - 1) * hour_ns, hour * hour_ns)
+        true, periods = amounts(readings), dated.by_period(len(readings) * hour_ns)
+        assert sum(amount for amount, _ in periods.values()) == pytest.approx(sum(true), abs=1e-5)
+        for period, (amount, doubts) in periods.items():
+            hours = slice(period * length, (period + 1) * length)
+            assert amount == pytest.approx(sum(true[hours]), abs=1e-5), (period, readings)
+            assert doubts or not any(reading.is_reset for reading in readings[hours])
 
 
 @pytest.mark.parametrize("is_carried", [False, True])

@@ -1,6 +1,6 @@
 """Plausibility rules for consecutive counter readings. `meter` combines them.
 
-Limits are proportions of the reading or of the meter's pace, so that they treat Wh, kWh and m³ alike. The few
+Limits are proportions of the reading, so that they treat Wh, kWh and m³ alike. The few
 numbers of counts describe registers: their ranges, torn reads, and "not available".
 """
 
@@ -18,9 +18,6 @@ LEAP_FACTOR: Final = 1000  # a rise by more than this multiple of the previous v
 LEAP_MIN: Final = 1 << 24  # ...if it is also larger than this: a young counter multiplies quickly
 BURST_FACTOR: Final = 9  # a step back to the level before a drop is this much larger than the rise since
 FEW_COUNTS: Final = 100  # a counter may count this many in one step, whatever it did before
-PACE_FACTOR: Final = 5  # a meter may keep up this multiple of its average pace...
-_BURST_HOURS: Final = 96  # ...and count the average of this many hours at once
-_LIFE_HOURS: Final = 87_600  # a meter has needed at most about ten years for its reading
 WORD: Final = 1 << 16  # the error of a torn read, whose two registers are from different moments
 TORN_COUNTS: Final = 256  # maximum increase of the counter during a torn read
 _SCALES: Final = (1, 10, 100, 1000)  # divisors at which torn reads and markers are recognised
@@ -66,18 +63,6 @@ def is_steep(before: Any, after: Any) -> bool:
 def is_odd_rise(before: Any, after: Any) -> bool:
     """Return whether the next reading may show that a rise was not real."""
     return is_steep(before, after) or is_leap(before, after)
-
-
-def is_too_fast(rise: Any, hours: float, *, level: Any, counted: Any, counted_hours: float) -> bool:
-    """Return whether a meter at `level` cannot plausibly have counted `rise` in `hours`.
-
-    `counted` in `counted_hours` is what it has shown otherwise. A meter that counts 6 kWh a day may count
-    24 kWh at once, and 234 kWh during an outage of a week.
-    """
-    if not counted and (not level or in_counts(rise, level, level + rise) <= FEW_COUNTS):
-        return False
-    pace = max(counted / max(counted_hours, 1), abs(level) / _LIFE_HOURS)
-    return bool(rise > pace * (_BURST_HOURS + PACE_FACTOR * max(hours, 0)))
 
 
 def in_counts(amount: Any, *readings: Any) -> Any:

@@ -16,15 +16,12 @@ from msgspec.structs import replace
 
 from gateway.core.aggregates.counter_steps import (
     BURST_FACTOR,
-    FEW_COUNTS,
     STEEP,
     WORD,
     has_marker,
     has_odd_rise,
-    in_counts,
     is_odd_rise,
     is_steep,
-    is_too_fast,
 )
 from gateway.core.aggregates.delta_state import (
     DOUBT,
@@ -40,6 +37,7 @@ from gateway.core.aggregates.delta_state import (
     unpack,
 )
 from gateway.core.aggregates.meter import SUDDEN_COLLAPSE, Meter, Step, advance, increase, pass_over, shift
+from gateway.core.aggregates.meter_pace import is_too_fast_for_span
 
 CHANGES_MAX: Final = 32  # that a carried period keeps
 _UNCARRIED_CHANGES_MAX: Final = 256  # later changes of another period cannot undo a jump of an earlier one
@@ -370,20 +368,13 @@ def rise_result(state: Any, _argument: float) -> float | None:
 
 
 def is_rise_doubtful(state: Any) -> bool:
-    """Return whether the rise is an estimate, as after a step that dwarfs a meter's other ones.
-
-    A state has no times, so the rest of it counts as an hour. A young counter has shown no pace yet.
-    """
+    """Return whether the rise is an estimate, as after a step that is too fast."""
     if state[DOUBT] or not is_steep(state[0], state[LAST]):
         return bool(state[DOUBT])
     delta = unpack(state)
-    for before, after in delta.changes if delta.rule == CounterRule.RISING else ():
-        step = after - before
-        if 0 < (rest := delta.rise - step) < STEEP * before < step:
-            counted = max(rest, FEW_COUNTS / in_counts(1, before, after, state[0], state[LAST]))
-            if is_too_fast(step, 0, level=before, counted=counted, counted_hours=1):
-                return True
-    return False
+    return delta.rule == CounterRule.RISING and any(
+        is_too_fast_for_span(*change, state[0], state[LAST], delta.rise) for change in delta.changes
+    )
 
 
 def proven_rise(state: Any, steps: int = 1) -> float:

@@ -74,6 +74,7 @@ queries:
   the console accepts a late answer to an ambiguous edit without another edit: {status: todo, kind: defect, why: "it asks only in the review of a draft; to join the history, run `gateway changed` or type the uid keys"}
   constant memory on Python 3.12.0 to 3.12.6: {status: todo, kind: defect, why: "pathlib interns each new file name, and these versions never free it: about 110 bytes per name"}
   delta recognises a dropout that began before the range: {status: done, proof: [tests/pipeline/journal/queries/test_monthly_bill.py::test_a_day_is_right_or_marked_if_it_is_queried_alone]}
+  delta across the marked step of a calculated total is an estimate: {status: done, proof: [tests/pipeline/journal/queries/test_meter_pace.py::test_a_day_in_which_a_calculated_total_has_missed_input_is_an_estimate]}
   removed, stuck and calculated meters are right or marked: {status: done, proof: [tests/features/consumption/test_changed_meters.py]}
   a calculated meter is always checked against its inputs:
     status: todo

@@ -36,8 +36,8 @@ figures:
   a total with dt stays marked after it has omitted time:
     status: exempt
     risk: lost
-    when: "A total such as `prev + power * dt` omits the time of an outage or a restart. Only its first result afterwards is marked, so a receiver that misses that result, or the history's `delta`, gets a low and good difference."
-    remedy: "Use a window with `delta` or `total`, which marks such a span as partial."
+    when: "A total such as `prev + power * dt` omits the time of an outage or a restart. Only its first result afterwards is marked, so a receiver that misses that result gets a low and good difference."
+    remedy: "Use `delta` in a window or in the history, or `total`. They mark such a span as partial."
     why: "a total never ends, so its mark would never end either"
     proof: [tests/pipeline/windows/test_continuity.py::test_the_same_for_totals_that_span_two_scans]
 

@@ -83,7 +83,7 @@ class ConsumptionPass:
         yield from self._look_back(feed, dict.fromkeys(selected, 0))
         yield from self._read_range(feed, selected)
         reaches = {name: replays[0].reach for name, replays in feed.replays.items() if replays}
-        too_fast = {name for name in reaches if feed.replays[name][0].too_fast_steps()}
+        too_fast = {name for name in reaches if feed.replays[name][0].has_too_fast_step}
         for name, replays in feed.replays.items():
             self._late.update(
                 ((name, series_of(replay.point)), replay.late) for replay in replays if replay.late
@@ -231,7 +231,7 @@ def _needs_later_readings(replays: Sequence[MeterReplay] | None) -> bool:
 
 def _has_moved(replay: MeterReplay, reading: float, reach: float) -> bool:
     """Return whether a meter has moved so far before a reading that no earlier drop can still be undone."""
-    return not reach or abs(reading - replay.earliest) >= reach
+    return not reach or replay.amounts is None or abs(reading - replay.amounts.first.value) >= reach
 
 
 def _is_settled(replays: Sequence[MeterReplay] | None, reach: float, since_ns: int, length_ns: int) -> bool:

@@ -93,11 +93,11 @@ class EnteredReplay(MeterReplay):
             self._cuts_ns.insert(index, cut_ns)
         is_explained = any(entry.kind != "reading" for entry in ended)
         is_spanning = self.last is not None and self._follows_outage(self.last, sample)
-        if is_explained:
-            self._forget_jumps()
+        if is_explained and self.amounts is not None:  # no later reading undoes what an entry overrules
+            self.amounts.forget_jumps()
         super().add(sample, omitted)
-        if is_explained and is_spanning:
-            self._forget_jumps()
+        if is_explained and is_spanning and self.amounts is not None:
+            self.amounts.forget_jumps()
 
     def finish(self) -> list[Consumption]:
         """Return the result of each requested period."""
@@ -138,8 +138,3 @@ class EnteredReplay(MeterReplay):
                 and is_of_old_meter(time_ns, value, entry)
             ):
                 self._last_old[entry.id] = MeterReading(time_ns, value)
-
-    def _forget_jumps(self) -> None:
-        """Let no later reading undo or confirm a step that an entry overrules."""
-        if self.meter is not None:
-            self.meter = self.meter._replace(levels=())

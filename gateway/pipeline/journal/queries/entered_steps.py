@@ -137,7 +137,8 @@ class _Walk:
             result.doubts.add(Doubt.ENTERED)
         start, end = (MeterReading(*mark[:2]) for mark in (marks[0], marks[-1]))
         result.doubts.update(
-            edge_doubts([piece], start, end), {Doubt.CLOCK, Doubt.UNSYNCHRONISED} & {*piece.doubts}
+            edge_doubts([piece], start, end),
+            {Doubt.MISSED, Doubt.CLOCK, Doubt.UNSYNCHRONISED} & {*piece.doubts},
         )
         doubt, others = ranked(result.doubts)
         amount, entries = math.fsum(result.amounts), tuple(dict.fromkeys(result.entries))

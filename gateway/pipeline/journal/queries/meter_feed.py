@@ -110,11 +110,11 @@ class MeterFeed:
             elif (replay := self._replay(point, entry.low_ns + rise.first_ns)) is not None:
                 first_ns, offset_ns = entry.low_ns + rise.first_ns, rises.clock_offset_ns
                 last = _sample(entry.last, point, entry.low_ns + rise.last_ns, rise.last, offset_ns)
-                if last.value is rise.last and replay.continue_to(last, rise.first, first_ns):
+                if last.value is rise.last and replay.rise_to(last, rise.first, first_ns):
                     continue
                 first = _sample(entry.first, point, first_ns, rise.first, offset_ns)
                 replay.add(first)  # if the column is read after all, adding it twice does no harm
-                if replay.last is not first or not replay.rise_to(last):
+                if replay.last is not first or not replay.rise_to(last, first.value, first_ns):
                     remaining += ((number, point),)
         return remaining
 
@@ -156,10 +156,10 @@ class MeterFeed:
             at, odd = start, [*odd_steps(column, start, stop), stop]
             while at + 1 < stop:
                 end = bisect_left(times, replay.end_ns, at + 1, odd[bisect_right(odd, at)]) - 1
-                is_current = replay.last is sample
+                is_current, first, first_ns = replay.last is sample, sample.value, sample.time_ns
                 while is_current and end > at:
                     (sample,) = slab.samples(number, point, (end,))
-                    if replay.rise_to(sample):
+                    if replay.rise_to(sample, first, first_ns):
                         break
                     end = (at + end) // 2
                 else:

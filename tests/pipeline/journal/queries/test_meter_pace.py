@@ -1,4 +1,4 @@
-"""Wrong readings elsewhere in a query do not make the step to a used meter plausible."""
+"""The days of a meter with wrong readings, too fast steps and gaps, on a compacting journal."""
 
 from __future__ import annotations
 
@@ -7,16 +7,17 @@ import pytest
 from gateway.core.consumption import Doubt
 from gateway.core.history import RunningEpoch, consumption_query
 from gateway.core.point import Layout, Point, ValueType
+from gateway.core.quality import GOOD, PARTIAL, REPLACED, UNCERTAIN
 from tests.pipeline.journal.columnar.compacting import HOUR_NS, CompactingJournal
 from tests.pipeline.journal.historian_model import complete_page
 
 
-def days_of(readings):
+def days_of(readings, qualities=None):
     """Record hourly readings, and return the result of each day."""
     site, point = CompactingJournal(), Point(device="flat", tag="water", type=ValueType.INT, unit="L")
     layout, start_ns = Layout(device="flat", scan="normal", points=[point]), site.clock.wall_ns()
-    for reading in readings:
-        site.put(layout, [reading])
+    for hour, reading in enumerate(readings):
+        site.put(layout, [reading], quality=(qualities or {}).get(hour, GOOD))
         site.wait(HOUR_NS)
     site.journal.commit()
     query = consumption_query(
@@ -63,3 +64,21 @@ def test_wrong_readings_across_several_days_count_on_none_of_them():
     days = days_of([wrong.get(hour, 400 + hour // 24) for hour in range(121)])
     assert [day.amount for day in days] == [1, 0, 0, 3, 1]
     assert [day.doubt for day in days] == [None, Doubt.JUMP, Doubt.JUMP, Doubt.JUMP, None]
+
+
+@pytest.mark.parametrize("per_hour", [0, 10])
+def test_a_day_in_which_a_calculated_total_has_missed_input_is_an_estimate(per_hour):
+    days = days_of([500 + per_hour * hour for hour in range(100)], {30: UNCERTAIN | PARTIAL})
+    assert [(day.amount, day.doubt) for day in days[:3]] == [
+        (24 * per_hour, doubt) for doubt in (None, Doubt.MISSED, None)
+    ]
+
+
+def test_a_missed_step_at_midnight_marks_both_days():
+    days = days_of([500] * 100, {24: UNCERTAIN | PARTIAL})
+    assert [day.doubt for day in days] == [Doubt.END, Doubt.MISSED, None, None]
+
+
+def test_a_sum_that_omits_a_meter_for_a_while_misses_nothing():
+    days = days_of([500 + hour for hour in range(100)], {30: REPLACED})
+    assert [(day.amount, day.doubt) for day in days] == [(24, None)] * 4

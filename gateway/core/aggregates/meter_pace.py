@@ -1,4 +1,4 @@
-"""Judges a meter's large steps by the pace that its other readings show.
+"""The meter rule's limit of speed: judges large steps by the pace that a meter's other readings show.
 
 If the readings are 40 times too high for some days, they also rise 40 times too fast. So the readings are
 divided into stretches at each jump, and a stretch that is far faster than another does not set its pace.
@@ -9,16 +9,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from gateway.core.aggregates.counter_steps import PACE_FACTOR, is_too_fast
-from gateway.pipeline.journal.span_grid import HOUR_NS
+from gateway.core.aggregates.counter_steps import FEW_COUNTS, STEEP, in_counts
+from gateway.core.clock import NS_PER_S
 
-_TYPICAL_NS: Final = 24 * HOUR_NS  # a shorter stretch may be slow only because it is night
+_HOUR_NS: Final = 3600 * NS_PER_S
+_PACE_FACTOR: Final = 5  # a meter may keep up this multiple of its average pace...
+_BURST_HOURS: Final = 96  # ...and count the average of this many hours at once
+_LIFE_HOURS: Final = 87_600  # a meter has needed at most about ten years for its reading
+_TYPICAL_NS: Final = 24 * _HOUR_NS  # a shorter stretch may be slow only because it is night
 
 
 class LargeStep(NamedTuple):
     """A jump, or a counted step that is steep or follows an outage or a new link address."""
 
-    period: int
     level: Any  # the reading before it
     amount: Any  # what it has counted
     since_ns: int  # the time of that reading
@@ -56,14 +59,36 @@ def too_fast(steps: Sequence[LargeStep], counted: Any, first_ns: int, last_ns: i
     return implausible
 
 
+def is_too_fast_for_span(before: Any, after: Any, first: Any, last: Any, rise: Any) -> bool:
+    """Return whether a step dwarfs the rest of a span, which has counted `rise` from `first` to `last`.
+
+    A window's state has no times, so the rest counts as an hour. A young counter has shown no pace yet.
+    """
+    step = after - before
+    if not 0 < rise - step < STEEP * before < step:
+        return False
+    rest = max(rise - step, FEW_COUNTS / in_counts(1, before, after, first, last))
+    return _is_too_fast(step, 0, level=before, rest=rest, rest_ns=_HOUR_NS)
+
+
+def _is_too_fast(rise: Any, duration_ns: int, *, level: Any, rest: Any, rest_ns: int) -> bool:
+    """Return whether a meter at `level`, which has otherwise counted `rest`, cannot have counted `rise`.
+
+    A meter that counts 6 kWh a day may count 24 kWh at once, and 234 kWh during an outage of a week.
+    """
+    if not rest and (not level or in_counts(rise, level, level + rise) <= FEW_COUNTS):
+        return False
+    per_hour = max(rest / max(rest_ns / _HOUR_NS, 1), abs(level) / _LIFE_HOURS)
+    return bool(rise > per_hour * (_BURST_HOURS + _PACE_FACTOR * max(duration_ns / _HOUR_NS, 0)))
+
+
 def _too_fast_among(steps: Iterable[LargeStep], counted: Any, duration_ns: int) -> set[LargeStep]:
     """Judge the largest step first. If it is implausible, it says nothing about the pace for the others."""
     implausible = set()
     for step in sorted(steps, key=lambda step: -abs(step.amount)):
         size, rest_ns = abs(step.amount), duration_ns - (step.at_ns - step.since_ns)
         rest = counted - size if counted > size * (1 + 1e-9) else 0
-        hours, rest_hours = (step.at_ns - step.since_ns) / HOUR_NS, rest_ns / HOUR_NS
-        if is_too_fast(size, hours, level=step.level, counted=rest, counted_hours=rest_hours):
+        if _is_too_fast(size, step.at_ns - step.since_ns, level=step.level, rest=rest, rest_ns=rest_ns):
             implausible.add(step)
             counted, duration_ns = rest, rest_ns
     return implausible
@@ -89,6 +114,6 @@ def _without_fast(stretches: Sequence[_Stretch]) -> list[_Stretch]:
     paces = [item.pace for item in stretches if item.duration_ns >= _TYPICAL_NS and item.counted > 0]
     if not paces:
         return []
-    limit = PACE_FACTOR * min(paces)
+    limit = _PACE_FACTOR * min(paces)
     kept = [item for item in stretches if item.follows_reset or item.pace <= limit]
     return kept if len(kept) < len(stretches) else []
