@@ -341,7 +341,8 @@ class TimeWindows:
         if batch.cause is BatchCause.HISTORY:  # historical values do not change the current state
             if source is not None and not source.is_of_spans:
                 source.add_stored_events(batch)
-            for derived in derived_batches(batch, self.plan.derived.get(batch.layout, ())):
+            arguments = () if batch.is_late else self.plan.derived.get(batch.layout, ())
+            for derived in derived_batches(batch, arguments):
                 yield from self.after(derived)
             return
         for group in self._conditions.get(batch.layout, ()):

@@ -296,7 +296,8 @@ class SpanGroup(SteppedCycle):
         if saved.start_ns == self.start_ns and self.start_ns != NEVER_NS:
             running.before, running.unknown_from_ns = saved.state, saved.until_ns
             running.known_from_ns = monotonic_ns  # a lower bound: the span may end without a value
-            running.is_partial = running.spans is not None
+            # A `while` span may have ended in the meantime.
+            running.is_partial = running.spans is not None or self.plan.condition is not None
             self._has_earlier_values = True
             if is_long(self.plan.every) and saved.until_ns > wall_ns:
                 self._covered_ns = saved.until_ns

@@ -148,6 +148,11 @@ class LateGroup:
                     function, self._state(span, column, span.end_ns)[0], is_stale=is_stale, skipped=skipped
                 )
 
+    def _carry_corrections(self) -> None:
+        for span, following in pairwise(self._spans) if self._changed_ns != NEVER_NS else ():
+            if following.carried:
+                self._carry(span, following)
+
     def _state(self, span: OpenSpan, column: int, until_ns: int) -> tuple[State, int]:
         """Return the state of a tag up to a time, and the number of ns for which it had no value."""
         function = TAG_FUNCTIONS[self.plan.tags[column].function]
@@ -220,6 +225,11 @@ class LateGroup:
         """Add a value that the hub made current, no earlier than the value that it replaced."""
         shown = self._current_samples.get(column)
         held = self._fillers.pop(column, shown)
+        if held is shown and shown is not None and is_outage(shown.quality) and is_outage(sample.quality):
+            self._current_samples[column] = replace(shown, quality=sample.quality)  # it is still one outage
+            return
+        if held is not None and is_outage(sample.quality) and sample.time_ns <= held.time_ns:
+            sample = replace(sample, time_ns=sample.received_ns)  # a stale value keeps its timestamp
         if held is not None and sample.time_ns < held.time_ns:
             # The replaced value keeps a nanosecond, so that an outage still marks its span.
             at_ns = held.time_ns + 1
@@ -276,13 +286,13 @@ class LateGroup:
         newest = self._spans[-1]
         if newest.end_ns <= wall_ns and newest.end_ns <= self.next_ns:
             self._end_fillers()
+            self._carry_corrections()
             batch = self._changed_results(newest, wall_ns, monotonic_ns)
             has_slept = wall_ns - newest.end_ns > CLOCK_CHECK_NS
             self._start_span(wall_ns if has_slept else newest.end_ns, is_partial=has_slept)
             return batch
-        for span, following in pairwise(self._spans):
-            if following.carried:
-                self._carry(span, following)
+        self._carry_corrections()
+        for span in list(self._spans)[:-1]:
             if (correction := self._changed_results(span, wall_ns, monotonic_ns)) is not None:
                 return correction
         self._changed_ns = NEVER_NS
@@ -587,7 +597,9 @@ class LateGroup:
         newest, until_ns = self._spans[-1], monotonic_ns + self._clock_offset_ns
         for column, tag in enumerate(self.plan.tags):
             state = self._state(newest, column, until_ns)[0]
-            if tag.function == "delta" and state is not None and column in newest.partial_columns:
+            # A correction that still waits would move the reading from which a counter starts.
+            is_partial = column in newest.partial_columns or self._changed_ns != NEVER_NS
+            if tag.function == "delta" and state is not None and is_partial:
                 state = without_anchor(state)
             yield SavedTag(
                 tag=self.plan.layout.points[column].tag,
@@ -632,6 +644,10 @@ class LateGroup:
             self._spans_until_ns[column] = saved.spans_until_ns
             if saved.start_ns == newest.start_ns:
                 newest.before[column], newest.unknown_from_ns[column] = saved.state, saved.until_ns
+                # After the save, a correction may have moved the reading from which a counter starts.
+                is_unsure = saved.until_ns < min(stopped_ns, saved.start_ns + self.plan.late_ns)
+                if is_unsure and self.plan.tags[column].function == "delta":
+                    self.mark_partial(column)
             elif not self._is_of_spans(column):
                 newest.carried[column] = saved_level(
                     TAG_FUNCTIONS[self.plan.tags[column].function],

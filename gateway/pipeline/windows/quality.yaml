@@ -5,6 +5,20 @@ stack: {status: done, how: "custom; see docs/development/translation.md"}
 
 figures:
   good results agree with the complete series: {status: done, proof: [tests/pipeline/windows/test_span_model.py]}
+  windows equal their reference model for every packing, or are marked after an interruption: {status: done, proof: [tests/pipeline/windows/test_window_model.py]}
+  a correction is not taken back after a power cut:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If `late` corrects the last finished span within a minute before a power cut, its earlier result is published again after the start, as good."
+    remedy: "Take the span's result from the history of its input."
+    why: "a save for each correction would wear the card if a device's clock is slow"
+  a delayed event takes effect at its own time without late:
+    status: exempt
+    risk: wrong
+    when: "Without `late`, an event that arrives after a newer one of another tag of its device, or more than a second after its time, can take effect as late as its arrival. With `over`, an older event stays in `min`, `max` and `count` for a whole window from its arrival."
+    remedy: "Use `every` with `late`."
+    why: "the values of a device are aggregated together, in bulk"
   a window sees the values that its tag showed, also with late: {status: done, proof: [tests/pipeline/windows/test_shown_values.py]}
   results of one instant take effect together: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_results_of_one_instant_are_not_mixed_with_older_ones]}
   a window of a window with the same device and spans: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_window_of_a_window_in_the_same_device_has_the_same_span]}

@@ -69,6 +69,8 @@ class Source:
         self._holds_ns: Final = holds_ns
         self._scanned_ns = LONG_AGO_NS  # time of the last full scan
         self._newest_ns: dict[int, int] = {}  # time of each column's newest event
+        # by column: since when its newest event is in effect, if that is dated before the current spans
+        self._displaced_ns: Final[dict[int, int]] = {}
         # created once the source is known to possibly have stored events
         self._outages: Outages | None = None
         self._numbers = _intern_columns(
@@ -288,6 +290,10 @@ class Source:
             from_ns = max(from_ns, self.rows[-1].from_ns)
         else:  # clip it to the start of the current spans
             from_ns = max(from_ns, *[tag.begins_ns for tags in self.columns.values() for tag in tags])
+        if self._displaced_ns.pop(column, None) == from_ns:
+            from_ns += 1  # the replaced value was shown, and has no other span in which to count
+        if not is_new:
+            self._displaced_ns[column] = from_ns
         values, qualities = self._last_row()
         values[column], qualities[column] = value, quality
         self.rows.append(Row(from_ns, from_ns, values, qualities, frozenset([column]) if is_new else _HELD))
@@ -297,7 +303,9 @@ class Source:
         if of_value(quality) & LEVEL_MASK or value != value:
             return
         for tag in self.columns[column]:
-            if tag.begins_ns <= happened_ns and not (is_late and tag.function.is_ordered):
+            # A step counts where the value takes effect, and an older value has no place in the order.
+            is_step = tag.function.carry is not None
+            if tag.begins_ns <= happened_ns and not (is_step or (is_late and tag.function.is_ordered)):
                 times = Times((0.0,), ((happened_ns + self.clock_offset_ns) / NS_PER_S,))
                 state = tag.function.of((value,), times, (value,))
                 if state is not None:

@@ -1,7 +1,7 @@
-"""Calculates the arguments of windows, such as `power > 100`, for stored events.
+"""Calculates the arguments of windows, such as `power > 100`, for values that a driver reads from a history.
 
-Calculated tags use only current values, but a stateless expression over one tag can be evaluated for any past
-value of that tag.
+Older events that are new (`Batch.is_late`) reach the calculated tags, whose results then serve the windows.
+These values do not, but a stateless expression over one tag can be evaluated for any past value of that tag.
 """
 
 from __future__ import annotations

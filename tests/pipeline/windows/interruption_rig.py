@@ -29,12 +29,12 @@ def readings(seed: int) -> list[dict[str, Any]]:
 class PairMember(SpanSite):
     """A site whose windows can follow those of another."""
 
-    engine = PairedWindows
     is_standby = False
 
-    def start(self, *args, **options):
-        super().start(*args, **options)
-        self.windows.held = HeldResults(lambda: self.is_standby)
+    def engine(self, *args, **options):
+        windows = PairedWindows(*args, **options)
+        windows.held = HeldResults(lambda: self.is_standby)
+        return windows
 
     def follow(self, active: PairMember) -> None:
         """Continue from all that the active gateway sends."""

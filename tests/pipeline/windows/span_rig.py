@@ -47,6 +47,7 @@ class Result(NamedTuple):
     value: Any
     quality: int
     cause: BatchCause
+    published_s: float
 
 
 class SpanSite:
@@ -54,6 +55,7 @@ class SpanSite:
 
     engine = TimeWindows
     meter_keys = ""
+    stopped_ns = 0  # for the next start: when the previous run ended
 
     def __init__(self, directory: Path, tags: dict[str, str]) -> None:
         self._directory = directory
@@ -109,8 +111,13 @@ class SpanSite:
         self.rig.connect(Stream("all", ReportPolicy(), Priority.NORMAL, columns), layouts=tuple(columns))
         self.hub._calculate(self.compiled.virtual, counts)
         self.windows = self.engine(
-            self.compiled.windows, wall_ns=self.clock.wall_ns(), monotonic_ns=self.clock.now_ns, counts=counts
+            self.compiled.windows,
+            wall_ns=self.clock.wall_ns(),
+            monotonic_ns=self.clock.now_ns,
+            counts=counts,
+            stopped_ns=self.stopped_ns,
         )
+        self.stopped_ns = 0
         if before is not None:
             self.windows.adopt(before, self.clock.now_ns)
         self.hub.derived.replace_windows(self.windows)
@@ -184,10 +191,14 @@ class SpanSite:
         results = defaultdict(list)
         for _, _, batch in self._records:
             for point, value, quality, time_ns in batch.rows():
-                results[point.name].append(
-                    Result((batch.time_ns(time_ns) - _ns(0)) / S, value, quality, batch.cause)
+                time_s, published_s = (
+                    (ns - _ns(0)) / S for ns in (batch.time_ns(time_ns), batch.received_ns)
                 )
+                results[point.name].append(Result(time_s, value, quality, batch.cause, published_s))
         return results
+
+    def forget_results(self) -> None:
+        self._records.clear()
 
     def series(self, name: str) -> list[tuple[float, Any, int]]:
         return [result[:3] for result in self.results()[name]]

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from gateway.core.batch import BatchCause, BatchKind
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.windows.window_rig import WindowPlant
@@ -39,16 +41,17 @@ def test_old_events_that_arrive_together_are_each_reported_in_their_span(tmp_pat
     assert counts == {START: 1.0, START + 60 * SECOND: 1.0}
 
 
-def test_event_from_the_future_does_not_cause_older_events_to_be_dropped(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("cause", "expected"), [(BatchCause.HISTORY, [2, 1]), (BatchCause.EVENT, [None, 3])])
+def test_event_from_the_future_does_not_cause_older_events_to_be_dropped(tmp_path, cause, expected) -> None:
     """lf-edge/ekuiper#530: after one event from the future, all older ones were dropped until a restart."""
     site = WindowsRig(tmp_path, "count: {expr: count(rtu/u), every: 5m, late: 1h}")
     site.wait(300)
     site.wait(10)
     site.put_events(("u", 1, START + 86_400 * SECOND))
-    site.put_events(("u", 2, START + 100 * SECOND), ("u", 3, START + 200 * SECOND))
+    site.put_events(("u", 2, START + 100 * SECOND), ("u", 3, START + 200 * SECOND), cause=cause)
     site.wait(290)
     counts = {time: value for value, _, time in site.published["hall/count"]}
-    assert counts == {START: 2.0, START + 300 * SECOND: 1.0}
+    assert [counts[START], counts[START + 300 * SECOND]] == expected
 
 
 def test_start_of_summer_time_does_not_create_a_one_hour_month(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from gateway.core.batch import BatchCause, BatchKind
-from gateway.core.quality import PARTIAL, UNCERTAIN
+from gateway.core.quality import PARTIAL, STALE, UNCERTAIN
 from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.windows.span_rig import ORIGIN_S, SpanSite
 from tests.support.data_checks import data_check
@@ -97,3 +97,13 @@ def test_an_older_event_never_replaces_what_the_tag_shows(
     site.late_peak("a", 14, 99)
     site.wait_until(30)
     assert site.current("site/mean") == site.current("a/peak")
+
+
+@pytest.mark.parametrize("late", LATE)
+def test_a_value_is_not_stale_since_its_timestamp(tmp_path: Path, late: str) -> None:
+    site = Stations(tmp_path, {"site/mean": f"expr: mean(a/load), every: {SPAN_S}s{late}"})
+    site.events("a", [30], [0])
+    site.wait_until(25)
+    site._put("a", values=(30, 0, 0, False), quality=UNCERTAIN | STALE, source_time_ns=ORIGIN_S * 10**9)
+    site.wait_until(30)
+    assert site.series("site/mean") == [(0, 30, 0), (10, 30, 0), (20, 30, UNCERTAIN | PARTIAL)]
