@@ -19,6 +19,8 @@ from pathlib import Path
 from typing import Any, Final
 
 REQUEST_BYTES_MAX: Final = 1 << 17
+FORMS_VARIABLE: Final = "TEST_FORM_DESCRIPTIONS"  # names a file that the gateways of one run share
+_RUN_ONCE: Final = '[ -s "$0" ] || { "$@" >"$0.$$" && mv "$0.$$" "$0"; } && exec cat "$0"'
 
 
 def build_validators(base: Any) -> None:
@@ -28,6 +30,17 @@ def build_validators(base: Any) -> None:
         build_validators(model)
 
 
+def share_form_descriptions(forms: Any) -> None:
+    """Let only the first gateway run the child that imports all plug-ins. Forks have the same plug-ins."""
+    python_command = forms.python_command
+
+    def shared_command(*arguments: str, **options: Any) -> list[str]:
+        file = os.environ.get(FORMS_VARIABLE)
+        return [*(("sh", "-c", _RUN_ONCE, file) if file else ()), *python_command(*arguments, **options)]
+
+    forms.python_command = shared_command
+
+
 def preload(modules: list[str]) -> None:
     """Import the modules, and keep the garbage collector from copying their memory in each fork."""
     gc.disable()
@@ -35,6 +48,8 @@ def preload(modules: list[str]) -> None:
         importlib.import_module(name)
     if models := sys.modules.get("gateway.config.model"):
         build_validators(models.Model)
+    if forms := sys.modules.get("gateway.api.management.editor.configuration_forms"):
+        share_form_descriptions(forms)
     gc.freeze()
     gc.enable()
     if len(list(Path("/proc/self/task").iterdir())) > 1:

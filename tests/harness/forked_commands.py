@@ -38,6 +38,7 @@ _INHERITED_STATUS: Final = re.compile(r"(?m)^(?:Umask|Uid|Gid|Groups|CapEff|Cpus
 _UNSUPPORTED_OPTIONS: Final = ("executable", "preexec_fn", "uid", "gid", "gids")
 _PR_SET_CHILD_SUBREAPER: Final = 36  # prctl(2)
 _HASH_SEEDS: Final = 2  # servers take turns, so that a restarted gateway hashes its strings differently
+_KEEPING_STATE: Final = ("run", "storage")  # one server is enough for each of the other commands
 _INTERPRETER: Final = sys.executable  # a test may replace that attribute
 
 
@@ -174,7 +175,7 @@ class ForkedCommands:
         ends = (call["p2cread"], call["c2pwrite"], call["errwrite"])
         with self._lock:
             self._starts[kind] += 1
-            key = kind, self._starts[kind] % _HASH_SEEDS
+            key = kind, self._starts[kind] % _HASH_SEEDS if match[3] in _KEEPING_STATE else 0
             server = self._servers.pop(key, None) or ForkServer(options, modules, dict(early))
             try:
                 pid = server.fork(request, [number if end < 0 else end for number, end in enumerate(ends)])
@@ -183,6 +184,15 @@ class ForkedCommands:
                 raise
             self._servers[key] = server
         return pid
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _shared_form_descriptions(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Iterator[None]:
+    base = tmp_path_factory.getbasetemp()
+    file = (base if worker_id == "master" else base.parent) / "form-descriptions.json"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv(fork_server.FORMS_VARIABLE, str(file))
+        yield
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
