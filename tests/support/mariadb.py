@@ -26,7 +26,7 @@ MYSQLD = os.environ.get("MYSQLD", "")
 # The uplink must depend on none of these defaults.
 TEST_SETTINGS = (
     "--default-time-zone=+05:30", "--sql-mode=NO_BACKSLASH_ESCAPES", "--character-set-server=latin1",
-    "--default-storage-engine=MyISAM", "--max-allowed-packet=1M", "--innodb-buffer-pool-size=16M",
+    "--default-storage-engine=MyISAM", "--max-allowed-packet=1M", "--innodb-buffer-pool-size=64M",
 )  # fmt: skip
 
 

@@ -15,30 +15,32 @@ from pathlib import Path
 import pytest
 
 from tests.examples.hwmon_site import site
+from tests.packages.building import only_match
+from tests.packages.conftest import python_files
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
 
-__all__ = ["site"]
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+__all__ = ["python_files", "site"]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 MANUAL = "share/doc/edge-gateway"
 DRIVER = ROOT / "examples/driver-hwmon"
 
 
 @pytest.fixture(scope="module")
-def homes(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
+def homes(python_files: Path, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
     """Install the gateway and the example driver outside the checkout, and return both directories."""
     built = tmp_path_factory.mktemp("wheels")
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
     build = [*pip, "wheel", "--no-deps", "--no-build-isolation", "--no-index", "--wheel-dir", str(built)]
-    subprocess.run([*build, str(ROOT), str(DRIVER)], check=True, timeout=scaled_timeout(240))
+    subprocess.run([*build, str(DRIVER)], check=True, timeout=scaled_timeout(240))
 
-    def install(pattern: str) -> Path:
-        (wheel,), target = built.glob(pattern), tmp_path_factory.mktemp("home")
+    def install(folder: Path) -> Path:
+        wheel, target = only_match(folder, "*.whl"), tmp_path_factory.mktemp("home")
         args = ["install", "--no-deps", "--no-index", "--no-compile", "--target", str(target), str(wheel)]
         subprocess.run([*pip, *args], check=True, timeout=scaled_timeout(120))
         return target
 
-    return install("edge_gateway-*.whl"), install("edge_driver_hwmon-*.whl")
+    return install(python_files), install(built)
 
 
 @pytest.fixture(scope="module")

@@ -128,19 +128,18 @@ def test_the_form_has_the_ct_ratio(open_page, console, host):
     assert drafted(console.client("erik"), "devices", "feed")["ct_ratio"] == 40
 
 
-@pytest.mark.parametrize(
-    ("query", "found"),
-    [
-        ("wallbox", "keba"),
-        ("Sunsynk", "deye"),
-        ("SH10RT", "sungrow"),
-        ("PM5330", "schneider-pm5000"),
-        ("SDM72D-M-2", "eastron-sdm72"),
-        ("SUN2000-10KTL-M1", "huawei"),
-        ("Eastron SDM630 V2", "eastron-sdm630"),
-    ],
-)
-def test_the_search_finds_a_map_by_its_aliases(open_page, query, found):
+def test_the_search_finds_a_map_by_its_aliases(open_page):
     page = open_page("erik", "devices?add=device")
-    page.fill(SEARCH, query)
-    page.wait_for_selector(f"[data-choice^='use:{found}']")
+    for query, found in {
+        "wallbox": "keba",
+        "Sunsynk": "deye",
+        "SH10RT": "sungrow",
+        "PM5330": "schneider-pm5000",
+        "SDM72D-M-2": "eastron-sdm72",
+        "SUN2000-10KTL-M1": "huawei",
+        "Eastron SDM630 V2": "eastron-sdm630",
+    }.items():
+        page.fill(SEARCH, "toaster")
+        page.wait_for_selector("text=No known device matches")
+        page.fill(SEARCH, query)
+        page.wait_for_selector(f"[data-choice^='use:{found}']")

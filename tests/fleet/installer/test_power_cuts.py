@@ -5,7 +5,11 @@ applied.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 
@@ -20,6 +24,15 @@ from tests.fleet.installer.update_rig import with_board
 
 BRIEF = Policy(watch_s=2)
 UNFINISHED = (".new", ".unfinished")
+MEMORY = "/dev/shm"
+
+
+@pytest.fixture
+def tmp_path() -> Iterator[Path]:
+    """A directory in memory, if there is room for an update, because each cut creates all files again."""
+    has_room = os.access(MEMORY, os.W_OK) and shutil.disk_usage(MEMORY).free > 4 << 30
+    with tempfile.TemporaryDirectory(dir=MEMORY if has_room else None) as folder:
+        yield Path(folder)
 
 
 def a_configuration(site: SimulatedSite, *, is_good: bool) -> int:
