@@ -24,7 +24,9 @@ PREFIX = b"recipe/"
 SEEN = 100  # writes before each fault and after the last
 
 
-@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
+@pytest.mark.parametrize(
+    "algorithm", ["raft", "pbft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab"))]
+)
 def test_watch_continues_on_another_member_when_its_member_is_killed(tmp_path: Path, algorithm: str) -> None:
     times = {"heartbeat": "100ms", "election": "2s"}
     members = (

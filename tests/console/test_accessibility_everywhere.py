@@ -1,4 +1,7 @@
-"""Every page and every dialog passes axe-core in both themes, and fits a phone."""
+"""Every page and every dialog passes axe-core in both themes, and fits a phone.
+
+All pages share the colours of the dark theme, so most of them are checked in it only by `long` tests.
+"""
 
 import re
 from contextlib import closing
@@ -35,6 +38,8 @@ VIOLATIONS = """async (rules) => {
 }"""
 OVERFLOW = """() => [document.documentElement, ...document.querySelectorAll("dialog[open]")].some(
   (node) => node.scrollWidth > node.clientWidth)"""
+PATHS = [*(page.path for page in all_parts().pages), "/trends?tag=oven/sp"]
+DARK_PATHS = PATHS[::4]
 OPENS_DIALOG = re.compile(r"…$|^Add (?!tags$)\w|^New dashboard$")
 OPENS_BROWSER_DIALOG = {"New file …", "Restart gateway …"}
 
@@ -57,6 +62,7 @@ class Audit:
 
     def __init__(self, page):
         self.page, self.violations = page, []
+        self.checks_dark = True
 
     def open(self, path):
         self.page.goto(path or "./")
@@ -65,12 +71,13 @@ class Audit:
             self.page.wait_for_selector("#clock:has-text(':')")
 
     def check(self, label):
-        """Check what is on the screen: light on a desktop, then dark on a phone."""
+        """Check what is on the screen: light on a desktop, dark, and on a phone."""
         page = self.page
         page.wait_for_function("() => !document.querySelector('[aria-busy]')")
         found = page.evaluate(VIOLATIONS, None)
-        page.emulate_media(color_scheme="dark")
-        found += [f"dark: {text}" for text in page.evaluate(VIOLATIONS, ["color-contrast"])]
+        if self.checks_dark:
+            page.emulate_media(color_scheme="dark")
+            found += [f"dark: {text}" for text in page.evaluate(VIOLATIONS, ["color-contrast"])]
         page.set_viewport_size(PHONE)
         page.evaluate("() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
         found += [f"phone: {text}" for text in page.evaluate(VIOLATIONS, ["scrollable-region-focusable"])]
@@ -115,8 +122,15 @@ def audit(pages, tab):
     pages.check()
 
 
-@pytest.mark.parametrize("path", [*(page.path for page in all_parts().pages), "/trends?tag=oven/sp"])
-def test_page_and_its_dialogs(audit, console, path):
+@pytest.mark.parametrize(
+    ("path", "checks_dark"),
+    [
+        *((path, path in DARK_PATHS) for path in PATHS),
+        *(pytest.param(path, True, marks=pytest.mark.long) for path in PATHS if path not in DARK_PATHS),
+    ],
+)
+def test_page_and_its_dialogs(audit, console, path, checks_dark):
+    audit.checks_dark = checks_dark
     vera = console.client("vera")
     [document] = until(lambda: vera("GET", "documents?limit=1").json["documents"], "a document")
     audit.open(path[1:].replace("{epoch}/{number}", document["id"]).format(**NAMES))

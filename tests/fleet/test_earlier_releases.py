@@ -170,7 +170,9 @@ def test_records_reports_and_orders_pass_through_an_earlier_server(release):
     assert fleet.check_in(report).go_back == (1,)
 
 
-@pytest.mark.parametrize("earlier", ["server", "repository-agent-installer", "installer"])
+@pytest.mark.parametrize(
+    "earlier", ["server", "repository-agent-installer", pytest.param("installer", marks=pytest.mark.long)]
+)
 def test_update_and_rollback_with_parts_of_an_earlier_release(tmp_path, make_gateway, release, earlier):  # noqa: F811
     with ExitStack() as stack:
         repository, server, agent, installer = (

@@ -13,7 +13,7 @@ from gateway.cli.main import cli
 from gateway.features.alarms.notifications import outbox
 from tests.matrix.plant import MatrixRig
 from tests.matrix.plants import plant_of
-from tests.matrix.rows import RECOVERY_S, VIRTUAL, Fault, Named, cells, without_row
+from tests.matrix.rows import LINKS, RECOVERY_S, VIRTUAL, Fault, Named, cells, without_row
 from tests.support.virtual_time import Outside, run
 
 pytestmark = [pytest.mark.simulation, pytest.mark.integration, pytest.mark.timeout(600)]
@@ -21,6 +21,19 @@ pytestmark = [pytest.mark.simulation, pytest.mark.integration, pytest.mark.timeo
 WARM_UP_S = 20.4  # faults begin between two scans, so that the devices know which responses have arrived
 HOLD_S = 80  # recipients get one message a minute
 SHORT_INTERVAL_NS = 15 * 10**9  # between the messages to a recipient that the fault does not affect
+
+# These cells repeat those of link/boilers, link/iec104 and uplink/cloud.
+_OTHER_LINKS = LINKS.keys() - {"link/iec104"}
+REPEATING = {
+    # The conformance laws silence the device of every driver, and cut it off unless it uses datagrams.
+    *((key, Fault.HANG) for key in _OTHER_LINKS),
+    *((key, Fault.REFUSE) for key in _OTHER_LINKS - {"link/bacnet", "link/rtos", "link/snmp"}),
+    # One supervisor restarts all tasks, but two drivers also have a library's threads.
+    *((key, Fault.CRASH) for key in _OTHER_LINKS - {"link/can", "link/s7"}),
+    *((key, fault) for key in ("link/presses", "uplink/alerts") for fault in (Fault.HANG, Fault.POISON)),
+    ("link/presses", Fault.TRICKLE),
+}
+CELLS = [pytest.param(*cell, marks=pytest.mark.long if cell in REPEATING else ()) for cell in cells(VIRTUAL)]
 
 
 async def watch(plant: MatrixRig, for_s: int, *, allowed: set[str], required: set[str]) -> None:
@@ -41,7 +54,7 @@ async def status_command(plant: MatrixRig) -> tuple[int, set[str]]:
 
 
 @pytest.mark.parametrize("hold_s_min", [20, pytest.param(HOLD_S, marks=pytest.mark.long)])
-@pytest.mark.parametrize(("component", "fault"), cells(VIRTUAL))
+@pytest.mark.parametrize(("component", "fault"), CELLS)
 def test_cell(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, component: str, fault: Fault, hold_s_min: int
 ) -> None:

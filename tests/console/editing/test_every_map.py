@@ -1,7 +1,8 @@
 """Every shipped device map, from adding a simulated device to its dashboard. One gateway has all devices.
 
-The API does this for one map of each kind and driver, and a browser for one of each kind. The other maps are
-`long`. Set `SCREENSHOTS` to a folder to see the pages.
+The API does this for one map of each kind and driver. The connection test and the browser get one map of each
+driver, a meter, and a device without numbers. The other cases are `long`. Set `SCREENSHOTS` to a folder to
+see the pages.
 """
 
 from __future__ import annotations
@@ -27,10 +28,20 @@ ONE_OF_EACH_KIND = {
 }
 ONE_OF_EACH_DRIVER = {map_file.about.driver: name for name, map_file in MAPS.items()}
 USUAL = {*ONE_OF_EACH_KIND.values(), *ONE_OF_EACH_DRIVER.values()}
-NAMES = [name if name in USUAL else pytest.param(name, marks=pytest.mark.long) for name in MAPS]
+FEW = {
+    *{MAPS[name].about.driver: name for name in ONE_OF_EACH_KIND.values()}.values(),
+    ONE_OF_EACH_KIND["meter"],
+    ONE_OF_EACH_KIND["digital-io"],
+}
 PLACEHOLDER = re.compile(r"\{n\}|\{index\}<|%7Bn%7D|>\s*(None|undefined|NaN)\s*<")
 ROW = re.compile(r'<tr class="([^"]*)"[^>]* data-name="[^"/]*/([^"]*)".*?"quality">([^<]*)', re.DOTALL)
 NEVER = 1e30  # a limit that raises no alarm
+
+
+def each_map(names, *, usual):
+    """Parametrise `name`. The names that are not in `usual` are marked `long`."""
+    cases = [pytest.param(name, marks=() if name in usual else pytest.mark.long) for name in names]
+    return pytest.mark.parametrize("name", cases)
 
 
 def edit(client, operations):
@@ -139,7 +150,7 @@ def erik(console, simulated, test_results, samples):
     return client
 
 
-@pytest.mark.parametrize("name", NAMES)
+@each_map(MAPS, usual=FEW)
 def test_a_new_device_passes_its_test(name, test_results):
     result = test_results[name]
     # On a CAN bus, the test checks only that there is traffic.
@@ -147,7 +158,7 @@ def test_a_new_device_passes_its_test(name, test_results):
     assert result["outcome"] == expected, result["summary"]
 
 
-@pytest.mark.parametrize("name", NAMES)
+@each_map(MAPS, usual=USUAL)
 def test_a_device_is_read_and_has_a_page_an_alarm_and_a_dashboard(name, erik, simulated, samples):
     assert [value for value in samples[name]["values"] if value["problem"]] == []
     tags = simulated[0].devices[name].tags
@@ -185,7 +196,7 @@ def test_the_verdict_is_healthy(erik):
         assert erik("GET", "status").json["attention"]["causes"] == []
 
 
-@pytest.mark.parametrize("name", ONE_OF_EACH_KIND.values())
+@each_map(ONE_OF_EACH_KIND.values(), usual=FEW)
 def test_a_device_in_a_browser(name, erik, simulated, open_page):
     def check(step):
         assert not PLACEHOLDER.search(page.inner_html("body"))

@@ -35,7 +35,9 @@ def run_for(seconds: float) -> tuple[int, str]:
     return code, console.file.getvalue()  # type: ignore[attr-defined]  # a StringIO
 
 
-@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
+@pytest.mark.parametrize(
+    "algorithm", ["raft", "pbft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab"))]
+)
 def test_writes_survive_the_kill_of_the_leader(algorithm: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(running, "KILL_AFTER_S", 2.0)
     monkeypatch.setattr(running, "DOWN_S", 2.0)

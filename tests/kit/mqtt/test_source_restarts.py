@@ -91,8 +91,15 @@ def test_kill_loses_no_message(tmp_path):
     assert values[-1][1].startswith("uncertain")
 
 
-@pytest.mark.parametrize("version", ["5", "3.1.1"])
-@pytest.mark.parametrize("how", ["kill", "stop"])
+@pytest.mark.parametrize(
+    ("version", "how"),
+    [
+        ("5", "stop"),
+        ("3.1.1", "kill"),
+        pytest.param("5", "kill", marks=pytest.mark.long),
+        pytest.param("3.1.1", "stop", marks=pytest.mark.long),
+    ],
+)
 def test_repeated_restarts_under_load(tmp_path, version, how):
     with running(tmp_path, version) as (broker, gateway):
         for first in range(1, 12_000, 3000):

@@ -29,10 +29,10 @@ cli.main()
     [
         (Release.V0_2_0_FIRST, Generator, 3),
         (Release.V0_2_0_SECOND, CollidingGenerator, 2),
-        (Release.V0_3_0, CollidingGenerator, 2),
         (PREVIOUS_RELEASE, CollidingGenerator, 2),
         pytest.param(Release.V0_2_0_FIRST, Generator, 12, marks=pytest.mark.long),
         pytest.param(Release.V0_2_0_SECOND, CollidingGenerator, 6, marks=pytest.mark.long),
+        pytest.param(Release.V0_3_0, CollidingGenerator, 2, marks=pytest.mark.long),
     ],
 )
 @pytest.mark.never_repeated
