@@ -12,10 +12,10 @@ from gateway.core.batch import Batch
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.errors import StorageError
 from gateway.core.health.accounting import DropReason, RecordCounts
-from gateway.pipeline.flow.calculated.stored_count import StoredCount
 from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry as DeliveryEntry  # noqa: PLC0414 - uplinks import it from here
 from gateway.pipeline.flow.outboxes.outbox_holes import Hole, Holes
 from gateway.pipeline.flow.outboxes.stored_backlog import Reader, StoredBacklog, StoredRecord
+from gateway.pipeline.flow.outboxes.stored_count import StoredCount
 from gateway.pipeline.flow.outboxes.unwritten import UnwrittenRecords
 from gateway.pipeline.flow.reporting.downsampling import Downsampler
 
