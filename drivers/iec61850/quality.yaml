@@ -57,26 +57,19 @@ reports:
     when: "If the gateway is killed or loses power within about 2 s after a device has replayed events, calculated tags with several inputs lack their late results. This applies to every driver. The events themselves are stored."
     remedy: "Give the inputs of a group signal their own alarms."
   a counter of edges is right or marked after an outage or a restart: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py, tests/runtime/test_saved_counts.py]}
-  a counter of edges outlasts a kill:
-    status: todo
-    kind: defect
-    risk: wrong
-    proof: [tests/pipeline/delivery/test_counters.py::test_a_count_after_many_events_is_right_or_marked_after_a_kill]
-    when: "After a kill or a power cut, a counter with `prev(tag)` lacks the events of about the last second, and stays good. It can lack a minute if such counters have together changed in more than about ten seconds of the last ten minutes. A total that is less than a minute old can be lost altogether. This applies to every driver."
-    remedy: "Read the device's own counter, or count the events in the history."
+  a counter of edges outlasts a kill, and counts a repeated event once:
+    status: done
+    proof:
+      - tests/simulation/gateway/test_delivered_totals.py
+      - tests/pipeline/flow/calculated/test_edge_counters.py::test_the_events_that_a_station_repeats_count_once
   a counter is marked if it misses trips that no replay supplies:
     status: done
     proof:
       - tests/pipeline/flow/calculated/test_edge_counters.py::test_trips_while_a_polled_input_of_the_group_is_bad_mark_the_count
       - tests/pipeline/flow/calculated/test_edge_counters.py::test_pulses_of_a_polled_input_while_a_relay_is_down_mark_the_count
       - tests/pipeline/flow/calculated/test_edge_counters.py::test_trips_of_a_group_while_a_relay_is_down_are_replayed_or_mark_the_count
-  a counter that has missed trips stays marked:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A counter of a group signal that has missed trips is marked only until its next change, and then is too low but good. It has no mark if the missed trips came from a comparison, such as `current > 100`. This applies to every driver."
-    remedy: "Count each relay's trips separately, or count the events in the history."
-    why: "windows, aggregates and bridges ignore uncertain values, so a mark without an end would stop them and their alarms"
+      - tests/pipeline/flow/calculated/test_edge_counters.py::test_trips_of_a_comparison_while_a_relay_is_down_mark_the_count
+  a counter that has missed trips stays marked: {status: exempt, why: "it marks the step that lacks them. Windows and bridges ignore uncertain values, so a mark without an end would stop them and their alarms"}
   another client's block is never taken: {status: done, proof: *reports}
   a block that stays enabled after a disconnect: {status: todo, kind: not-planned, why: "OpenIEC61850's server leaves `RptEna` set, so the block looks like another client's; its tags are polled until that server restarts"}
   values in order while the relay holds the block:

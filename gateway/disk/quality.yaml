@@ -31,11 +31,11 @@ a start on a failed disk:
   alarms wait for a receiver that reconnects: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_alarms_outlast_a_lost_uplink_without_a_disk]}
   so do those of a pair, and those in flight when the connection breaks: {status: done, proof: [tests/features/redundancy/test_pair_failed_disk.py::test_alarms_wait_for_the_broker, tests/runtime/test_failed_disk_alarms.py::test_an_alarm_in_flight_is_sent_again_without_a_disk, tests/pipeline/flow/test_outbox_live_only.py::test_unstored_alarms_are_sent_until_they_are_confirmed]}
   totals show after the repair that they were set back: {status: done, proof: [tests/runtime/test_failed_disk.py::test_totals_that_were_set_back_are_uncertain_until_an_operator_accepts_them]}
-  so they do if the disk failed after an orderly stop, with stop, or on both gateways of a pair:
+  so they do if the disk failed after an orderly stop, or on both gateways of a pair:
     status: todo
     kind: defect
     risk: wrong
-    when: "Totals stay good although they lack what was counted on a failed disk, if it failed after an orderly stop or on both gateways of a pair. With `on_failure: stop`, they lack up to a minute, as after a power cut."
+    when: "Totals stay good although they lack what was counted on a failed disk, if it failed after an orderly stop or on both gateways of a pair."
     remedy: "For billing, use a counter that the device keeps."
   commands connect although the state directory could not be created: {status: done, proof: [tests/system/test_start_on_failed_disk.py::test_commands_connect_although_the_state_directory_cannot_be_created]}
   the container starts on a read-only volume with live_only: {status: done, proof: [tests/cli/container/test_entry_point.py::test_live_only_starts_on_a_read_only_volume]}

@@ -15,8 +15,11 @@ from gateway.pipeline.flow.calculated.kept_counts import KeptCounts
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.hub_plan import EarlierState
 from gateway.pipeline.plan.compiled import CompiledSite
+from gateway.runtime.committed_counts import CommittedCounts, continued, has_checkpoint
 from gateway.runtime.store import Store
 from gateway.runtime.window_state import WindowState
+
+WITHHOLD_NS_MAX: Final = 100_000_000  # the default `commit`; a longer one would delay values noticeably
 
 
 class CalculatedState(MonitoredPart):
@@ -40,11 +43,15 @@ class CalculatedState(MonitoredPart):
         self._kept: Final = KeptCounts()
         self.is_started = False  # a start that fails has no final save
         self._has_totals = False
-        self._counted_events: object = None
+        self._committed: Final = CommittedCounts(hub.run_id)
+        self._has_prev = False  # a total or a latch
         self._may_count_unsaved = False
-        saved_counts = counters.read()
+        records = counters.read()
+        saved_counts = continued(records, store.journal.positions)
         self._has_disk_failed = store.is_live_only
-        if store.is_live_only:
+        if has_checkpoint(records):  # before this run replaces the positions of the previous one
+            counters.check_disk((*saved_counts, self._committed.checkpoint(saved_counts)))
+        elif store.is_live_only:
             counters.check_disk(saved_counts)
         self._saved = saved_counts  # held until the first configuration is applied
         store.probation.on_end(self._discard_displaced)
@@ -59,14 +66,39 @@ class CalculatedState(MonitoredPart):
         self._may_count_unsaved = (
             compiled.site.journal.on_failure == "live_only" and compiled.site.pair is None
         )
+        self._commit_with_results(compiled)
         self._hub.source_times.restore(saved)
         if compiled.site.pair is not None:  # the partner may have counted the step since these readings
             saved = tuple([replace(count, readings=()) if count.readings else count for count in saved])
+        attached = self._kept.attach(compiled.virtual, saved or self._kept.to_save(self._hub.counts()))
         return EarlierState(
-            counts=self._kept.attach(compiled.virtual, saved or self._counts()),
+            counts=[*attached, *(count for count in saved if "/" not in count.tag)],  # with those of no tag
             are_totals_unsaved=self._are_totals_unsaved(),
             windows=lambda: self.spans.resume(compiled, saved),
         )
+
+    def _commit_with_results(self, compiled: CompiledSite) -> None:
+        """Put the state of tags with `prev` into the journal, so that no receiver has a later result."""
+        names = {point.shown.point.name for point in compiled.virtual.points if "prev" in point.names}
+        layouts = [
+            layout
+            for layout in compiled.virtual.layouts
+            if any(point.name in names for point in layout.points)
+        ]
+        self._has_prev = bool(names)
+        self._store.take_positions = self._take_positions if names else None
+        self._hub.derived.on_edges = self._commit_edges if names else None
+        self._hub.withhold(frozenset(layouts) if compiled.site.journal.commit_ns <= WITHHOLD_NS_MAX else ())
+        if names:  # the journal continues only a checkpoint, and lacks the state that an edit displaces
+            self._counters.save_next()
+
+    def _take_positions(self) -> dict[str, bytes]:
+        return self._committed.positions(self._hub.derived.take_unsaved())
+
+    def _commit_edges(self) -> None:
+        """Write counters of edges and latches even if no record follows. Other totals wait for one."""
+        if positions := self._committed.positions(self._hub.derived.take_unsaved(only_edges=True)):
+            self._store.journal.append_positions(positions)
 
     def report_ownerless(self) -> None:
         """Report the state that has no owner in the hub's new configuration."""
@@ -87,9 +119,7 @@ class CalculatedState(MonitoredPart):
             self._counters.suspect_disk(str(self._store.journal.failure))  # they may be on another disk
         if self.is_started:
             self._counters.expect_final_save(is_expected=self._has_totals and self._may_count_unsaved)
-        before, self._counted_events = self._counted_events, self._hub.derived.counted_events()
-        if before is not None and before != self._counted_events:
-            self._counters.save_event()
+        self._commit_edges()
         self._counters.maintain(self._counts)
         self._refresh_quality()
         self.spans.maintain()
@@ -127,4 +157,6 @@ class CalculatedState(MonitoredPart):
         await self.spans.close()
 
     def _counts(self) -> list[Count]:
-        return self._kept.to_save(self._hub.counts())
+        running = list(self._hub.counts())
+        counts = self._kept.to_save(running)
+        return [*counts, self._committed.checkpoint(running)] if self._has_prev else counts

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -100,6 +100,8 @@ class Store(MonitoredPart):
         self._was_blocked = False
         self._reported_orphans: set[tuple[str, str]] = set()  # (lane, rule)
         self.unstored_batches = 0  # batches delivered live without being stored, after a disk failure
+        # returns the positions that must be in the same commit as the records that are being appended
+        self.take_positions: Callable[[], Mapping[str, bytes]] | None = None
         self._settings = _settings(site)
         spills = any(is_spilling(buffer) for buffer in buffers_of(site))
         has_spilled = (self.directory / Priority.SPILLED.name.lower()).is_dir()
@@ -241,7 +243,15 @@ class Store(MonitoredPart):
         if lane is Priority.SPILLED and self.spool is not None:
             # peers acknowledge in any order, so the last receipt does not cover the others
             return joint_receipt([self.spool.hold(batch, stream) for batch, stream in batches])
-        return self._append(batches, lane)
+        if self.take_positions is None:
+            return self._append(batches, lane)
+        with self.journal.commit_lock():
+            receipt = self._append(batches, lane)
+            if positions := self.take_positions():
+                self.journal.append_positions(positions)
+        if positions and lane is Priority.ALARM:  # that lane does not wait for the interval
+            self.journal.flush()
+        return receipt
 
     def _spill(self, batch: Batch, stream: str) -> Receipt:
         return self._append(((batch, stream),), Priority.SPILLED)

@@ -1,50 +1,50 @@
-"""A running gateway saves a counted event without waiting for the minute."""
+"""The journal continues the file of totals, but only that of its own run."""
 
-import asyncio
-from pathlib import Path
+from msgspec.structs import replace
 
-from gateway.aio.clock import SystemClock
-from gateway.config.load import load
-from gateway.core.batch import Batch, BatchCause, BatchKind
-from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.flow.calculated.counters import CounterFile
-from gateway.pipeline.plan.kinds import kinds
-from gateway.runtime.runtime import Gateway
-from tests.aio.memory import until
-from tests.support.dead_port import dead_port
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.runtime.committed_counts import GROUP_MAX, CommittedCounts, continued
 
-SITE = """
-version: 1
-gateway: {name: g}
-http: {listen: "127.0.0.1:0"}
-links: {a: {driver: iec104, host: "127.0.0.1:%d"}}
-devices:
-  relay:
-    link: a
-    common_address: 1
-    tags:
-      trip: {at: 1, type: single}
-      trips: {expr: prev + (1 if trip and not prev(trip) else 0), start: 0}
-"""
+KEY = ("pump/on", "", "origin")
+STARTS = Count("pump/starts", "edges", 4.0, "basis", readings=((KEY, False),), follows=("old/starts",))
+ENERGY = Count("pump/energy", "integral", 7.5, units=("kWh",))
 
 
-def test_a_counted_trip_is_saved_within_seconds(tmp_path: Path) -> None:
-    async def main() -> None:
-        config, clock = tmp_path / "gateway.yaml", SystemClock()
-        config.write_text(SITE % dead_port())
-        gateway = Gateway(config, state=tmp_path / "state", clock=clock)
-        task = asyncio.create_task(gateway.run(load(config, kinds())))
-        await until(lambda: hasattr(gateway, "status") and len(gateway.status.status().links) == 1)
-        await asyncio.sleep(2)
-        layout, column = gateway.hub.image.place("relay", "trip")
-        batch = Batch(
-            layout=layout, values=(False, True), columns=(column, column), kind=BatchKind.EVENT,
-            cause=BatchCause.EVENT, received_ns=clock.wall_ns(), monotonic_ns=clock.monotonic_ns(),
-        )  # fmt: skip
-        gateway.hub.put(batch)
-        file = CounterFile(RealFileSystem(), tmp_path / "state")
-        await until(lambda: any(count.value == 1 for count in file.read() if "trips" in count.tag))
-        gateway._stop.set()
-        assert await task == 0
+def test_the_journal_adds_what_has_changed_since_the_checkpoint():
+    journal = CommittedCounts(1)
+    file = [STARTS, ENERGY, journal.checkpoint([STARTS, ENERGY])]
+    counted = replace(STARTS, value=5.0, readings=((KEY, True),))
+    new = Count("hall/day", "spans", 2**70, span_ns=5, before="\ud800", is_partial=True)
+    positions = journal.positions([replace(counted, follows=()), ENERGY, new])
+    assert continued(file, positions) == (counted, ENERGY, new)
 
-    asyncio.run(main())
+
+def test_a_later_checkpoint_replaces_older_positions_but_an_unwritten_one_does_not():
+    journal = CommittedCounts(1)
+    first = [STARTS, ENERGY, journal.checkpoint([STARTS, ENERGY])]
+    positions = journal.positions([replace(ENERGY, value=8.0)])
+    later = replace(ENERGY, value=9.0)
+    second = [STARTS, later, journal.checkpoint([STARTS, later])]
+    positions |= journal.positions([replace(STARTS, value=5.0)])
+    assert [count.value for count in continued(second, positions)] == [5.0, 9.0]
+    assert [count.value for count in continued(first, positions)] == [5.0, 8.0]
+
+
+def test_a_file_of_a_backup_or_of_another_release_is_not_continued():
+    positions = CommittedCounts(2).positions([replace(ENERGY, value=8.0)])
+    assert continued([ENERGY, CommittedCounts(1).checkpoint([ENERGY])], positions) == (ENERGY,)
+    assert continued([ENERGY], positions) == (ENERGY,)
+
+
+def test_unchanged_totals_cause_no_write():
+    journal = CommittedCounts(1)
+    checkpoint = journal.checkpoint([ENERGY])
+    assert journal.positions([ENERGY]) == {}
+    assert journal.checkpoint([ENERGY]) == checkpoint
+
+
+def test_a_change_writes_a_few_bytes_however_many_totals_there_are():
+    journal, counts = CommittedCounts(1), [replace(ENERGY, tag=f"pump/t{n}") for n in range(1000)]
+    journal.positions(counts)
+    [state] = journal.positions([replace(counts[0], value=8.0)]).values()
+    assert len(state) < 16 * GROUP_MAX

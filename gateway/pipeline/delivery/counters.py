@@ -1,4 +1,4 @@
-"""Persists the state of calculated tags. It is written every minute, after counted events and at shutdown."""
+"""Persists the state of calculated tags. It is written every minute and at shutdown."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from gateway.disk.format_marks import NewerFormatError
 from gateway.pipeline.flow.calculated.counters import Count, CounterFile
 
 _log = logging.getLogger("gateway.counters")
-SAVE_EVERY_NS: Final = 60_000_000_000  # the most that a power cut loses of a counter; limits memory card wear
-EVENT_SAVES_MAX: Final = 10  # in quick succession; one more is allowed in each regular interval
+SAVE_EVERY_NS: Final = 60_000_000_000  # limits memory card wear
 RETRIES_PER_INTERVAL: Final = 12  # after a failed save
 SLICE_NS: Final = 2_000_000
 PAUSE_FACTOR: Final = 4  # pause for this multiple of the time spent working
@@ -55,8 +54,6 @@ class CounterStore:
         self._is_unreadable = False  # the disk may still have the true counts, so they must not be replaced
         self._is_saving = False
         self._is_urgent = False
-        self._has_event = False  # see `save_event`
-        self._event_save_ns = clock.monotonic_ns() - EVENT_SAVES_MAX * SAVE_EVERY_NS  # the earliest next one
         self._interval_ns = SAVE_EVERY_NS  # longer if saving takes much work
         self._attempt_ns = clock.monotonic_ns()  # start of the last save
         self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
@@ -135,20 +132,15 @@ class CounterStore:
         """
         self._is_urgent |= period_ns > self._interval_ns
 
-    def save_event(self) -> None:
-        """Save with the next `maintain`, unless frequent events have used up `EVENT_SAVES_MAX`."""
-        self._has_event = True
+    def save_next(self) -> None:
+        """Save with the next `maintain`."""
+        self._is_urgent = True
 
     def maintain(self, counts: Counts) -> None:
         """Start a background save if one is due. Called every second."""
         now_ns = self._clock.monotonic_ns()
         is_retry_due = self.error and now_ns - self._attempt_ns >= self._interval_ns // RETRIES_PER_INTERVAL
-        is_urgent = self._is_urgent or (self._has_event and now_ns >= self._event_save_ns)
-        if (is_urgent or is_retry_due or now_ns >= self._next_ns) and not self._is_saving:
-            if self._has_event:
-                oldest_ns = now_ns - (EVENT_SAVES_MAX - 1) * self._interval_ns
-                self._event_save_ns = min(max(self._event_save_ns, oldest_ns), now_ns) + self._interval_ns
-                self._has_event = False
+        if (self._is_urgent or is_retry_due or now_ns >= self._next_ns) and not self._is_saving:
             self._is_saving, self._is_urgent, self._attempt_ns = True, False, now_ns
             self._next_ns = now_ns + SAVE_EVERY_NS
             self._launch("save counters", self._save_in_background(counts))

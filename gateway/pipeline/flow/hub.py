@@ -22,13 +22,12 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
-from gateway.core.point import Layout, Priority
+from gateway.core.point import Layout
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.hub_plan import EarlierState, HubPlan
-from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.scans.scan_throttle import ScanThrottle
 from gateway.pipeline.flow.stages.ageing import Ageing
@@ -230,6 +229,7 @@ class Hub:
     def counts(self) -> Iterator[Count]:
         """Yield the state to save for a restart: open outages, and calculated tags other than windows."""
         yield from self.source_times.outages()
+        yield from self.derived.last_events()
         yield from [total.count for total in self.derived.snapshot(Cause.RESTART).totals.values()]
 
     @property
@@ -292,11 +292,7 @@ class Hub:
         """Put an event that must not be sent before it is on disk, because a restart would put it again."""
         feeds = self._reports.feeds.get(batch.layout, ())
         for feed in feeds:
-            for outbox in feed.outboxes:
-                if isinstance(outbox, Outbox) and feed.lane is not Priority.SPILLED:
-                    outbox.withhold(
-                        (self._sequencer.epoch, self._sequencer.seq + len(feeds)), self._journal.is_blocked
-                    )
+            self._sequencer.withhold(feed, self._sequencer.seq + len(feeds))
         return self.put(batch)
 
     def put_all_withheld(self, batches: Iterable[Batch]) -> Receipt:
@@ -306,11 +302,18 @@ class Hub:
             yield from batches
             assert self._sequencer.gathered is not None  # numbered, but not yet offered to the outboxes
             for feed, report in self._sequencer.gathered.reported:
-                for outbox in feed.outboxes:
-                    if isinstance(outbox, Outbox) and feed.lane is not Priority.SPILLED:
-                        outbox.withhold((report.epoch, report.seq), self._journal.is_blocked)
+                self._sequencer.withhold(feed, report.seq)
 
         return self.put_all(then_withhold())
+
+    def withhold(self, layouts: Collection[Layout]) -> None:
+        """Set the layouts whose values are never sent before they are on disk."""
+        self._sequencer.withheld = layouts
+
+    @property
+    def is_gathering(self) -> bool:
+        """Whether `put_all` has reports that it will append to the journal."""
+        return self._sequencer.gathered is not None and bool(self._sequencer.gathered.reported)
 
     def put_server_event(self, batch: Batch) -> Receipt:
         """Number and journal a batch that a server records for its own clients, without

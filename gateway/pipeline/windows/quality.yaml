@@ -35,15 +35,10 @@ figures:
     status: todo
     kind: defect
     risk: wrong
-    when: "After an outage, a device or broker can send an older reading again. A total whose `expr` takes a drop of `prev(tag)` for a reset then adds the whole reading, and stays good. One that ignores drops counts the rise twice."
+    when: "After an outage, a broker or an OPC UA server can send an older reading again. A total whose `expr` takes a drop of `prev(tag)` for a reset then adds the whole reading, and stays good. One that ignores drops counts the rise twice."
     remedy: "Use `delta` with `every`, or the plain `prev + energy - prev(energy)`."
     why: "an older timestamp can also mean that the device's clock was set back"
-  a total counts the step across a restart of both gateways of a pair:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "A total such as `prev + energy - prev(energy)` leaves out what the meter counted while both gateways of a pair were down, and stays good. A total with a condition or a function leaves it out at any restart, also of a single gateway, if its device reports only changes."
-    remedy: "Use `delta` with `every`."
+  a total marks the step that it omits at a restart: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py::test_a_total_that_restarts_without_its_last_reading_marks_the_step]}
   a meter that was stuck at 0 is replaced without a note: {status: todo, kind: defect, why: "the amounts are right, but have the note that an entry does not fit, because the readings show no step"}
   a right count of edges is not marked: {status: todo, kind: defect, why: "it is marked if two stages rise while a third input is bad"}
   a total marks its step across a gap, and so does its delta: {status: done, proof: [tests/pipeline/windows/test_gaps_of_totals.py]}

@@ -12,7 +12,7 @@ import pytest
 
 from gateway.core.quality import PARTIAL, UNCERTAIN
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.delivery.counters import EVENT_SAVES_MAX, SAVE_EVERY_NS, CounterStore
+from gateway.pipeline.delivery.counters import SAVE_EVERY_NS, CounterStore
 from gateway.pipeline.flow.calculated.counters import FILE, Count, CounterFile
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import ConfiguredHub
@@ -199,32 +199,3 @@ def test_a_rare_change_is_saved_at_once_but_not_during_another_save(tmp_path: Pa
     asyncio.run(rig.tasks.pop())  # the second request
     rig.keeper.maintain(rig.plant.hub.counts)
     assert not rig.tasks
-
-
-def test_an_event_is_saved_at_once_and_constant_events_once_a_minute(tmp_path: Path) -> None:
-    rig, saves = Restarted(tmp_path), []
-    for second in range(3600):
-        rig.read(1)
-        rig.keeper.save_event()
-        rig.keeper.maintain(rig.plant.hub.counts)
-        if rig.tasks:
-            asyncio.run(rig.tasks.pop())
-            saves.append(second)
-    assert saves[:EVENT_SAVES_MAX] == [*range(EVENT_SAVES_MAX)]
-    assert saves[EVENT_SAVES_MAX:] == [*range(60, 3600, 60)]
-
-
-@pytest.mark.xfail(strict=True, reason="frequent events are saved once a minute, to spare the memory card")
-def test_a_count_after_many_events_is_right_or_marked_after_a_kill(tmp_path: Path) -> None:
-    rig = Restarted(tmp_path, "n: {expr: prev + 1 if pump-1/on else prev, start: 0}")
-    for _ in range(2 * EVENT_SAVES_MAX):
-        rig.read(1, is_on=True)
-        rig.keeper.save_event()
-        rig.keeper.maintain(rig.plant.hub.counts)
-        while rig.tasks:
-            asyncio.run(rig.tasks.pop())
-    killed = Restarted(tmp_path, "n: {expr: prev + 1 if pump-1/on else prev, start: 0}")
-    killed.read(1)
-    killed.read(1)  # only the first result after a start is marked
-    count, quality = killed.plant.current("hall/n")
-    assert quality or count == 2 * EVENT_SAVES_MAX

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeGuard
 
 import msgspec
 
@@ -15,7 +16,7 @@ from gateway.pipeline.flow.calculated.memory import Memory, Sample
 from gateway.pipeline.flow.calculated.results import ResultBlock
 from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots, worst_of
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
-from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_arithmetic, is_time_a_factor
 from gateway.pipeline.flow.reporting.batch_rows import picker
 
 if TYPE_CHECKING:  # the first two are loaded only when they are used
@@ -28,7 +29,7 @@ class UnseenChanges(msgspec.Struct):
     """The device tags behind a counter of edges, and how they have changed since it became bad."""
 
     layouts: dict[int, Layout]  # by slot
-    states: list[int]  # the slots of the booleans and named states among them
+    states: list[int]  # the slots of those whose changes it may miss
     last: dict[int, Value] = {}  # of those that were not bad
     count: int = 0
 
@@ -37,10 +38,33 @@ class CalculatedTag:
     """The triggers and the state of one calculated tag."""
 
     __slots__ = (
-        "_is_rate", "_scanned_ns", "block", "detector", "edges", "follows_changes", "gateway_time_ns",
-        "has_missed_input", "has_own_scan", "has_scanned_dt", "index", "is_only_scanned", "is_outdated",
-        "is_simple", "is_stateless", "joint", "memory", "order", "pick", "point", "saved", "slots",
-        "tallied", "unseen",
+        "_is_arithmetic",
+        "_is_rate",
+        "_scanned_ns",
+        "block",
+        "detector",
+        "edges",
+        "follows_changes",
+        "gateway_time_ns",
+        "has_missed_input",
+        "has_own_scan",
+        "has_scanned_dt",
+        "index",
+        "is_discrete",
+        "is_only_scanned",
+        "is_outdated",
+        "is_simple",
+        "is_stateless",
+        "is_unsettled",
+        "joint",
+        "memory",
+        "order",
+        "pick",
+        "point",
+        "saved",
+        "slots",
+        "tallied",
+        "unseen",
     )  # fmt: skip
 
     def __init__(
@@ -79,6 +103,9 @@ class CalculatedTag:
         self.gateway_time_ns = 0  # of its result, if that has no device time
         # Of a total that compares states with `prev(tag)`: the device of each, by slot. None if calculated.
         self.edges: Mapping[int, str | None] = {}
+        self.is_discrete = "prev" in point.names and not point.is_total  # a latch, or a counter of edges
+        self._is_arithmetic: Final = "prev" in point.names and is_arithmetic(expression.tree)
+        self.is_unsettled = False  # a total that may lack events which wait for the end of a replay
         self.unseen: UnseenChanges | None = None  # only if `edges` has a calculated or polled input
         self.memory: Memory | None = None
         self.saved: Count | None = None  # from which it continues while it has no memory
@@ -107,6 +134,25 @@ class CalculatedTag:
             and self.saved.is_partial
             and saved_value(self.point, self.saved) is not None
         )
+
+    def count(self, *, is_for_restart: bool = True) -> Count | None:
+        """Return the record from which a tag with `prev` continues, or None if it cannot be saved."""
+        point, memory = self.point, self.memory
+        if point.key is None or not isinstance(value := self.prev, int | float | str):
+            return None
+        count = count_of(point, value)
+        # A partial count gets no readings, because it may already include the edge that is still open.
+        if self.is_partial or (self.is_unsettled and is_for_restart):
+            return msgspec.structs.replace(count, is_partial=True)
+        if not is_for_restart or memory is None or "dt" in point.names:  # `dt` omits the time in between
+            return count
+        # After a restart, a device may repeat older events. A plain difference undoes that drop, but a
+        # condition can take it for a reset.
+        if memory.sample.is_held and not (self.edges or self._is_arithmetic):
+            return count
+        inputs = zip(point.input_keys, point.inputs, memory.sample.values, strict=True)
+        readings = [(key, old) for key, source, old in inputs if source.is_before and _is_storable(old)]
+        return msgspec.structs.replace(count, readings=tuple(readings))
 
     def mark_partial(self) -> None:
         """Set `is_partial` of a total."""
@@ -177,3 +223,7 @@ class CalculatedTag:
             self.memory.interrupt(instant.received_ns, instant.monotonic_ns)
         if self.detector is not None:
             self.detector.interrupt()
+
+
+def _is_storable(value: Value) -> TypeGuard[bool | int | float | str]:
+    return math.isfinite(value) if isinstance(value, float) else isinstance(value, int | str)

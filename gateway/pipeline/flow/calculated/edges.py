@@ -36,11 +36,12 @@ def find_edges(plan: VirtualPlan, tags: Sequence[CalculatedTag]) -> None:
         before = {slot: source.tag for slot, source in inputs if source.is_before}
         if devices.keys() >= set(before.values()):
             tag.edges = {slot: devices[name] for slot, name in before.items()}
+            tag.is_discrete = True
             behind = {slot: name for slot, name in _inputs_behind(before, stateless).items() if name in read}
             states = [
                 slot
                 for slot, name in behind.items()
-                if name in devices and (slot not in before or read[name].scan in plan.every_ns)
+                if slot not in before or read[name].scan in plan.every_ns
             ]
             if states:
                 tag.unseen = UnseenChanges({slot: read[name] for slot, name in behind.items()}, states)
@@ -63,7 +64,7 @@ def note_unseen_changes(
     qualities: Sequence[Quality],
     replays: Callable[[Layout], bool],
 ) -> None:
-    """Mark a bad total if the states behind it change twice, unless a replay will count these changes."""
+    """Mark a bad total if the inputs behind it change twice, unless a replay will count these changes."""
     unseen = tag.unseen
     assert unseen is not None
     if tag.memory is not None and not tag.memory.is_interrupted:

@@ -9,6 +9,7 @@ from gateway.core.batch import BatchCause
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, GOOD, STALE, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
+from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.edges import count_despite_bad_input, note_unseen_changes
 from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.memory import Sample
@@ -30,6 +31,9 @@ class Evaluator:
         self.replays: Callable[[Layout], bool] = lambda _: False  # its device sends the events of an outage
         self.awaited_ns: Final[dict[int, int]] = {}  # by slot: when it is overdue if unread; monotonic
         self.showing_gaps: Final[set[CalculatedTag]] = set()  # totals whose mark no scan will end
+        # the tags with `prev` whose state may have changed since it was last taken for the journal
+        self._unsaved_totals: Final[dict[CalculatedTag, None]] = {}
+        self._unsaved_edges: Final[dict[CalculatedTag, None]] = {}  # those that are discrete
 
     def calculate(self, tags: Iterable[CalculatedTag], instant: Instant) -> None:
         """Calculate tags, which must be in order, for an instant at which an input of each was read."""
@@ -126,9 +130,23 @@ class Evaluator:
             instant.is_change_driven,
         )
         value, quality = tag.update(sample, quality)
+        self.note_unsaved(tag)
         if sample.is_held and tag.memory is not None and tag.memory.shows_gap:
             self.showing_gaps.add(tag)
         return value, self._with_marks(tag, quality)
+
+    def note_unsaved(self, tag: CalculatedTag) -> None:
+        """Record that the state of a tag may have changed."""
+        if "prev" in tag.point.names:
+            (self._unsaved_edges if tag.is_discrete else self._unsaved_totals)[tag] = None
+
+    def take_unsaved(self, *, only_edges: bool) -> list[Count]:
+        """Return the state of the tags that were noted since they were last returned."""
+        counts: list[Count] = []
+        for tags in (self._unsaved_edges, *(() if only_edges else (self._unsaved_totals,))):
+            counts += [count for tag in tags if (count := tag.count()) is not None]
+            tags.clear()
+        return counts
 
     def _coerce(self, tag: CalculatedTag, value: Value, quality: Quality) -> ValueAndQuality:
         if (self.awaited_ns or self._awaiting_drivers) and self._awaits_input(tag):
@@ -159,3 +177,4 @@ class Evaluator:
             elif instant.cause is BatchCause.HISTORY:  # a live event may be the input's first value
                 tag.mark_partial()
         tag.interrupt(instant)
+        self.note_unsaved(tag)

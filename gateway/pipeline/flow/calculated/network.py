@@ -37,9 +37,6 @@ class Network:
         self.scan_classes: Final[dict[str, Dependants]] = {}
         self.joints: Final[dict[frozenset[Layout], JointTags]] = {}
         find_edges(plan, self.tags)
-        self._counters_and_latches: Final = [
-            tag for tag in self.tags if tag.edges or ("prev" in tag.point.names and not tag.point.is_total)
-        ]
         self._connect(*self._find_triggers(grid))
 
     def _find_triggers(self, grid: ScanGrid) -> tuple[_ByTrigger, _ByTrigger]:
@@ -90,18 +87,6 @@ class Network:
             joint.dependants = dependants(joint)
             for layout in scanned:
                 self.inputs[layout].joints.append(joint)
-
-    def counted_edges(self) -> list[object]:
-        """Return the state of the counters of edges and of the latches, for comparison."""
-        return [
-            (
-                memory.result,
-                memory.is_partial,
-                [old for slot, old in zip(tag.slots, memory.sample.values, strict=True) if slot in tag.edges],
-            )
-            for tag in self._counters_and_latches
-            if (memory := tag.memory) is not None
-        ]
 
     def calculate(self, dependants: Dependants, instant: Instant) -> Iterator[Batch]:
         """Calculate the tags of a trigger for one instant, and yield their results."""

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TypeGuard
 
 from msgspec.structs import replace
 
@@ -20,7 +18,6 @@ from gateway.pipeline.flow.calculated.memory import Memory, Sample
 from gateway.pipeline.flow.calculated.network import Network, report
 from gateway.pipeline.flow.calculated.slots import NEVER_READ
 from gateway.pipeline.flow.calculated.snapshot import Cause, RunningTag, StateSnapshot, Total, by_identity
-from gateway.pipeline.flow.conversion.expressions import is_arithmetic
 from gateway.pipeline.flow.values.image import STALE_GRACE_NS, Image, stale_after_ns
 
 
@@ -161,19 +158,10 @@ def _total_of(tag: CalculatedTag, cause: Cause, now_ns: int) -> Total | None:
         if tag.detector is None or cause is Cause.TAKEOVER:
             return None
         return Total(count_of(point, tag.detector.saved_state()))
-    if point.key is None or not isinstance(value := tag.prev, bool | int | float | str):
+    if (count := tag.count(is_for_restart=cause is Cause.RESTART)) is None:
         return None
-    count = replace(count_of(point, value), is_partial=True) if tag.is_partial else count_of(point, value)
-    if memory is None:
+    if memory is None or point.key is None:
         return Total(count)
-    # After a restart, a device may repeat older events. A plain difference undoes that drop, but a condition
-    # can take it for a reset.
-    has_step = tag.edges or not memory.sample.is_held or is_arithmetic(point.shown.expression.tree)
-    # `dt` omits the time in between, and a partial count may already include the edge that is still open.
-    if cause is Cause.RESTART and has_step and "dt" not in point.names and not count.is_partial:
-        inputs = zip(point.input_keys, point.inputs, memory.sample.values, strict=True)
-        readings = [(key, old) for key, source, old in inputs if source.is_before and _is_storable(old)]
-        count = replace(count, readings=tuple(readings))
     return Total(
         count,
         is_counting=not memory.is_interrupted,
@@ -182,10 +170,6 @@ def _total_of(tag: CalculatedTag, cause: Cause, now_ns: int) -> Total | None:
         source_ns=memory.sample.source_ns,
         origin=point.key.origin,
     )
-
-
-def _is_storable(value: Value) -> TypeGuard[bool | int | float | str]:
-    return math.isfinite(value) if isinstance(value, float) else isinstance(value, int | str)
 
 
 def _memory_of_readings(tag: CalculatedTag, readings: Mapping[tuple[str, str, str], Value]) -> Memory | None:

@@ -10,7 +10,6 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 import msgspec
-from msgspec.structs import replace
 
 from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.counters import Count
@@ -71,14 +70,6 @@ class StateSnapshot(msgspec.Struct, frozen=True):
     def total_of(self, point: VirtualPoint) -> Total | None:
         """Return the state with a tag's identity. It may be that of another calculation."""
         return None if point.key is None else self.totals.get(point.key.identity)
-
-    def with_partial(self, identities: Collection[str]) -> StateSnapshot:
-        """Return a copy in which these totals are marked."""
-        totals = dict(self.totals)
-        for identity in totals.keys() & identities:
-            count = replace(totals[identity].count, is_partial=True, readings=())
-            totals[identity] = replace(totals[identity], count=count)
-        return replace(self, totals=totals)
 
 
 def by_identity(totals: Iterable[Total]) -> dict[str, Total]:

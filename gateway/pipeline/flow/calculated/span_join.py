@@ -11,6 +11,7 @@ import msgspec
 from gateway.core.batch import Batch, BatchCause, BatchKind, all_columns, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, NOT_YET_READ, SPAN_START
+from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.snapshot import Cause, RunningSpans, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.span_series import Arrival, SpanSeries, evaluate
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
@@ -47,6 +48,7 @@ class SpanJoin:
         }
         self.is_unsaved = False  # as in `Evaluator`
         self._changed: set[int] = set()  # series with new inputs
+        self._unsaved: Final[set[int]] = set()  # as in `Evaluator`
         self._waiting: set[int] = set()  # series with an incomplete span
         self._moved: list[int] = []  # series whose result a reload has moved to a new layout
         self._current: dict[str, ValueAndQuality] = {}  # without overrides
@@ -106,6 +108,8 @@ class SpanJoin:
                         self._changed.add(user)
                         heapq.heappush(queue, user)
                 self._pass_on(name, result, arrival)
+                if series.point.is_saved:
+                    self._unsaved.add(number)
             if series.is_pending:
                 self._waiting.add(number)
         self._changed = set()
@@ -117,6 +121,12 @@ class SpanJoin:
             batch.source_time_ns, batch.cause, batch.time_quality = start_ns, cause, time_quality
             batches.append(batch)
         return batches
+
+    def take_unsaved(self) -> list[Count]:
+        """Return the state of the tags with `prev` that have had a result since the last call."""
+        counts = [self._series[number].count() for number in sorted(self._unsaved)]
+        self._unsaved.clear()
+        return counts
 
     def add_to(self, snapshot: StateSnapshot) -> StateSnapshot:
         """Return the snapshot of the other calculated tags, with the state of these."""

@@ -7,7 +7,7 @@ and so reaches whatever is derived from it in turn.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
@@ -65,6 +65,7 @@ class DerivedTags:
         self._overridden: Collection[str] = ()
         self.windows: Windows | None = None
         self.counters = ResettableCounters()
+        self.on_edges: Callable[[], None] | None = None  # a counter of edges or a latch may have changed
         self._is_putting_windows = False  # further results of the same instant may follow
 
     # Configuration, in the order of `Hub.configure`
@@ -73,6 +74,7 @@ class DerivedTags:
         """Set the calculated tags. Unchanged ones keep their state, and others begin from `counts`."""
         cause = Cause.RESTART if self.calculated is None else Cause.RELOAD
         before, now_ns = self.snapshot(cause), self._clock.monotonic_ns()
+        counts = [*counts, *self.last_events()]
         replay, self._replay = self._replay, None
         self.calculated = self._spans = None
         if plan.points:
@@ -86,7 +88,7 @@ class DerivedTags:
             else:
                 self.calculated = Calculator(plan, now_ns=now_ns, grid=self.scan_grid)
             self.calculated.on_earlier_deadline = self._hub.arm
-            self._follow_buffering_devices(plan)
+            self._follow_buffering_devices(plan, counts)
             if replay is not None:
                 self._start_replay().adopt(replay)
         self._hub.reroute()
@@ -94,7 +96,7 @@ class DerivedTags:
         if self.calculated is not None and replay is not None:
             self._start_replay().withhold_again()
 
-    def _follow_buffering_devices(self, plan: VirtualPlan) -> None:
+    def _follow_buffering_devices(self, plan: VirtualPlan, counts: Iterable[Count]) -> None:
         policies = {
             layout: policy
             for layout in plan.read
@@ -103,6 +105,8 @@ class DerivedTags:
         }
         if policies:
             self._start_replay().follow(policies, replays=True)
+            stations = [layout for layout, policy in policies.items() if not policy.is_always_current]
+            self._start_replay().expect_repeats(stations, counts)
         for layout, policy in policies.items():
             if policy.sends_backlog_first:
                 self._start_replay().expect_backlog_first(layout)
@@ -188,6 +192,7 @@ class DerivedTags:
             if batch.recurrence:
                 results = with_recurrence_of(batch, results)
             receipts += map(put, results)
+            self._after_calculation()
         if self.counters.blocks:
             receipts += map(put, self.counters.after(batch))
         if self.windows is not None:
@@ -197,8 +202,16 @@ class DerivedTags:
                 receipts += map(put, spans.release())
         return joint_receipt(receipts)
 
+    def _after_calculation(self) -> None:
+        if self.on_edges is not None and not self._hub.is_gathering:  # otherwise they go with its reports
+            self.on_edges()
+
     def _calculate(self, calculated: Calculator, batch: Batch) -> Iterator[Batch]:
         has_meters = self.windows is not None and batch.layout in self.windows.meter_layouts
+        if self._replay is not None and batch.cause is _EVENT:
+            if (new := self._replay.without_repeats(batch)) is None:
+                return
+            batch = new
         for instant in calculated.instants(
             batch if self._replay is None else self._replay.date_backlog(batch)
         ):
@@ -216,6 +229,7 @@ class DerivedTags:
             self._follow(batch)
             is_message = batch.layout in self._messages.by_layout
             receipts += self._put(self._start_replay().after_late(batch, is_message=is_message))
+            self._after_calculation()
         if self._spans is not None and batch.layout.is_of_spans:
             self._spans.join.add(batch)
         if self.windows is not None:  # completed windows may be reported again
@@ -343,18 +357,25 @@ class DerivedTags:
             return StateSnapshot()
         from gateway.pipeline.flow.calculated.resuming import take_snapshot
 
+        if self._replay is not None:
+            self._replay.mark_unsettled()
         snapshot = take_snapshot(self.calculated.network, cause, self._clock.monotonic_ns())
-        if self._spans is not None:
-            snapshot = self._spans.join.add_to(snapshot)
-        if cause is Cause.RESTART and self._replay is not None:  # the events that wait are not saved
-            return snapshot.with_partial(self._replay.unsettled())
-        return snapshot
+        return snapshot if self._spans is None else self._spans.join.add_to(snapshot)
 
-    def counted_events(self) -> object:
-        """Return something that differs whenever an edge has changed a counter or a latch."""
+    def take_unsaved(self, *, only_edges: bool = False) -> list[Count]:
+        """Return the tags with `prev` whose state may have changed since they were last returned."""
         if self.calculated is None:
-            return None
-        return self.calculated.network.counted_edges(), self._replay and self._replay.unsettled()
+            return []
+        if self._replay is not None:
+            self._replay.mark_unsettled()
+        counts = self.calculated.network.evaluator.take_unsaved(only_edges=only_edges)
+        if self._replay is not None and (counts or not only_edges):
+            counts += self._replay.last_events.take_unsaved()
+        return counts if only_edges or self._spans is None else counts + self._spans.join.take_unsaved()
+
+    def last_events(self) -> Iterable[Count]:
+        """Return the records by which the next run recognises the events that this one has counted."""
+        return () if self._replay is None else self._replay.last_events.counts.values()
 
     def resume(self, snapshot: StateSnapshot, cause: Cause) -> None:
         """Let the calculated tags continue from a snapshot."""

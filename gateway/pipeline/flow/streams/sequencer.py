@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, Protocol
 
 from gateway.core.batch import Batch
-from gateway.core.point import Priority
+from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
+from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.reporting.batch_rows import split_by_read_time
 from gateway.pipeline.flow.streams.receipts import COMMITTED, joint_receipt
 from gateway.pipeline.flow.streams.stream import ReportStream
@@ -85,6 +86,7 @@ class Sequencer:
         self.seq = start_seq
         self._receipts: dict[Priority, Receipt] = {}  # the latest receipt of each lane
         self.gathered: PendingReports | None = None  # set only during `Hub.put_all`
+        self.withheld: Collection[Layout] = ()  # their reports are sent only once they are on disk
 
     def emit(self, feed: ReportStream, batch: Batch) -> Receipt:
         """Number, journal and deliver a reported batch. During `Hub.put_all`, only number and collect it."""
@@ -99,6 +101,8 @@ class Sequencer:
         self.seq += 1
         batch.epoch = self.epoch
         batch.seq = self.seq
+        if batch.layout in self.withheld:
+            self.withhold(feed, self.seq)
         gathered = self.gathered
         if gathered is not None:
             gathered.reported.append((feed, batch))
@@ -129,6 +133,12 @@ class Sequencer:
             for outbox in feed.outboxes:
                 outbox.offer(batch, feed.name)
         return joint_receipt(receipts)
+
+    def withhold(self, feed: ReportStream, seq: int) -> None:
+        """Let a stream's outboxes send their records up to this number only once they are on disk."""
+        for outbox in feed.outboxes:
+            if isinstance(outbox, Outbox) and feed.lane is not Priority.SPILLED:
+                outbox.withhold((self.epoch, seq), self._journal.is_blocked)
 
     def on_commit(self, lane: Priority, callback: Callable[[], None]) -> None:
         """Call back once everything put so far is on disk."""

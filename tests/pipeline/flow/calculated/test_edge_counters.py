@@ -208,17 +208,73 @@ def test_a_buffer_before_the_very_first_response_marks_a_counter_of_several_inpu
     assert rig.current("stages") == (0, PARTIAL)
 
 
-def test_only_a_counted_edge_asks_for_a_save():
+def test_only_edges_are_written_without_a_stored_record():
     rig = started(
         TEXT
         + "      sum: {expr: prev + x/u, start: 0}\n"
         + f"      polled: {{expr: prev + {RISE('plc/on')}, start: 0}}\n"
     )
-    before = rig.hub.derived.counted_events()
+
+    def taken(**options):
+        return {count.tag.partition("/")[2] for count in rig.hub.derived.take_unsaved(**options)}
+
+    taken()
     happen(rig, "x/u", [2.0, 3.0])
-    assert rig.hub.derived.counted_events() == before
+    assert "sum" not in taken(only_edges=True)
+    assert (taken(), taken()) == ({"sum"}, set())
     happen(rig, "x/a", [True])
-    after_event = rig.hub.derived.counted_events()
-    assert after_event != before
+    assert "one" in taken(only_edges=True)
     rig.scan(on=True)
-    assert rig.hub.derived.counted_events() != after_event
+    assert "polled" in taken(only_edges=True)
+
+
+def test_trips_of_a_comparison_while_a_relay_is_down_mark_the_count():
+    tags = f"      high: {{expr: x/u > 100 or y/a}}\n      n: {{expr: prev + {RISE('high')}, start: 0}}\n"
+    rig = started(SITE + tags, replays_events=False)
+    rig.lose(Y)
+    happen(rig, "x/u", [150.0, 2.0])
+    rig.respond(Y)
+    assert rig.current("n") == (0, PARTIAL)
+
+
+@pytest.mark.parametrize("cause", [BatchCause.HISTORY, BatchCause.EVENT])
+@pytest.mark.parametrize("interruption", ["outage", "reload", "kill"])
+def test_the_events_that_a_station_repeats_count_once(cause, interruption):
+    step = "x/u - prev(x/u) if x/u >= prev(x/u) else x/u"
+    rig, sent = started(TEXT + f"      rise: {{expr: prev + ({step}), start: 0}}\n"), []
+    for event in [*(("x/a", value) for value in PULSES), ("x/u", 98.0), ("x/u", 101.0)]:
+        happen(rig, event[0], event[1:])
+        sent.append((*event, rig.now))
+    if interruption == "kill":
+        rig = rig.restarted(is_killed=True)
+    else:
+        rig.lose(X)
+        rig.wait(20_000)
+    if interruption == "reload":
+        rig.configure()
+    rig.put(sent, cause, quality=(0,) * len(sent))
+    rig.respond(X | {"x/u": 101.0})
+    rig.respond(Y)
+    rig.wait(4000)
+    assert {rig.current(tag) for tag in ("one", "stages", "trips", "n")} == {(2, 0)}
+    assert rig.current("rise") == (100, 0)
+
+
+def test_pulses_within_one_tick_of_a_coarse_clock_are_no_repeats():
+    rig = started(TEXT)
+    for value in PULSES:
+        rig.put([("x/a", value, rig.now)])
+    assert rig.current("one") == (2, 0)
+
+
+@pytest.mark.parametrize("step", ["x/u - prev(x/u)", "max(x/u - prev(x/u), 0)"])
+def test_a_total_that_restarts_without_its_last_reading_marks_the_step(step):
+    """A gateway of a pair discards its readings, because the partner may have counted the step."""
+    text = SITE + f'      rise: {{expr: "prev + {step}", start: 0}}\n'
+    rig = started(text)
+    happen(rig, "x/u", [101.0])
+    rig = ReplayRig(text, counts=[replace(count, readings=()) for count in rig.hub.counts()])
+    rig.respond(X | {"x/u": 150.0})
+    assert rig.current("rise") == (100, PARTIAL)
+    happen(rig, "x/u", [151.0])
+    assert rig.current("rise") == (101, 0)

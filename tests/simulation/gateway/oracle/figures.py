@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import combinations, pairwise
 
 from tests.simulation.gateway.oracle.timeline import Timeline, Violation
-from tests.simulation.gateway.oracle.transit import is_working
+from tests.simulation.gateway.oracle.transit import is_working, messages
 
 FIRST_COUNT, POWER, SPAN_S = 1000, 3600, 20
 RUNNING = ("today", "month", "lifetime")
@@ -138,6 +138,18 @@ def _is_day_saved(timeline: Timeline, at_s: float) -> bool:
     return is_saved
 
 
+def delivered_totals_never_go_back(timeline: Timeline) -> Iterator[Violation]:
+    """A total that a receiver has is a lower bound for all later ones, and no total counts anything twice."""
+    for tag, per_s in {"lifetime": 1, "used": 1, "spans": 1, "starts": 0.5}.items():
+        rows = sorted(
+            (row["e"], row["n"], row["v"], at_s) for at_s, row in messages(timeline, f"total/{tag}")
+        )
+        known = [(value, at_s) for _, _, value, at_s in rows if value is not None]
+        for (before, _), (after, at_s) in pairwise(known):
+            if not before <= after <= at_s * per_s + ROUNDING:
+                yield Violation(f"delivered total jumps: {tag}", f"from {before} to {after} at {at_s:.1f} s")
+
+
 def figures_recover(timeline: Timeline) -> Iterator[Violation]:
     """After the last repair, each figure has a value."""
     for note in timeline.trace.noted("figures")[-1:]:
@@ -146,4 +158,10 @@ def figures_recover(timeline: Timeline) -> Iterator[Violation]:
                 yield Violation(f"no figure after the repair: {tag}", quality)
 
 
-LAWS = (figures_are_true, figures_start_at_midnight, running_figures_continue, figures_recover)
+LAWS = (
+    figures_are_true,
+    figures_start_at_midnight,
+    running_figures_continue,
+    delivered_totals_never_go_back,
+    figures_recover,
+)

@@ -16,6 +16,20 @@ FIGURES = {
     "lifetime": {"expr": "prev + prev(power) * dt / 3600", "start": 0},
     "span": {"expr": "delta(energy)", "every": f"{SPAN_S}s"},
 }
+TOTALS = {  # with the option `publish`
+    "starts": {"expr": "prev + (1 if running and not prev(running) else 0)", "start": 0},
+    "used": {"expr": "prev + (energy - prev(energy) if energy > prev(energy) else 0)", "start": 0},
+    "spans": {"expr": "prev + span", "start": 0},
+}
+EVENT_COUNTERS = {
+    "trips": {"expr": "prev + (1 if bay/on and not prev(bay/on) else 0)", "start": 0},
+    "group": {"expr": "bay/on or bay/count < 0"},
+    "group-trips": {"expr": "prev + (1 if group and not prev(group) else 0)", "start": 0},
+    "rise": {
+        "expr": "prev + (bay/count - prev(bay/count) if bay/count >= prev(bay/count) else bay/count)",
+        "start": 0,
+    },
+}
 VARIANTS = (  # reloads replace one with another; the result of each tag is `POWER`
     {"level": {"expr": "mean(power)", "every": "10s"}},
     {
@@ -46,9 +60,18 @@ class Meter(RegisterDevice):
         super().configure(config)
         config["gateway"]["time_zone"] = "UTC"
         config["devices"][self.name]["tags"] |= VARIANTS[self.variant] | FIGURES
+        if "publish" in self.options:
+            running = {"at": "hr:2", "bit": 0, "type": "bool", "scan": "second"}
+            totals = TOTALS | (EVENT_COUNTERS if "bay" in self.trace.site else {})
+            config["devices"][self.name]["tags"] |= {"running": running, **totals}
+            config["publish"].append({
+                "uplink": "cloud", "match": [f"meter/{tag}" for tag in ("lifetime", *totals)],
+                "topic": "total/{tag}", "fields": {"v": "value", "q": "quality", "e": "epoch", "n": "seq"},
+            })  # fmt: skip
 
     def on_read(self) -> None:
-        self.words[:2] = FIRST_COUNT + int(self.world.now_s()), POWER
+        now_s = int(self.world.now_s())
+        self.words[:3] = FIRST_COUNT + now_s, POWER, now_s % 2
         self.world.note(self.name, "read")
 
     async def do_redefine(self, variant: str) -> None:

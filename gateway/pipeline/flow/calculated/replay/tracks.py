@@ -174,6 +174,12 @@ class InputTrack(Track):
         if before is None or before[:3] != event[:3]:
             self.insert(event)
 
+    def add_repeat(self, event: Change, received_ns: int) -> None:
+        """Record that the input has returned with an event from before its outage."""
+        self.is_out, self.returned_ns = False, received_ns
+        if not self.changes or self.changes[-1].time_ns < event.time_ns:
+            self.changes.append(Change(event.time_ns, event.state))
+
     def lose(self, wall_ns: int) -> None:
         """Record that events up to this time may be missing."""
         self.complete_ns = max(self.complete_ns, wall_ns)
