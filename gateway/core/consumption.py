@@ -26,6 +26,7 @@ class Doubt(enum.Enum):
     STUCK = "the reading has stood still since it dropped or jumped"
     INPUT = "an input of the calculation was reset, jumped or changed"
     MISSED = "the calculated total lacks the time of an outage or a restart"
+    FROZEN = "the reading stood still, but the meter had counted further when it was replaced"
     CLOCK = "the clock was set back"
     UNSYNCHRONISED = "the gateway's clock was not synchronised"
     LEFT_OUT = "some days are left out"
@@ -39,6 +40,7 @@ class Doubt(enum.Enum):
 _IMPLIED: Final = {  # a reason makes these others redundant
     Doubt.REDEFINED: (Doubt.JUMP,),
     Doubt.JUMP: (Doubt.STUCK,),
+    Doubt.ENTERED: (Doubt.FROZEN,),
     Doubt.BOTH_ENDS: (Doubt.START, Doubt.END),
 }
 _EDGES: Final = frozenset({Doubt.BOTH_ENDS, Doubt.START, Doubt.END, Doubt.HOURS})

@@ -123,11 +123,8 @@ counters:
     status: done
     proof: [tests/features/consumption/test_entries.py::test_what_a_frozen_meter_has_counted_belongs_to_the_days_before_its_replacement]
   a replacement marks all periods in which the reading was frozen:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a meter's value freezes until it is replaced, periods that end a day or more before the replacement stay too low and exact. So does the previous day if the value froze on it."
-    remedy: "[Leave out](../operate/consumption.md#entries) the days from the freeze to the replacement."
+    status: done
+    proof: [tests/features/consumption/test_entries.py::test_a_replacement_marks_each_day_since_the_value_froze]
   a renamed input costs no step:
     status: done
     proof: [tests/pipeline/windows/test_continuity.py::test_a_total_keeps_the_step_when_its_input_is_renamed]

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from gateway.config.load import load
-from gateway.core.consumption import MeterFacts
+from gateway.core.consumption import Doubt, MeterFacts
 from gateway.core.history import RunningEpoch
 from gateway.core.meter_entries import MeterEntry
 from gateway.core.point import Layout
@@ -43,6 +43,7 @@ READINGS = {  # at noon of each day, from 31 December as day 0 to 14 February
     "unused": lambda _: 0,
     "frozen": lambda day: 8000 + 10 * min(day, 7) if day < 15 else 10 * (day - 14),
     "idle": lambda day: 1200 if day < 15 else 1204 if day == 15 else 10 * (day - 15),
+    "fine": lambda day: 8070.75 if day < 15 else 500.5 if day < 28 else None if day < 34 else 507.5,
 }
 JANUARY = {"date": "2026-01"}
 USED = {"kind": "replaced", "tag": ["d/used"], "day": "2026-01-15", "old_reading": 8145, "reading": 38_005}
@@ -51,6 +52,7 @@ USED = {"kind": "replaced", "tag": ["d/used"], "day": "2026-01-15", "old_reading
 def config(description="Former", device="d"):
     tags = {name: {"at": f"hr:{2 * n}", "type": "uint32", **METER} for n, name in enumerate(READINGS)}
     tags["export"] |= {"meter": {"medium": "energy", "direction": "export"}}
+    tags["fine"] |= {"type": "float32"}
     tags["main"] |= {"description": "Mains"}
     tags["rest"] = {"expr": "main - used", **METER}
     uid = {} if device == "d" else {"uid": "d"}
@@ -76,7 +78,11 @@ def journal(tmp_path_factory):
         now = {name: reading(day) for name, reading in READINGS.items()}
         now["rest"] = now["main"] - now["used"]
         for layout, point in zip(layouts, points, strict=True):
-            value = now[point.tag] if point.type.value == "int" else float(now[point.tag])
+            value = (
+                now[point.tag]
+                if point.type.value == "int" or now[point.tag] is None
+                else float(now[point.tag])
+            )
             site.put(layout, [value], quality=BAD | COMM_LOST if value is None else GOOD)
     site.journal.commit()
     return site
@@ -219,6 +225,39 @@ def test_what_a_frozen_meter_has_counted_belongs_to_the_days_before_its_replacem
         assert (row["consumption"], row["reason"]) == (amount, "a reading was entered by hand")
     [row] = routes.table(tag="d/frozen", steps=True, date="2026-01-15")["meters"]
     assert [step["consumption"] for step in row["steps"] if step["consumption"]] == [5]
+
+
+@pytest.mark.parametrize(
+    ("day", "is_frozen"), [(5, False), (6, False), (7, True), (8, True), (12, True), (13, True)]
+)
+def test_a_replacement_marks_each_day_since_the_value_froze(routes, day, is_frozen):
+    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5)
+    alone = figure(routes, "d/frozen", date=f"2026-01-{day:02}")
+    assert alone["reason"] == Doubt.FROZEN.value * is_frozen
+    [month] = routes.table(tag="d/frozen", steps=True, **JANUARY)["meters"]
+    assert month["steps"][day - 1]["reason"] == alone["reason"]
+
+
+def test_a_replacement_marks_no_earlier_day_of_a_meter_that_counts_or_is_silent(routes):
+    routes.add(**USED)
+    routes.add(kind="replaced", tag=["d/silent"], day="2026-01-31", old_reading=5305, reading=5305)
+    assert figure(routes, "d/used", date="2026-01-12")["state"] == "exact"
+    assert figure(routes, "d/silent", date="2026-01-27")["state"] == "exact"
+
+
+@pytest.mark.parametrize("has_move", [True, False])
+def test_a_reading_that_is_entered_without_its_decimals_bills_nothing_negative(routes, has_move):
+    routes.add(kind="replaced", tag=["d/fine"], day="2026-01-15", old_reading=8070, reading=501)
+    if has_move:
+        routes.add(kind="tenant", tag=["d/fine"], day="2026-01-15", tenant="Newcomer")
+        assert split(routes, "d/fine") == {"Former": 0, "Newcomer": 0}
+    assert figure(routes, "d/fine", date="2026-01-15")["consumption"] == 0
+
+
+def test_a_reading_by_hand_without_its_decimals_divides_an_outage_at_the_recorded_one(routes):
+    routes.add(kind="reading", tag=["d/fine"], day="2026-02-01", reading=500)
+    assert figure(routes, "d/fine", **{"from": "2026-01-20", "to": "2026-01-31"})["consumption"] == 0
+    assert figure(routes, "d/fine", date="2026-02")["consumption"] == 7
 
 
 def test_the_days_of_a_freeze_can_be_left_out(routes):
@@ -447,7 +486,7 @@ def test_a_damaged_file_gives_no_figures_without_the_entries(edited, tmp_path):
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"tag": ["d/*"]}, "tag: found 13 meters, expected one"),
+        ({"tag": ["d/*"]}, "tag: found 14 meters, expected one"),
         ({"tag": ["d/none"]}, "expected the name of a meter"),
         ({"tag": []}, "tag: found 0 meters"),
         ({"day": "15.01.2026"}, "expected a day such as"),
@@ -519,7 +558,7 @@ def test_registers_that_never_moved_can_be_hidden_but_not_a_vacant_flat(routes):
     assert {row["tag"] for row in routes.table(**JANUARY)["meters"]} - {
         row["tag"] for row in table["meters"]
     } == {"d/export", "d/unused"}
-    assert [kind["meters"] for kind in table["kinds"]] == [11, 0]
+    assert [kind["meters"] for kind in table["kinds"]] == [12, 0]
 
 
 def test_the_csv_files_of_a_period_have_different_names(routes):

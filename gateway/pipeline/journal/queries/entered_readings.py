@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from gateway.core.aggregates.counter_steps import in_counts
@@ -58,8 +59,30 @@ def entered_marks(
     return sorted(dict.fromkeys(marks), key=lambda mark: (mark.time_ns, _rank(mark)))
 
 
-def frozen_reading(entry: DatedEntry, recorded: Sequence[MeterReading]) -> float | None:
-    """Return the value that a replaced meter showed from a day earlier on, although it counted further."""
+def with_decimals(entry: DatedEntry, recorded: Sequence[MeterReading]) -> DatedEntry:
+    """Return an entry whose rounded readings are not below the one before them, or above the one after."""
+    if entry.kind not in {"reading", "replaced"}:
+        return entry
+    before = [item.value for item in recorded if is_of_old_meter(*item, entry)][-1:]
+    after = [item.value for item in recorded if not is_of_old_meter(*item, entry)][:1]
+    noted = entry.entry
+    if entry.kind == "reading":
+        return entry._replace(reading=_unrounded(entry.reading, noted.reading, before, after))
+    return entry._replace(
+        old_reading=_unrounded(entry.old_reading, noted.old_reading, before, ()),
+        reading=_unrounded(entry.reading, noted.reading, (), after),
+    )
+
+
+def _unrounded(value: float, noted: float | None, before: Sequence[float], after: Sequence[float]) -> float:
+    """`value` is `noted` in the unit of the tag. Move it by less than its last digit."""
+    last_digit = (abs(value / noted) / in_counts(1, noted)) if noted else 0
+    nearest = min([max([value, *before]), *after])
+    return nearest if abs(nearest - value) < last_digit else value
+
+
+def frozen_reading(entry: DatedEntry, recorded: Sequence[MeterReading]) -> MeterReading | None:
+    """Return since when a replaced meter showed one value, for a day or more, although it counted further."""
     earlier = [item for item in recorded if item.time_ns <= entry.start_ns - LEEWAY_NS]
     noted = entry.entry.old_reading
     if not (earlier and noted and entry.old_reading):
@@ -70,7 +93,9 @@ def frozen_reading(entry: DatedEntry, recorded: Sequence[MeterReading]) -> float
         return None
     shown = value * noted / entry.old_reading  # in the unit of the entry
     # The display may have more decimals than the register, or fewer.
-    return value if min(in_counts(noted - shown, reading) for reading in (noted, shown)) >= 1 else None
+    if min(in_counts(noted - shown, reading) for reading in (noted, shown)) < 1:
+        return None
+    return min(takewhile(lambda item: item.value == value, reversed(earlier)))
 
 
 def is_of_old_meter(time_ns: int, value: float, replacement: DatedEntry) -> bool:

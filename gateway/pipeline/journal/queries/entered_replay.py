@@ -77,7 +77,21 @@ class EnteredReplay(MeterReplay):
         self._after: MeterReading | None = None  # and an early one after it
         self._last_old: Final[dict[str, MeterReading]] = {}  # on the day of each replacement, by its id
         self._changes: Final[list[InputChange]] = []
+        # The starts of later replacements, as long as the meter may be frozen until one of them.
+        self._awaited_ns = [
+            item.start_ns for item in entries if item.kind == "replaced" and item.start_ns > boundaries_ns[-1]
+        ]
+        self._later: Final[list[MeterReading]] = []  # the readings that decide this
         super().__init__(point, self._cuts_ns, runs, late)
+
+    @property
+    def needs_later_readings(self) -> bool:
+        """Whether readings after the last period can still change a result."""
+        return bool(self._awaited_ns and self.last) or super().needs_later_readings
+
+    def rise_to(self, sample: Sample, first: Any, first_ns: int) -> bool:
+        """Take the fast path, except for the first change after the range."""
+        return not self._ends_stillness(sample) and super().rise_to(sample, first, first_ns)
 
     def add(self, sample: Sample, omitted: Sequence[Any] | None = None) -> None:
         """Add the next sample, and end a piece after it if it is the first one since an entry."""
@@ -102,10 +116,12 @@ class EnteredReplay(MeterReplay):
     def finish(self) -> list[Consumption]:
         """Return the result of each requested period."""
         self._note_readings_around()
+        if self.last is not None:
+            self._note_stillness(self._held_until_ns(self.last))
         pieces = super().finish()
         first = next((piece.first for piece in pieces if piece.first is not None), None)
         before = first if first is not None and first.time_ns <= self._cuts_ns[0] else self._before
-        around = before, self._after, *self._last_old.values()
+        around = before, self._after, *self._last_old.values(), *self._later
         pieces = list(corrected(pieces, self._entries, around, self._changes, may_fall=may_fall(self.point)))
         index = {at_ns: number for number, at_ns in enumerate(self._cuts_ns)}
         periods = []
@@ -116,6 +132,27 @@ class EnteredReplay(MeterReplay):
                 period = msgspec.structs.replace(period, parts=tuple(joined(pieces[a:b]) for a, b in ends))
             periods.append(period)
         return periods
+
+    def _add_reading(self, sample: Sample, omitted: Sequence[Any] | None) -> None:
+        is_first_change = self._ends_stillness(sample)
+        if is_first_change and self.last is not None:
+            self._note_stillness(self._step_start_ns(self.last, sample, omitted))
+        super()._add_reading(sample, omitted)
+        if is_first_change and self.meter is not None:
+            self._later.append(MeterReading(sample.time_ns, self.meter.last))
+
+    def _ends_stillness(self, sample: Sample) -> bool:
+        if not self._awaited_ns or sample.time_ns < self._cuts_ns[-1]:
+            return False
+        return self.meter is not None and sample.value != self.meter.last
+
+    def _note_stillness(self, until_ns: int) -> None:
+        """Note that the reading at the end of the range has held until a time."""
+        assert self.meter is not None
+        self._later.extend(
+            MeterReading(at_ns, self.meter.last) for at_ns in self._awaited_ns if at_ns <= until_ns
+        )
+        self._awaited_ns = []
 
     def _change_input(self, last: Sample, sample: Sample, value: Any) -> None:
         point, times_ns = sample.point, (last.received_ns, sample.received_ns)

@@ -24,6 +24,7 @@ from gateway.pipeline.journal.queries.entered_readings import (
     frozen_reading,
     is_near,
     is_of_old_meter,
+    with_decimals,
 )
 
 _LONG_AGO_NS: Final = -(1 << 63)
@@ -49,7 +50,7 @@ def corrected(
 ) -> Iterator[Consumption]:
     """Yield the pieces with the entries applied.
 
-    `around` has the readings just before and after them, and then the last ones of replaced meters.
+    `around` has the reading just before them, and then later ones, such as the last of a replaced meter.
     """
     walk = _Walk(pieces, entries, around, changes, may_fall=may_fall)
     return map(walk.through, pieces)
@@ -69,17 +70,19 @@ class _Walk:
     ) -> None:
         self._may_fall: Final = may_fall
         self._changes: Final = changes
-        self._ranges: Final = [entry for entry in entries if entry.start_ns < entry.end_ns]
+        self._left_out: Final = [entry for entry in entries if entry.kind == "leave-out"]
         before, start_ns = around[0], pieces[0].start_ns
         readings = {*around, *(end for piece in pieces for end in (piece.first, piece.last))}
         recorded = sorted(item for item in readings if item and not self._leaving_out(item.time_ns))
+        entries = entries if may_fall else [with_decimals(entry, recorded) for entry in entries]
+        self._ranges: Final = [entry for entry in entries if entry.start_ns < entry.end_ns]
         self._frozen: Final = {
-            item: value for item in self._ranges if (value := frozen_reading(item, recorded)) is not None
+            item: since for item in self._ranges if (since := frozen_reading(item, recorded)) is not None
         }
         marks = entered_marks(entries, recorded, changes, self._frozen, may_fall=may_fall)
         self._entered: Final = [mark for mark in marks if not mark.is_misfit]
         self._misfits: Final = [mark for mark in marks if mark.is_misfit]
-        left_out_ns = {item.start_ns for item in self._ranges if item.kind == "leave-out"}
+        left_out_ns = {item.start_ns for item in self._left_out}
         self._openings: Final = {  # left-out days count from a reading by hand, even if the history has one
             mark.time_ns: mark
             for mark in reversed(self._entered)
@@ -93,16 +96,21 @@ class _Walk:
     def through(self, piece: Consumption) -> Consumption:
         """Return the next piece with the entries applied."""
         self._mark = self._openings.get(piece.start_ns, self._mark)
-        piece = self._applied(piece)
-        unused = [
-            mark.entry
+        last, piece = piece.last, self._applied(piece)
+        notes = {
+            item: Doubt.FROZEN
+            for item, since in self._frozen.items()
+            if last and since.time_ns <= last.time_ns and piece.start_ns < item.start_ns
+        }
+        notes |= {
+            mark.entry: Doubt.MISFIT
             for mark in self._misfits
             if mark.entry and piece.start_ns <= mark.time_ns <= piece.end_ns
-        ]
-        if not unused:
+        }
+        if not notes:
             return piece
-        doubt, others = ranked({*piece.doubts, Doubt.MISFIT})
-        entries = tuple(dict.fromkeys([*piece.entries, *unused]))
+        doubt, others = ranked({*piece.doubts, *notes.values()})
+        entries = tuple(dict.fromkeys([*piece.entries, *notes]))
         return replace(piece, doubt=doubt, further_doubts=others, entries=entries)
 
     def _applied(self, piece: Consumption) -> Consumption:
@@ -208,18 +216,14 @@ class _Walk:
         return any(change.is_rescaled and since_ns < change.time_ns <= until_ns for change in self._changes)
 
     def _leaving_out(self, time_ns: int) -> list[DatedEntry]:
-        return [
-            item
-            for item in self._ranges
-            if item.kind == "leave-out" and item.start_ns < time_ns < item.end_ns
-        ]
+        return [item for item in self._left_out if item.start_ns < time_ns < item.end_ns]
 
     def _trusted(self, reading: MeterReading | None) -> Mark | None:
         if reading is None or self._leaving_out(reading.time_ns):
             return None
         is_frozen = any(
-            reading.value == value and item.start_ns <= reading.time_ns < item.end_ns
-            for item, value in self._frozen.items()
+            reading.value == since.value and item.start_ns <= reading.time_ns < item.end_ns
+            for item, since in self._frozen.items()
         )
         return None if is_frozen else Mark(*reading)
 
