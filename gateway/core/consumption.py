@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -132,6 +132,11 @@ class MeterInputs(NamedTuple):
     counters: tuple[tuple[str, float], ...] = ()  # each with its constant factor
     factors: tuple[str, ...] = ()  # a change of one of these applies to a counter's whole reading
 
+    def renamed(self, new_name: Callable[[str], str]) -> MeterInputs:
+        """Return the same inputs under other names."""
+        counters = tuple([(new_name(name), weight) for name, weight in self.counters])
+        return MeterInputs(counters, tuple(map(new_name, self.factors)))
+
 
 class MeterFacts(msgspec.Struct, frozen=True):
     """What the configuration says about a meter. It is stored, so that it outlasts the meter's removal."""
@@ -143,6 +148,7 @@ class MeterFacts(msgspec.Struct, frozen=True):
     sources: tuple[str, ...] = ()  # the tags from which it is calculated
     overlaps: tuple[str, ...] = ()  # the totals that include it or one of its sources
     tenant: str | None = None  # the device's description, which starts `description`; None up to 0.5.0
+    inputs: MeterInputs | None = None  # of a calculated meter, by identity; None up to 0.6.0
 
 
 class RemovedMeter(NamedTuple):

@@ -78,6 +78,20 @@ def test_all_figures_leave_out_the_same_step(tmp_path, change, used, restarts):
     play(tmp_path, story, restarts=restarts)
 
 
+def test_another_write_address_costs_no_step(tmp_path):
+    async def story(plant):
+        meter = await Meter().start()
+        await plant.use(**devices())
+        for at in ("hr:7", "hr:8"):
+            assert await plant.stop() == 0
+            await meter.count(5)
+            await plant.use(**devices(write={"at": at, "min": 0, "max": 0}))
+        assert figures(plant) == dict.fromkeys(FIGURES, 10)
+        assert await recorded(plant) == await recorded(plant, "both") == 10
+
+    play(tmp_path, story)
+
+
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_corrected_unit_adds_nothing_to_what_the_history_converts(tmp_path, restarts):
     async def story(plant):

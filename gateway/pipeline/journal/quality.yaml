@@ -80,19 +80,15 @@ queries:
     status: todo
     kind: defect
     risk: wrong
-    when: "The history can count the reset of an input as consumption of a calculated meter if that input is not recorded, if the calculated tag has been removed or no longer uses it, or with `gateway history --state`."
+    when: "The history can count the reset of an input as consumption of a calculated meter if that input is not recorded, or if the calculated tag no longer uses it."
     remedy: "Record the inputs, and check their rows on the Consumption page."
   every removed meter is listed: {status: todo, kind: defect, why: "one that an earlier release removed, or that was removed before a rollback, is only in `gateway history`; the menu hides the page once no meter is configured"}
   with entries, each tenant's bill is what that tenant consumed: {status: done, proof: [tests/features/consumption/test_tenant_bills.py, tests/console/operating/test_tenant_bills_page.py]}
   a used meter is marked although the same query has days of far too high readings: {status: done, proof: [tests/features/consumption/test_tenant_bills.py, tests/pipeline/journal/queries/test_meter_pace.py]}
   the entries of meters apply to `gateway history --state`: {status: todo, kind: defect, why: "it reads only the journal; query the running gateway instead"}
   the unit check judges every constant factor: {status: todo, kind: not-planned, why: "`* 0.5` on Wh in a sum of kWh may be a share or a conversion with a transformer ratio of 500"}
-  delta recognises a dropout of over half a year that covers the whole range:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a meter wrongly shows 0 from over 180 days before the range of a query until after it, the history gives an exact consumption of 0."
-    remedy: "Give the tag `invalid: [0]`, or a `range` that excludes 0."
+  delta recognises a dropout of over half a year that covers the whole range: {status: done, proof: [tests/pipeline/journal/queries/test_meter_pace.py::test_a_meter_that_has_shown_zero_for_a_year_is_exact_only_if_it_never_counted]}
+  the same for a meter that had counted for less than 60 days: {status: todo, kind: not-planned, why: "to read the whole history of each unused register would slow most queries"}
   a short pause of polling is a gap:
     status: todo
     kind: defect

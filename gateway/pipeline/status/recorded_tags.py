@@ -6,7 +6,7 @@ import enum
 import hashlib
 import logging
 import math
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from datetime import tzinfo
 from functools import cache, cached_property
 from pathlib import Path
@@ -34,6 +34,7 @@ from gateway.pipeline.plan.calculated.input_origins import (
     InputOrigins,
     Scaling,
     matching_tags,
+    read_address,
     references,
     scaling_of,
 )
@@ -110,10 +111,14 @@ def _redefined_tags(
             scaling = scaling._replace(decoding=scaling.decoding[:digits])
             if not _is_equivalent(old_scalings.get(old_name, Scaling()), scaling, ratio):
                 yield identity, _Change.SCALING
-            elif before.place[1] != after.place[1] or not old_tag.is_at(tag):
+            elif before.place[1] != after.place[1] or not _as_read(old_tag).is_at(_as_read(tag)):
                 yield identity, _Change.ADDRESS
             elif before.place != after.place:
                 yield identity, _Change.LINK
+
+
+def _as_read(tag: TagOutline) -> TagOutline:
+    return msgspec.structs.replace(tag, address=read_address(tag.address))
 
 
 def _is_equivalent(old: Scaling, new: Scaling, unit_ratio: float) -> bool:
@@ -170,7 +175,7 @@ class Calculations:
             pending += dependents
         return result
 
-    def meters(self, site: Site) -> dict[str, MeterFacts]:
+    def meters(self, site: Site, terms_of: Callable[[str], MeterInputs]) -> dict[str, MeterFacts]:
         """Return the facts of the meters, with identities instead of names."""
         points = self._points
 
@@ -187,7 +192,10 @@ class Calculations:
         for name, spec in site_meters(site).items():
             facts = meter_facts(site, spec, inputs_of)
             meters[points.identity(name)] = msgspec.structs.replace(
-                facts, sources=identities(facts.sources), overlaps=identities(facts.overlaps)
+                facts,
+                sources=identities(facts.sources),
+                overlaps=identities(facts.overlaps),
+                inputs=terms_of(name).renamed(points.identity) if facts.sources else None,
             )
         return meters
 
@@ -332,7 +340,7 @@ class ConfiguredTags:
             changed.links,
             calculations=calculations.digests,
             origins=calculations.origins,
-            meters=calculations.meters(self._site),
+            meters=calculations.meters(self._site, self._meter_inputs),
         )
         firsts, numbers = dict[tuple[int, ...], str](), dict[tuple[bytes, bytes], int]()
         for name, uids in self._uids.items():
@@ -389,12 +397,13 @@ class RecordedTags:
         stored = self._file.load() or _Stored()
         if not stored.digest:
             return None
-        devices = stored.decoded_tags().outline().devices
+        tags = stored.decoded_tags()
+        devices = tags.outline().devices
         uids = {
             name: Uids(device.uid, {tag: item.uid for tag, item in device.tags.items() if item.uid})
             for name, device in devices.items()
         }
-        return HistoryNames(uids, lambda name: devices[name].tags, stored.lineage)
+        return HistoryNames(uids, lambda name: devices[name].tags, stored.lineage, meters=tags.meters)
 
     def update(
         self, tags: ConfiguredTags, now_ns: int, *, may_create: bool, entries: EntryBook | None = None

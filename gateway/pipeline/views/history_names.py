@@ -12,7 +12,7 @@ import msgspec
 from gateway.core.aggregates.meter import may_fall
 from gateway.core.changes.outline import TagOutline
 from gateway.core.changes.past_points import PastPoint
-from gateway.core.consumption import MeterInputs, RemovedMeter
+from gateway.core.consumption import MeterFacts, MeterInputs, RemovedMeter
 from gateway.core.identity import Identities, Uids
 from gateway.core.point import NUMBER_TYPES, Layout, Point, ValueType
 from gateway.pipeline.translate.stored_units import stored_conversion
@@ -30,17 +30,25 @@ class HistoryNames:
         tags_of: Callable[[str], Mapping[str, TagOutline]],
         lineage: Lineage,
         inputs_of: Callable[[str], MeterInputs] = lambda _: MeterInputs(),
+        meters: Mapping[str, MeterFacts] | None = None,
     ) -> None:
-        """`uids` has every configured device, and `tags_of` returns the tags of one of them."""
+        """`uids` has every configured device, and `tags_of` returns the tags of one of them.
+
+        Without a configuration, the stored `meters` take the place of `inputs_of`.
+        """
         self._uids: Final = uids
         self._identities: Final = Identities({name: item for name, item in uids.items() if item})
         self._tags_of: Final = tags_of
         self._lineage: Final = lineage
         self._inputs_of: Final = inputs_of
+        self._meters: Final = lineage.meters | dict(meters or {})
 
     def meter_inputs(self, name: str) -> MeterInputs:
         """Return the inputs of a tag that is calculated from several counters, or with a variable factor."""
-        return self._inputs_of(name)
+        facts = self._meters.get(self.identity_of(name))
+        if facts is None or facts.inputs is None:
+            return self._inputs_of(name)
+        return facts.inputs.renamed(lambda identity: (self._look_up(identity) or (identity,))[0])
 
     def removed_meters(self) -> list[RemovedMeter]:
         """Return the meters that have left the configuration, under the names that queries accept."""

@@ -113,11 +113,13 @@ counters:
     kind: defect
     why: "they start again, and are partial unless the history can convert their values; see docs/connect/windows.md"
   a scale or host that changes together with the upgrade from 0.3.0 is detected: {status: todo, kind: defect, why: "only the tag addresses and units of its spans can be compared; see docs/operate/upgrading-earlier.md"}
-  a plug-in's own scaling keys count as a change:
+  a plug-in's own keys of a tag count as a change: {status: done, proof: [tests/pipeline/windows/test_input_origins.py::test_any_key_of_a_plugin_is_part_of_its_scaling]}
+  a plug-in's own keys of a device count as a change:
     status: exempt
     risk: wrong
-    when: "If you change a scaling key that a driver plug-in defines itself, the step can count as consumption."
-    remedy: "Use the common key `scale`, or have the plug-in return its keys from `address_conversion`."
+    when: "If a driver plug-in scales values by a key of the device or link, not of the tag, the step to a new setting can count as consumption."
+    remedy: "Use the tag's `scale`, or have the plug-in return that key from the device's `field_address`."
+    why: "most such keys are timeouts and passwords, whose change must cost no step"
   starts counts every replayed event: {status: todo, kind: defect, why: "the result is partial, and lacks events that arrive after the outage was filled; with late, a restart ends the correction of finished spans"}
   what a frozen meter has counted belongs to the days before its replacement:
     status: done
@@ -128,12 +130,7 @@ counters:
   a renamed input costs no step:
     status: done
     proof: [tests/pipeline/windows/test_continuity.py::test_a_total_keeps_the_step_when_its_input_is_renamed]
-  a changed write address costs no step:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "The increase between two readings is left out if you change a counter's separate write address."
-    remedy: "Change write addresses while the counter stands still."
+  a changed write address costs no step: {status: done, proof: [tests/runtime/test_changed_inputs.py::test_another_write_address_costs_no_step]}
   open windows are joined after a late answer to an ambiguous edit:
     status: todo
     kind: defect

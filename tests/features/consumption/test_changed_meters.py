@@ -35,14 +35,19 @@ READINGS = {  # at noon of each day, from 1 January
     "high": lambda day: 50 + day * 300 // 1000,
     "low": lambda day: day * 300 % 1000,
 }
-CALCULATED = {"rest": "big - small", "both": "big + small", "joined": "high * 1000 + low"}
+CALCULATED = {
+    "rest": "big - small",
+    "both": "big + small",
+    "former": "big - small",
+    "joined": "high * 1000 + low",
+}
 
 
 def config(*, is_edited):
     tags = {name: {"at": f"hr:{2 * n}", "type": "uint32", **METER} for n, name in enumerate(READINGS)}
     tags |= {name: {"expr": expr, **METER} for name, expr in CALCULATED.items()}
     if is_edited:
-        del tags["gone"]
+        del tags["gone"], tags["former"]
     else:
         del tags["bare"]["unit"]
     return {
@@ -54,8 +59,8 @@ def config(*, is_edited):
     }
 
 
-@pytest.fixture(scope="module")
-def routes(tmp_path_factory):
+@pytest.fixture(scope="module", params=["running", "stopped"])
+def routes(tmp_path_factory, request):
     """The configuration is edited at noon on 11 January."""
     folder, state = tmp_path_factory.mktemp("site"), tmp_path_factory.mktemp("state")
     limits = HistoryLimits(keep_ns=100 * DAY_NS, max_bytes=1 << 30)
@@ -72,12 +77,13 @@ def routes(tmp_path_factory):
             layout = Layout(device="d", scan="normal", points=points)
         now = {name: reading(day) for name, reading in READINGS.items()}
         now["rest"], now["both"] = now["big"] - now["small"], now["big"] + now["small"]
+        now["former"] = now["rest"]
         now["joined"] = now["high"] * 1000 + now["low"]
         site.put(layout, [now[p.tag] if p.type.value == "int" else float(now[p.tag]) for p in points])
         site.seal()
     site.journal.commit()
     historian, epoch = site.journal.historian(), RunningEpoch(site.clock.wall_ns(), site.journal.epoch)
-    historian.use_names(names)
+    historian.use_names(names if request.param == "running" else file.names())
     past = SimpleNamespace(
         site=site, names=names, page=lambda query: complete_page(historian.query(query, epoch))
     )
@@ -95,6 +101,7 @@ def routes(tmp_path_factory):
         ("unused", "02-08", 0, ""),
         ("rest", "01-06", 90, Doubt.INPUT.value),
         ("both", "01-06", 110, Doubt.INPUT.value),
+        ("former", "01-06", 90, Doubt.INPUT.value),
         ("rest", "01-07", 90, ""),
         ("joined", "01-05", 300, ""),
         ("bare", "01-05", None, Doubt.OTHER_UNIT.value),

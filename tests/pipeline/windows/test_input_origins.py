@@ -8,8 +8,10 @@ import msgspec
 import pytest
 
 from gateway.config.load import load
+from gateway.config.tag import Tag
 from gateway.core.aggregates.delta import detached_rise, ended_rise, join_rise, rise_result, rise_state
 from gateway.pipeline.flow.calculated.snapshot import Cause
+from gateway.pipeline.plan.calculated.input_origins import read_address, scaling_of
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.saved import SavedSpans, group_record
@@ -44,6 +46,29 @@ def test_each_input_counts_by_itself_however_the_states_are_joined() -> None:
             at = rng.randrange(len(states) - 1)
             states[at : at + 2] = [join_rise(*states[at : at + 2])]
         assert rise_result(states[0], 0) == expected, inputs
+
+
+class PluginTag(Tag):
+    at: int = 0
+    ratio: int = 1
+    phases: frozenset[str] = frozenset()
+
+
+class DeclaringTag(PluginTag):
+    def address_conversion(self) -> str:
+        return str(self.ratio)
+
+
+def test_any_key_of_a_plugin_is_part_of_its_scaling() -> None:
+    settings = ({}, {"ratio": 40}, {"ratio": 50}, {"phases": frozenset("ab")})
+    assert len({scaling_of(PluginTag(**keys)) for keys in settings}) == len(settings)
+    assert scaling_of(PluginTag(at=3, ratio=1, description="Mains")) == scaling_of(Tag())
+    assert scaling_of(DeclaringTag(phases=frozenset("ab"))) == scaling_of(DeclaringTag())
+
+
+def test_the_read_address_lacks_only_what_is_written() -> None:
+    addresses = ("hr:4 bit 1,2 write co:7 off co:8", "4711 write 5711", "s=Energy off peak")
+    assert [*map(read_address, addresses)] == ["hr:4 bit 1,2", "4711", "s=Energy off peak"]
 
 
 def test_only_the_moved_device_of_a_template_changes(tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from gateway.core.aggregates.counter_steps import is_marker
+from gateway.core.aggregates.meter import Meter
 from gateway.core.changes.past_points import is_superseded, series_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.consumption import Consumption, Doubt, MeterPeriods
@@ -32,7 +33,8 @@ from gateway.pipeline.journal.span_grid import HOUR_NS
 
 LOOK_BACK_NS: Final = 60 * NS_PER_S  # of the first search for earlier readings
 LOOK_BACK_GROWTH: Final = 8
-ZERO_LOOK_BACK_NS: Final = 180 * 24 * HOUR_NS  # a meter that has shown 0 for longer counts as unused
+ZERO_LOOK_BACK_NS: Final = 180 * 24 * HOUR_NS  # a meter that has shown 0 for longer counts as unused...
+_PROBE_NS: Final = 60 * 24 * HOUR_NS  # ...if it also does in one earlier part for each such time
 _ITEMS_PER_STEP: Final = 200
 
 _Steps: TypeAlias = Generator[None, None, None]
@@ -139,12 +141,28 @@ class ConsumptionPass:
                 yield from self._read(feed, open_names, _joined(parts))
             if is_all:
                 return
-            open_names = {
+            settled = {
                 name
                 for name in open_names
-                if not _is_settled(feed.replays.get(name), reaches[name], since_ns, length_ns)
+                if _is_settled(feed.replays.get(name), reaches[name], since_ns, length_ns)
             }
+            unused = {name for name in settled if _is_unused(feed.replays[name][-1].meter)}
+            open_names -= settled - (yield from self._once_used(unused, since_ns))
             length_ns *= LOOK_BACK_GROWTH
+
+    def _once_used(self, names: set[str], until_ns: int) -> Generator[None, None, set[str]]:
+        """Return the meters that show more than 0 in a few parts before a time."""
+        if not names:
+            return names
+        feed, parts = self._new_feed(), dict[tuple[int, int], _LanePart]()
+        for lane in range(len(self._lanes)):
+            for part, high_ns in self._parts_before(lane):
+                if high_ns < until_ns:
+                    parts[lane, high_ns // _PROBE_NS] = _LanePart(lane, part)
+        yield from self._read(feed, names, list(parts.values()))
+        return {
+            name for name, replays in feed.replays.items() if not all(_is_unused(r.meter) for r in replays)
+        }
 
     def _parts_since(self, since_ns: int) -> tuple[list[_LanePart], bool]:
         """Return the parts from a time up to the range, and whether there are no earlier ones."""
@@ -234,14 +252,21 @@ def _has_moved(replay: MeterReplay, reading: float, reach: float) -> bool:
     return not reach or replay.amounts is None or abs(reading - replay.amounts.first.value) >= reach
 
 
+def _is_unused(meter: Meter | None) -> bool:
+    """Return whether a meter has shown no true reading, unless that is 0."""
+    if meter is None:
+        return True
+    origin = meter.levels[0].before if meter.levels else meter.last  # to which the meter may return
+    return (origin == 0 or is_marker(origin)) and not meter.offset
+
+
 def _is_settled(replays: Sequence[MeterReplay] | None, reach: float, since_ns: int, length_ns: int) -> bool:
     """Return whether readings before `since_ns` cannot change a meter's results."""
     if not replays or (meter := replays[-1].meter) is None or (last := replays[-1].last) is None:
         return False
     if last.time_ns < since_ns:  # another lane may have a later one
         return False
-    origin = meter.levels[0].before if meter.levels else meter.last  # to which the meter may return
-    if (origin == 0 or is_marker(origin)) and not meter.offset and length_ns < ZERO_LOOK_BACK_NS:
+    if _is_unused(meter) and length_ns < ZERO_LOOK_BACK_NS:
         return False
     if meter.jumps:
         return True

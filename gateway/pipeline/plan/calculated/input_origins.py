@@ -7,9 +7,13 @@ its formula and the origins of its inputs. Names and units are not part of it.
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
 from functools import lru_cache
 from typing import Final, NamedTuple
+
+from pydantic import BaseModel
 
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.resolve.outlines import discovered_address
@@ -24,6 +28,9 @@ from gateway.pipeline.plan.calculated.signatures import Signatures, digest
 
 DECODING_DIGITS: Final = 8
 _DECODING_KEYS: Final = ("type", "order", "encoding", "expr", "convert")
+_MEMORY_ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")
+# The `field_address` of a Modbus or IEC 104 tag that is written elsewhere. Only this text is stored.
+_WRITTEN_ELSEWHERE: Final = re.compile(r"((?:\w+:)?\d+(?: bit [\d,]+)?) (?:write|off) .*")
 
 
 class Scaling(NamedTuple):
@@ -31,7 +38,9 @@ class Scaling(NamedTuple):
 
     factor: float = 1.0
     offset: float = 0.0
-    decoding: str = ""  # a digest of the other settings, followed by `Tag.address_conversion`
+    decoding: str = (
+        ""  # a digest of the other settings, followed by `Tag.address_conversion` or a plug-in's keys
+    )
 
 
 def scaling_of(model: Tag) -> Scaling:
@@ -42,7 +51,48 @@ def scaling_of(model: Tag) -> Scaling:
     # The `repr` of a type can contain memory addresses, which change at a restart.
     settings = "\n".join(map(str, (scale, *map(vars(model).get, _DECODING_KEYS))))
     decoding = hashlib.sha256(settings.encode()).hexdigest()[:DECODING_DIGITS]
-    return Scaling(factor, offset, decoding + model.address_conversion())
+    return Scaling(factor, offset, decoding + model.address_conversion() + _plugin_settings(model))
+
+
+def read_address(field_address: str) -> str:
+    """Return a tag's address without the separate ones to which it is written."""
+    return match[1] if (match := _WRITTEN_ELSEWHERE.fullmatch(field_address)) else field_address
+
+
+def _plugin_settings(model: Tag) -> str:
+    """Return a digest of a plug-in's own keys, any of which may scale the value; "" if none is set."""
+    settings = {
+        key: value
+        for key, default in _plugin_defaults(type(model))
+        if (value := getattr(model, key)) != default
+    }
+    return digest(_stable_text(settings)) if settings else ""
+
+
+@lru_cache(maxsize=64)
+def _plugin_defaults(model: type[Tag]) -> list[tuple[str, object]]:
+    """Return the keys that a plug-in adds, unless its `address_conversion` names those that matter."""
+    if model.address_conversion is not Tag.address_conversion:
+        return []
+    return [
+        (key, field.default)
+        for cls in model.__mro__
+        if issubclass(cls, Tag) and not cls.__module__.startswith(("gateway.", "drivers."))
+        for key, field in cls.model_fields.items()
+        if key not in {"at", *_DECODING_KEYS}
+        and not any(key in getattr(base, "model_fields", ()) for base in cls.__bases__)
+    ]
+
+
+def _stable_text(value: object) -> str:
+    """Return a text for a setting that is the same in each process."""
+    if isinstance(value, BaseModel):
+        value = vars(value)
+    if isinstance(value, Mapping | AbstractSet):
+        return str(sorted(map(_stable_text, value.items() if isinstance(value, Mapping) else value)))
+    if isinstance(value, list | tuple):
+        return str([*map(_stable_text, value)])
+    return _MEMORY_ADDRESS.sub("", repr(value))
 
 
 class _Origin(NamedTuple):
@@ -127,7 +177,7 @@ class InputOrigins:
         if isinstance(spec.model, VirtualTag):
             return self._calculated(name, spec.model, inputs, found)
         device = self._points.devices[name.partition("/")[0]]
-        address = discovered_address(device, spec) or spec.model.field_address()
+        address = discovered_address(device, spec) or read_address(spec.model.field_address())
         return _Origin(digest(f"{address} {tuple(scaling_of(spec.model))}"), None)
 
     def _calculated(

@@ -8,6 +8,7 @@ from gateway.core.consumption import Doubt
 from gateway.core.history import RunningEpoch, consumption_query
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import GOOD, PARTIAL, REPLACED, UNCERTAIN
+from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from tests.pipeline.journal.columnar.compacting import HOUR_NS, CompactingJournal
 from tests.pipeline.journal.historian_model import complete_page
 
@@ -82,3 +83,20 @@ def test_a_missed_step_at_midnight_marks_both_days():
 def test_a_sum_that_omits_a_meter_for_a_while_misses_nothing():
     days = days_of([500 + hour for hour in range(100)], {30: REPLACED})
     assert [(day.amount, day.doubt) for day in days] == [(24, None)] * 4
+
+
+@pytest.mark.parametrize(("first", "doubt"), [(50_000, Doubt.STUCK), (0, None)])
+def test_a_meter_that_has_shown_zero_for_a_year_is_exact_only_if_it_never_counted(first, doubt):
+    day_ns, point = 24 * HOUR_NS, Point(device="flat", tag="water", type=ValueType.INT, unit="L")
+    site = CompactingJournal(None, limits=HistoryLimits(keep_ns=1000 * day_ns, max_bytes=1 << 30))
+    layout = Layout(device="flat", scan="normal", points=[point])
+    for reading in (first, first, *[0] * 12):
+        site.put(layout, [reading])
+        site.seal()
+        site.wait(30 * day_ns)
+    site.put(layout, [0])
+    site.journal.commit()
+    now = RunningEpoch(site.clock.wall_ns(), site.journal.epoch)
+    query = consumption_query([point.name], [now.wall_ns - 2 * day_ns, now.wall_ns - day_ns])
+    [day] = complete_page(site.journal.historian().query(query, now)).consumption[point.name]
+    assert (day.amount, day.doubt) == (0, doubt)
