@@ -91,6 +91,7 @@ counters:
     risk: wrong
     when: "If a total that may fall is reset, and is next read at more than a tenth of its old value, the fall counts as exact."
     remedy: "Use the meter's separate import and export totals, or follow [Replace a meter](../operate/consumption.md#replace-a-meter) for the reset."
+    why: "a meter that has counted down gives the same readings"
   a jump of one summed meter makes the span partial: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_dropout_and_recovery_of_one_summed_meter_are_partial]}
   a dropout of a summed meter is remembered across a restart: {status: done, proof: [tests/pipeline/windows/test_summed_meters.py::test_good_spans_have_the_true_consumption]}
   array elements and meters multiplied by a tag are checked separately: {status: done, proof: [tests/pipeline/windows/test_summed_meters.py::test_good_spans_have_the_true_consumption]}
@@ -102,7 +103,7 @@ counters:
   spans that lie entirely within a dropout are partial:
     status: exempt
     risk: wrong
-    when: "While a meter wrongly reads 0, spans that lie entirely within that time have a good `delta` of 0."
+    when: "While a meter wrongly reads 0, a window's spans that lie entirely within that time have a good `delta` of 0. The history marks them."
     remedy: "Set `invalid: [0]` on a counter that is never really 0."
     why: "until the meter recovers, it cannot be told from an idle meter that was reset"
   a backfill after a restart is in order if the clock was behind by less than an hour: {status: done, proof: [tests/pipeline/windows/test_counters.py::test_a_backfill_that_repeats_saved_readings_counts_them_once]}
@@ -155,5 +156,5 @@ counters:
   a window and the history judge the same delta alike:
     status: todo
     kind: defect
-    proof: [tests/pipeline/windows/test_same_aggregates.py::test_a_window_and_the_history_agree_on_an_outage_of_an_idle_meter]
-    why: "around an outage or a dropout, one of them can be marked or unknown where the other is exact, and their estimates can differ, mostly because only the history sees the later readings"
+    proof: [tests/pipeline/windows/test_same_aggregates.py::test_a_window_and_the_history_agree_on_the_span_in_which_that_outage_ends]
+    why: "a window marks the span in which an outage ends even if the meter has not moved; and only the history can revise a span after later readings"

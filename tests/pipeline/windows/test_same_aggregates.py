@@ -88,8 +88,11 @@ def test_opc_ua_delta_is_the_last_raw_value_minus_the_first() -> None:
 
 def play(
     folder: Path, series: list[tuple[int, Any, int]], limit: int
-) -> tuple[WindowsRig, HistoryModel, list[Any]]:
-    """Give the readings to windows and to a history. Return both, and the history's rows."""
+) -> tuple[WindowsRig, HistoryModel, list[Any], list[Any]]:
+    """Give the readings to windows and to a history. Return both, and the history's rows.
+
+    The second list has each row as it was when its span ended, which is all that a window can know.
+    """
     tags = [
         f'{name}{suffix}: {{expr: "{name}(rtu/u{", 80" * bool(call.argument)})", every: {EVERY_S}s{late}}}'
         for name, call in CALLS.items()
@@ -97,21 +100,28 @@ def play(
     ]
     site, past = WindowsRig(folder, *tags), HistoryModel()
     start_ns = past.clock.wall_ns()
+
+    def rows(first: int, end: int) -> list[Any]:
+        query: dict[str, Any] = {
+            "wanted": lambda _device, tag: tag == "t0",
+            "from_ns": start_ns + first * EVERY_S * SECOND,
+            "to_ns": start_ns + end * EVERY_S * SECOND,
+            "every_ns": EVERY_S * SECOND,
+            "functions": tuple(CALLS.values()),
+        }
+        buckets = past.query(**query, limit=limit)  # each page continues from the preceding values
+        return list(build_response(HistoryQuery(**query), HistoryPage(rows=buckets, after="")).rows)
+
+    at_ends = []
     for seconds, value, quality in series:
         site.put_events(("u", value, site.now_ns), quality=quality)
         past.put(PUMP, (value, 0.0), quality=quality)
-        past.wait(seconds * SECOND)
         for _ in range(seconds):
+            past.wait(SECOND)
             site.wait(1)
-    query: dict[str, Any] = {
-        "wanted": lambda _device, tag: tag == "t0",
-        "from_ns": start_ns,
-        "to_ns": start_ns + EVERY_S * SPANS * SECOND,
-        "every_ns": EVERY_S * SECOND,
-        "functions": tuple(CALLS.values()),
-    }
-    buckets = past.query(**query, limit=limit)  # each page continues from the preceding values
-    return site, past, list(build_response(HistoryQuery(**query), HistoryPage(rows=buckets, after="")).rows)
+            ended, rest_ns = divmod(past.clock.wall_ns() - start_ns, EVERY_S * SECOND)
+            at_ends += rows(ended - 1, ended) if ended <= SPANS and not rest_ns else []
+    return site, past, rows(0, SPANS), at_ends
 
 
 def differing_deltas(site: WindowsRig, rows: list[Any]) -> list[int]:
@@ -125,22 +135,31 @@ def differing_deltas(site: WindowsRig, rows: list[Any]) -> list[int]:
     ]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="only the history sees the later readings")
-def test_a_window_and_the_history_agree_on_an_outage_of_an_idle_meter(tmp_path: Path) -> None:
-    """The window marks the spans of the outage. The history sees that the meter has not moved."""
-    series = [(2, 100, 0), (1, 500, 0), (45, None, BAD | COMM_LOST), (EVERY_S * SPANS, 500, 0)]
-    site, _, rows = play(tmp_path, series, limit=1000)
-    assert differing_deltas(site, rows) == []
+IDLE = [(2, 100, 0), (1, 500, 0), (45, None, BAD | COMM_LOST), (EVERY_S * SPANS, 500, 0)]
 
 
-KNOWN_DIFFERENCES = {3: [6, 7], 5: [0, 1, 2], 6: [0], 7: [0, 1, 2, 3, 7]}
-"""By seed, the spans around an outage or dropout that have the defect above. All else agrees there too."""
+def test_only_the_history_revises_the_spans_that_end_in_an_outage_of_an_idle_meter(tmp_path: Path) -> None:
+    site, _, rows, at_ends = play(tmp_path, IDLE, limit=1000)
+    assert differing_deltas(site, at_ends[:2]) == []
+    assert (rows[1].more["delta"], rows[1].reason) == (0, msgspec.UNSET)
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a window marks each span that starts in a gap")
+def test_a_window_and_the_history_agree_on_the_span_in_which_that_outage_ends(tmp_path: Path) -> None:
+    site, _, _, at_ends = play(tmp_path, IDLE, limit=1000)
+    assert differing_deltas(site, at_ends) == []
+
+
+KNOWN_DIFFERENCES = {3: [7], 5: [2], 6: [0], 7: [1, 3, 8]}
+"""By seed, the spans that a window marks although they are right, or in which it undoes a wrong reading."""
 
 
 @seeds(3, of=12)
 def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int) -> None:
-    site, past, rows = play(tmp_path, readings(seed), limit=(1, 5, 1000)[seed % 3])
-    assert differing_deltas(site, rows) == KNOWN_DIFFERENCES.get(seed, [])
+    site, past, rows, at_ends = play(tmp_path, readings(seed), limit=(1, 5, 1000)[seed % 3])
+    differing = [index for index in differing_deltas(site, rows) if index in differing_deltas(site, at_ends)]
+    assert differing == KNOWN_DIFFERENCES.get(seed, [])
+    assert all(site.published["hall/delta"][index][1] for index in differing)
     opc_ua = asyncio.run(opc_ua_results(past))
     assert len(rows) == SPANS
     for index, row in enumerate(rows):

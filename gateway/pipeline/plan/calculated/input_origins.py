@@ -29,7 +29,7 @@ from gateway.pipeline.plan.calculated.signatures import Signatures, digest
 DECODING_DIGITS: Final = 8
 _DECODING_KEYS: Final = ("type", "order", "encoding", "expr", "convert")
 _MEMORY_ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")
-# The `field_address` of a Modbus or IEC 104 tag that is written elsewhere. Only this text is stored.
+# The `field_address` of a register or number that is written elsewhere. The history has only this text.
 _WRITTEN_ELSEWHERE: Final = re.compile(r"((?:\w+:)?\d+(?: bit [\d,]+)?) (?:write|off) .*")
 
 
