@@ -90,13 +90,9 @@ def pack(delta: Delta) -> Packed:
     previous = meter.last if delta.is_ended else peak if peak != trough == meter.last else None
     fields = (first, dump_meter(meter), int(delta.rule), *msgspec.structs.astuple(delta)[3:])
     second = first if delta.is_detached else second
-    bursts = ((_SKIPPED, (_summary(first, meter.last, rise, doubt, previous), fields)),)
+    summary = [first, meter.last, rise, doubt, previous]  # to notice an older release's changes
+    bursts = ((_SKIPPED, (summary, fields)),)
     return first, meter.last, rise, doubt, second, previous, delta.has_value, bursts, peak, trough
-
-
-def _summary(*fields: Any) -> list[Any]:
-    """Return the fields that show whether an older release has changed a tuple since it was packed."""
-    return list(fields)
 
 
 def unpack(state: Sequence[Any]) -> Delta:
@@ -105,7 +101,7 @@ def unpack(state: Sequence[Any]) -> Delta:
     first, last, rise, doubt, second, previous, has_value, bursts, peak, trough = padded
     if bursts and bursts[0][0] == _SKIPPED:
         summary, fields = bursts[0][1]
-        if summary == _summary(first, last, rise, doubt, previous):
+        if summary == [first, last, rise, doubt, previous]:
             return Delta(first, load_meter(fields[1]), *fields[2:])
         bursts = bursts[1:]
     meter = Meter(last)

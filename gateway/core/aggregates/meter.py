@@ -14,14 +14,12 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
-from operator import le
 from typing import Any, Final, NamedTuple
 
 from gateway.core.aggregates.counter_steps import (
     BURST_FACTOR,
     FEW_COUNTS,
     STEEP,
-    has_odd_rise,
     in_counts,
     is_drop,
     is_leap,
@@ -150,11 +148,7 @@ def advance(meter: Meter, reading: Any, *, may_fall: bool = False) -> tuple[Mete
 
 
 def advance_all(meter: Meter, readings: Sequence[Any], *, may_fall: bool = False) -> Meter:
-    """Return the state after consecutive good readings. Plain rises need no call for each."""
-    if not may_fall and not meter.levels:
-        values = (meter.last, *readings)
-        if all(map(le, values, readings)) and not has_odd_rise(values):
-            return Meter(values[-1], meter.offset, meter.jumps)
+    """Return the state after consecutive good readings."""
     for reading in readings:
         if reading != meter.last:
             meter = advance(meter, reading, may_fall=may_fall)[0]
