@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -11,19 +11,19 @@ from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, end_input, upg
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.quality import SPAN_START
-from gateway.pipeline.windows.group import SpanGroup
+from gateway.pipeline.windows.group import Group
 from gateway.pipeline.windows.kept import KeptSpans
-from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan
 from gateway.pipeline.windows.reloading import PreviousSources, can_continue
 from gateway.pipeline.windows.saved import (
     SavedSpans,
     SavedTag,
+    republish_batch,
 )
 from gateway.pipeline.windows.scans import Source
+from gateway.pipeline.windows.snapshot import Resumption, SharedTag, StoredSnapshots, saved_tags
+from gateway.pipeline.windows.span_group import SpanGroup
 from gateway.pipeline.windows.unit_changes import scale_state, span_factor
-
-Group: TypeAlias = SpanGroup | LateGroup
 
 
 class Continuation:
@@ -38,9 +38,9 @@ class Continuation:
         self.kept = kept
         self.rewound: Final[set[tuple[Layout, int]]] = set()  # their history has a scaling that was undone
 
-    def adopt(self, before: Continuation, wall_ns: int, monotonic_ns: int, *, is_synchronised: bool) -> None:
+    def adopt(self, before: Continuation, at: Resumption) -> None:
         """Carry over the state of unchanged tags after a reload."""
-        self.kept = before.kept
+        self.kept, monotonic_ns = before.kept, at.monotonic_ns
         previous = {
             (group.plan.identity, key.identity): (group, column, key)
             for group in before._groups
@@ -62,25 +62,17 @@ class Continuation:
             held.aggregate_until(monotonic_ns)
         for group, (old, columns) in origins.items():
             keys, old_keys = group.plan.state_keys(), old.plan.state_keys()
-            if any(keys[at].is_input_changed(old_keys[was]) for at, was in columns.items()):
-                tags = dict(enumerate(tags_to_save(old, monotonic_ns)))
-                saved = {at: tags[was] for at, was in columns.items() if was in tags}
+            if any(keys[new].is_input_changed(old_keys[was]) for new, was in columns.items()):
+                tags = saved_tags(old.plan, old.snapshot(monotonic_ns))
+                saved = {new: tags[was] for new, was in columns.items() if was in tags}
                 for column in self._rewind(group.plan, saved):
                     del columns[column]
         self._adopt_sources(before)
         for old in dict.fromkeys(group for group, _, _ in previous.values()):
-            device = old.plan.identity
-            self.kept.add(
-                device, [tag for tag in tags_to_save(old, monotonic_ns) if (device, tag.tag) in previous]
-            )
+            device, tags = old.plan.identity, saved_tags(old.plan, old.snapshot(monotonic_ns))
+            self.kept.add(device, [tag for tag in tags.values() if (device, tag.tag) in previous])
         for group in self._groups:
-            self._adopt_group(
-                group,
-                origins.get(group),
-                wall_ns=wall_ns,
-                now_ns=monotonic_ns,
-                is_synchronised=is_synchronised,
-            )
+            self._adopt_group(group, origins.get(group), at)
 
     def _rewind(self, plan: WindowGroup, saved: Mapping[int, SavedTag]) -> list[int]:
         """Return the columns that return to an earlier scaling. See `KeptSpans.rescale`."""
@@ -91,34 +83,22 @@ class Continuation:
         self.rewound.update((plan.layout, column) for column in columns)
         return columns
 
-    def _adopt_group(
-        self,
-        group: Group,
-        origin: tuple[Group, dict[int, int]] | None,
-        *,
-        wall_ns: int,
-        now_ns: int,
-        is_synchronised: bool,
-    ) -> None:
+    def _adopt_group(self, group: Group, origin: tuple[Group, dict[int, int]] | None, at: Resumption) -> None:
         """Continue from a previous group, given with its column for each column, and from kept spans."""
         old, columns = origin or (None, {})
-        if returned := self._take_kept(group, None if old is None else old.start_ns, columns):
-            group.restore(
-                returned, wall_ns, now_ns, stopped_ns=0, from_history=(), is_synchronised=is_synchronised
-            )
+        returned = self._take_kept(group, None if old is None else old.start_ns, columns)
+        group.resume({column: SharedTag(tag) for column, tag in returned.items()}, at)
         if isinstance(group, SpanGroup):
             group.start_from_held_values()
-            if isinstance(old, SpanGroup):
-                group.adopt(old, columns)
-        elif isinstance(old, LateGroup):
+        if isinstance(old, type(group)):
             group.adopt(old, columns)
         for column in returned:
             group.mark_partial(column)
         if old is not None:
             keys, old_keys = group.plan.state_keys(), old.plan.state_keys()
-            changed = [at for at, was in columns.items() if keys[at].is_input_changed(old_keys[was])]
+            changed = [new for new, was in columns.items() if keys[new].is_input_changed(old_keys[was])]
             if changed:
-                group.change_inputs(changed, wall_ns)
+                group.change_inputs(changed, at.wall_ns)
             old.pack()
         group.pack()
 
@@ -149,17 +129,13 @@ class Continuation:
     def restore(
         self,
         saved: SavedSpans,
-        wall_ns: int,
-        monotonic_ns: int,
-        *,
-        stopped_ns: int,
-        is_synchronised: bool,
-        on_crash: Callable[[Group, Mapping[int, SavedTag], int, int], None],
+        stored: StoredSnapshots,
+        at: Resumption,
+        on_crash: Callable[[Group, Mapping[int, SavedTag], Resumption], None],
     ) -> Iterator[Batch]:
-        """Restore the groups after a restart, and yield their last results.
+        """Resume the groups after a restart, and yield their last results.
 
-        If the history has more of a group than was saved, `on_crash` is first called with the group, its
-        saved tags, `stopped_ns` and `wall_ns`.
+        `on_crash` gets each group of which the history has more than was saved, with its saved tags.
         """
         last_groups = {group.plan.identity: group for group in self._groups}
         for device in saved.devices():
@@ -170,11 +146,11 @@ class Continuation:
             plan = group.plan
             if plan.identity not in unused:
                 unused[plan.identity] = saved.of_device(plan.identity)
-            saved_tags = unused[plan.identity]
+            by_identity = unused[plan.identity]
             saved_by_column = {
-                column: _upgraded(plan, column, saved_tags.pop(key.identity))
+                column: _upgraded(plan, column, by_identity.pop(key.identity))
                 for column, key in enumerate(plan.state_keys())
-                if key.identity in saved_tags and span_factor(saved_tags[key.identity].key, key)
+                if key.identity in by_identity and span_factor(by_identity[key.identity].key, key)
             }
             if last_groups[plan.identity] is group:
                 self.kept.add(plan.identity, unused.pop(plan.identity).values())
@@ -185,36 +161,24 @@ class Continuation:
             saved_by_column = _for_current_inputs(plan, saved_by_column) | returned
             recorded = []
             # after a crash
-            if stopped_ns > max([tag.until_ns for tag in saved_by_column.values()], default=0):
+            if at.stopped_ns > max([tag.until_ns for tag in saved_by_column.values()], default=0):
                 recorded = [
                     column
                     for column, tag in enumerate(plan.tags)
                     if tag.column in self.plan.recorded.get(plan.sources[tag.source], ())
                 ]
             if recorded:
-                on_crash(group, saved_by_column, stopped_ns, wall_ns)
-            last_batch = group.restore(
-                saved_by_column,
-                wall_ns,
-                monotonic_ns,
-                stopped_ns=stopped_ns,
-                from_history=recorded,
-                is_synchronised=is_synchronised,
-            )
-            for column in returned:
+                on_crash(group, saved_by_column, at)
+            group.resume(stored.of_group(plan, saved_by_column), at._replace(from_history=recorded))
+            # After the clock was set back, a backfill finds no gap.
+            is_set_back = at.stopped_ns > at.wall_ns and isinstance(group, SpanGroup)
+            for column in range(len(plan.tags)) if is_set_back else returned:
                 group.mark_partial(column)
-            if stopped_ns > wall_ns and isinstance(group, SpanGroup):
-                for column in range(len(plan.tags)):  # the clock was set back, so a backfill finds no gap
-                    group.mark_partial(column)
             group.pack()
-            if last_batch is not None:
-                last_batch.time_quality = SPAN_START
-                yield last_batch
-
-
-def tags_to_save(group: Group, monotonic_ns: int) -> Iterator[SavedTag]:
-    """Return the state of each tag of a group, with the key under which it is stored."""
-    return map(SavedTag.with_key, group.states_to_save(monotonic_ns), group.plan.state_keys())
+            last = republish_batch(plan.layout, group.results.inherited, at.wall_ns, at.monotonic_ns)
+            if last is not None and not plan.so_far:
+                last.time_quality = SPAN_START
+                yield last
 
 
 def _for_current_inputs(plan: WindowGroup, tags: Mapping[int, SavedTag]) -> dict[int, SavedTag]:

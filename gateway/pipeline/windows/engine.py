@@ -15,16 +15,18 @@ from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Layout, Value
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
 from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.windows.calendar_group import CalendarGroup
 from gateway.pipeline.windows.clock_steps import is_long
-from gateway.pipeline.windows.continuation import Continuation, Group, tags_to_save
-from gateway.pipeline.windows.group import SpanGroup
+from gateway.pipeline.windows.condition_group import ConditionGroup
+from gateway.pipeline.windows.continuation import Continuation
+from gateway.pipeline.windows.group import CLOCK_CHECK_NS, Group
 from gateway.pipeline.windows.hidden_gaps import HiddenGaps
 from gateway.pipeline.windows.interrupted import InterruptedSpan
 from gateway.pipeline.windows.kept import KeptSpans
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag
-from gateway.pipeline.windows.nested_state import NestedState
 from gateway.pipeline.windows.plan import READING_FUNCTIONS, WindowGroup, WindowPlan
 from gateway.pipeline.windows.proven_values import ProvenValues
 from gateway.pipeline.windows.reloading import moved_results
@@ -39,13 +41,19 @@ from gateway.pipeline.windows.saved import (
     meters_record,
     moment_record,
     names_record,
-    read_inner_spans,
-    read_jumps,
     read_meters,
     republish_batch,
 )
 from gateway.pipeline.windows.scans import Source
-from gateway.pipeline.windows.span_cycle import CLOCK_CHECK_NS
+from gateway.pipeline.windows.sliding_group import SlidingGroup
+from gateway.pipeline.windows.snapshot import (
+    Resumption,
+    StoredSnapshots,
+    inner_spans_to_save,
+    jumps_to_save,
+    saved_tags,
+)
+from gateway.pipeline.windows.span_group import SpanGroup
 from gateway.pipeline.windows.stored_arguments import derived_batches
 from gateway.pipeline.windows.sum_corrections import SumCorrections
 
@@ -79,16 +87,11 @@ class TimeWindows:
         self._clock_offset_ns = wall_ns - monotonic_ns
         self._is_synchronised = is_synchronised
         self._sources: Final[dict[Layout, Source]] = {}
-        self._conditions: Final[dict[Layout, list[SpanGroup]]] = {}
+        self._conditions: Final[dict[Layout, list[ConditionGroup]]] = {}
         self._late: Final[dict[Layout, list[LateGroup]]] = {}
         self._groups: Final = [self._create_group(group, wall_ns, monotonic_ns) for group in plan.groups]
-        self._sliding: Final = [
-            candidate
-            for candidate in self._groups
-            if isinstance(candidate, SpanGroup) and candidate.plan.over_ns
-        ]
+        self._sliding: Final = [group for group in self._groups if isinstance(group, SlidingGroup)]
         self._gaps: Final = HiddenGaps(plan, self._groups)
-        self._nested: Final = NestedState(plan, self._groups)
         self._sums: Final = SumCorrections(plan, self._groups)
         self.meter_layouts: Collection[Layout] = self._sums.meters.layouts
         self._proven: Final = ProvenValues(self._groups, plan.points)
@@ -110,41 +113,30 @@ class TimeWindows:
         saved = SavedSpans(counts)
         self._continuation: Final = Continuation(plan, self._groups, self._sources, KeptSpans(counts))
         self._sums.meters.restore(read_meters(counts))
-        if jumps := {(jump.device, *jump.key): jump.state for jump in read_jumps(counts)}:
-            for sliding in self._sliding:
-                sliding.restore_jumps(jumps)
         # A journal that was deleted may have started again at a lower epoch.
         self._saved_at = saved.moment if saved.moment is not None and saved.moment.epoch < epoch else None
-        self._ready.extend(
-            self._continuation.restore(
-                saved,
-                wall_ns,
-                monotonic_ns,
-                stopped_ns=stopped_ns,
-                is_synchronised=is_synchronised,
-                on_crash=self._queue_interrupted_span,
-            )
-        )
-        self._nested.restore(read_inner_spans(counts), wall_ns)
+        at = Resumption(Cause.RESTART, wall_ns, monotonic_ns, is_synchronised, stopped_ns)
+        stored = StoredSnapshots(plan, counts, wall_ns)
+        self._ready.extend(self._continuation.restore(saved, stored, at, self._queue_interrupted_span))
         self._schedule_next(wall_ns, monotonic_ns)
 
     def _create_group(self, plan: WindowGroup, wall_ns: int, monotonic_ns: int) -> Group:
-        zone, of_spans, holds_ns = self.plan.zone, self.plan.of_spans, self.plan.holds_ns
+        site, holds_ns = self.plan, self.plan.holds_ns
         if plan.late_ns:
-            late = LateGroup(
-                plan,
-                wall_ns=wall_ns,
-                monotonic_ns=monotonic_ns,
-                zone=zone,
-                of_spans=of_spans,
-                holds_ns=holds_ns,
-            )
+            late = LateGroup(plan, site, wall_ns=wall_ns, monotonic_ns=monotonic_ns)
             for layout in plan.sources:
                 self._late.setdefault(layout, []).append(late)
             return late
-        group = SpanGroup(plan, wall_ns=wall_ns, monotonic_ns=monotonic_ns, zone=zone, of_spans=of_spans)
+        group: SpanGroup
         if plan.condition is not None:
+            group = ConditionGroup(plan, site, clock_offset_ns=self._clock_offset_ns)
             self._conditions.setdefault(plan.condition.layout, []).append(group)
+        elif plan.over_ns:
+            group = SlidingGroup(plan, site, wall_ns=wall_ns, monotonic_ns=monotonic_ns)
+        else:
+            group = CalendarGroup(
+                plan, site, wall_ns=wall_ns, monotonic_ns=monotonic_ns, is_synchronised=self._is_synchronised
+            )
         for number, layout in enumerate(plan.sources):
             source = self._sources.get(layout)
             if source is None:
@@ -152,7 +144,7 @@ class TimeWindows:
                     layout,
                     holds_ns.get(layout, 0),
                     clock_offset_ns=self._clock_offset_ns,
-                    is_of_spans=layout in of_spans,
+                    is_of_spans=layout in site.of_spans,
                     number=len(self._sources),
                 )
             source.add(group.tags, [tag for tag in plan.tags if tag.source == number], number)
@@ -178,9 +170,8 @@ class TimeWindows:
             self._ready.extend(moved_results(pending, self.plan, before.plan))
             self._due_ns = monotonic_ns
         self._saved_at = before._saved_at
-        self._continuation.adopt(
-            before._continuation, wall_ns, monotonic_ns, is_synchronised=self._is_synchronised
-        )
+        at = Resumption(Cause.RELOAD, wall_ns, monotonic_ns, self._is_synchronised)
+        self._continuation.adopt(before._continuation, at)
         self._backfill_queue.extend(self._groups)
 
     def states_to_save(self, monotonic_ns: Callable[[], int]) -> Iterator[Count]:
@@ -200,30 +191,28 @@ class TimeWindows:
         jumps: list[SavedJump] = []
         named: dict[tuple[int, int], int] = {}
         for number, group in enumerate(self._groups):
-            first_end_ns = self._end_ns - self._clock_offset_ns  # later values belong to the next span
-            until_ns = min(monotonic_ns(), first_end_ns)
-            self._apply_corrections(until_ns)
-            for layout in group.plan.sources:
-                if layout in self._sources:
-                    self._sources[layout].aggregate_until(until_ns)
-            resting, inner = None, []
+            plan, until_ns, packed = group.plan, self._aggregate(group, monotonic_ns()), None
             if isinstance(group, SpanGroup):
-                if group.plan.over_ns and any(tag.function == "delta" for tag in group.plan.tags):
-                    jumps.extend(group.open_jumps())
-                # devices of one template share these objects
-                key = id(group.plan.tags), id(group.plan.keys or group.plan.layout.index)
+                key = id(plan.tags), id(plan.keys or plan.layout.index)  # devices of one template share these
                 if key not in named:
                     named[key] = number
-                    yield names_record(number, group.plan)
-                resting = group.packed_state(until_ns, named[key])
-                inner = list(self._nested.to_save(group, until_ns + self._clock_offset_ns))
-            saved = group_record(group.plan.identity, number, resting or tags_to_save(group, until_ns))
+                    yield names_record(number, plan)
+                packed = group.packed_state(until_ns, named[key])
+            tags = {} if packed else group.snapshot(until_ns)
             group.pack()
-            yield saved
-            if inner:
+            jumps += jumps_to_save(plan, tags)
+            yield group_record(plan.identity, number, packed or saved_tags(plan, tags).values())
+            if inner := list(inner_spans_to_save(self.plan, plan, tags, until_ns + self._clock_offset_ns)):
                 yield inner_spans_record(number, inner)
         if jumps:
             yield jumps_record(jumps)
+
+    def _aggregate(self, group: Group, monotonic_ns: int) -> int:
+        """Aggregate a group's readings as far as they belong to the current spans, and return that time."""
+        until_ns = min(monotonic_ns, self._end_ns - self._clock_offset_ns)
+        self._apply_corrections(until_ns)
+        group.aggregate_until(until_ns)
+        return until_ns
 
     def pop_finished_ns(self) -> int:
         """Return the length of the longest `every` span ended or stepped since the last call, or 0."""
@@ -234,16 +223,14 @@ class TimeWindows:
         if group.plan.every is not None:
             self._finished_ns = max(self._finished_ns, group.plan.every.nominal_s * NS_PER_S)
 
-    def _queue_interrupted_span(
-        self, group: Group, saved: Mapping[int, SavedTag], stopped_ns: int, wall_ns: int
-    ) -> None:
+    def _queue_interrupted_span(self, group: Group, saved: Mapping[int, SavedTag], at: Resumption) -> None:
         """Queue a history query for the rest of the span in which the previous run ended, if that span is
         over.
         """
         plan = group.plan
         if plan.every is not None and not plan.so_far:
-            bounds_ns = plan.every.bounds_ns(stopped_ns, self.plan.zone)
-            if bounds_ns[1] <= wall_ns:
+            bounds_ns = plan.every.bounds_ns(at.stopped_ns, self.plan.zone)
+            if bounds_ns[1] <= at.wall_ns:
                 next_end_ns = group.end_ns
 
                 def publish(results: Mapping[int, SpanResult]) -> None:
@@ -259,7 +246,7 @@ class TimeWindows:
             assert batch is not None
             batch.cause = BatchCause.EVENT if group.end_ns == next_end_ns else BatchCause.HISTORY
             if batch.cause is BatchCause.EVENT:
-                group.correct(results)
+                group.results.correct(results)
                 self._record_finished(group)
             yield self._with_time_quality(batch)
 
@@ -392,7 +379,7 @@ class TimeWindows:
                 if is_long(group.plan.every):  # save now, or a backfill would count the skipped time
                     self._record_finished(group)
                 group.pack()
-            if is_synchronised and isinstance(group, SpanGroup):
+            if is_synchronised and isinstance(group, CalendarGroup):
                 group.unsure_since_ns = None
         self._clock_offset_ns, self._is_synchronised = wall_ns - monotonic_ns, is_synchronised
         for source in self._sources.values():

@@ -12,21 +12,21 @@ from typing import Final
 from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import PARTIAL, SUBSTITUTED
-from gateway.pipeline.windows.group import SpanGroup
-from gateway.pipeline.windows.late import LateGroup
+from gateway.pipeline.windows.condition_group import ConditionGroup
+from gateway.pipeline.windows.group import Group
 from gateway.pipeline.windows.plan import WindowPlan
 
 
 class HiddenGaps:
     """Watches the `while` conditions of batches that other windows aggregate, and the inputs of `delta`."""
 
-    def __init__(self, plan: WindowPlan, groups: Sequence[SpanGroup | LateGroup]) -> None:
+    def __init__(self, plan: WindowPlan, groups: Sequence[Group]) -> None:
         self._lagging: Final = plan.lagging
-        self.batches: Final[dict[SpanGroup | LateGroup, list[tuple[int, SpanGroup]]]] = {}
+        self.batches: Final[dict[Group, list[tuple[int, ConditionGroup]]]] = {}
         conditions = {
             plan.grids[group.plan.layout]: group
             for group in groups
-            if isinstance(group, SpanGroup) and group.plan.condition and group.plan.layout in plan.grids
+            if isinstance(group, ConditionGroup) and group.plan.layout in plan.grids
         }
         for group in groups if conditions else ():
             for column, tag in enumerate(group.plan.tags):
@@ -34,7 +34,7 @@ class HiddenGaps:
                 if grid is not None and grid in conditions:
                     self.batches.setdefault(group, []).append((column, conditions[grid]))
         # by calculated layout: (the column of the input, the group, the column of its `delta`)
-        self._deltas: Final[dict[Layout, list[tuple[int, SpanGroup | LateGroup, int]]]] = {}
+        self._deltas: Final[dict[Layout, list[tuple[int, Group, int]]]] = {}
         for group in groups:
             for column, tag in enumerate(group.plan.tags):
                 source = group.plan.sources[tag.source]
@@ -51,7 +51,7 @@ class HiddenGaps:
             if source_column in short:
                 group.mark_partial(column)
 
-    def mark(self, group: SpanGroup | LateGroup) -> None:
+    def mark(self, group: Group) -> None:
         """Mark the affected tags of a group. Call it before the group publishes a result."""
         for column in self._lagging.get(group.plan.layout, ()):
             group.mark_partial(column)

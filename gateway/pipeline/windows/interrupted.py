@@ -43,7 +43,7 @@ class InterruptedSpan:
         """Yield the query for the part that was not saved."""
         plan = self._plan
         tags = [
-            MissingTag(column, plan.sources[tag.source], tag.column, tag.function)
+            MissingTag.of(plan, column)
             for column, tag in enumerate(plan.tags)
             if not plan.sources[tag.source].is_of_spans
         ]

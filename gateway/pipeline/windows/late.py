@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping
-from datetime import tzinfo
 from functools import partial
 from itertools import pairwise
-from typing import Final
+from typing import Final, Self
 
 from msgspec.structs import replace
 
@@ -37,49 +36,42 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, PARTIAL, Quality, of_value, worst
 from gateway.core.samples import Sample
+from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_plan import StateKey
 from gateway.pipeline.journal.span_summary import is_outage
-from gateway.pipeline.windows.clock_steps import continued_end_ns, saved_level, span_ahead, survives_step
+from gateway.pipeline.windows.clock_steps import (
+    continued_end_ns,
+    is_interrupted,
+    saved_level,
+    span_ahead,
+    survives_step,
+)
+from gateway.pipeline.windows.group import CLOCK_CHECK_NS, Group
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
 from gateway.pipeline.windows.open_span import InnerSpanValues, OpenSpan, ReadingValues, SpanValues
-from gateway.pipeline.windows.partner_state import Adoption, SharedTag
 from gateway.pipeline.windows.past_state import FinishedSpan, Past
-from gateway.pipeline.windows.plan import STEPS_PER_WINDOW, WindowGroup
+from gateway.pipeline.windows.plan import STEPS_PER_WINDOW, WindowGroup, WindowPlan
 from gateway.pipeline.windows.running import PARTLY_KNOWN, proven_value, result
 from gateway.pipeline.windows.saved import (
     NEVER_NS,
     SavedTag,
-    SpanResult,
-    interrupted_start,
-    last_results,
-    republish_batch,
     span_result,
 )
-from gateway.pipeline.windows.span_cycle import CLOCK_CHECK_NS
+from gateway.pipeline.windows.snapshot import Resumption, SharedTag
 
 # delay before a span is republished, because late values arrive in bursts
 REPUBLISH_DELAY_NS: Final = NS_PER_S
 
 
-class LateGroup:
-    """Tags with the same `every` and `late`. Times are wall-clock times unless marked as monotonic."""
+class LateGroup(Group):
+    """Tags with the same `every` and `late`."""
 
-    def __init__(
-        self,
-        plan: WindowGroup,
-        *,
-        wall_ns: int,
-        monotonic_ns: int,
-        zone: tzinfo,
-        of_spans: Mapping[Layout, float],
-        holds_ns: Mapping[Layout, int],
-    ) -> None:
-        """`of_spans` and `holds_ns` are as in `WindowPlan`."""
-        self.plan: Final = plan
-        self._zone: Final = zone
-        self._of_spans: Final = of_spans
-        self._holds_ns: Final = holds_ns
-        self._clock_offset_ns = wall_ns - monotonic_ns
+    def __init__(self, plan: WindowGroup, site: WindowPlan, *, wall_ns: int, monotonic_ns: int) -> None:
+        super().__init__(plan, clock_offset_ns=wall_ns - monotonic_ns, zone=site.zone)
+        assert plan.every is not None
+        self._every: Final = plan.every
+        self._of_spans: Final = site.of_spans
+        self._holds_ns: Final = site.holds_ns
         self._tags: Final[dict[Layout, dict[int, list[int]]]] = {}  # columns of the group, by source
         for column, tag in enumerate(plan.tags):
             self._tags.setdefault(plan.sources[tag.source], {}).setdefault(tag.column, []).append(column)
@@ -88,39 +80,21 @@ class LateGroup:
         self._before_outage_ns: dict[int, int] = {}  # time of the last sample before the latest outage
         self._spans: deque[OpenSpan] = deque()  # newest last
         self._changed_ns = NEVER_NS  # when a finished span is next republished
-        self._published: dict[int, SpanResult] = {}
         # samples up to this time are ignored: a previous run included them, or the input has changed since
         self._spans_until_ns: dict[int, int] = {}
         # times of the first values, until the history is queried for the time before
         self._first_ns: dict[int, int] = {}
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
-        self._covered_ns = 0  # as in `SpanGroup`
-        self._followed: frozenset[int] = frozenset()  # as in `SpanGroup`
         self._has_partner_spans = False
         self._next_corrections: dict[
             int, list[tuple[float, int, bool]]
         ] = {}  # for a span that has not started
-        self.next_ns = 0
         self._start_span(wall_ns)
         self._spans[-1].is_partial = wall_ns > self.start_ns
 
-    @property
-    def start_ns(self) -> int:
-        """The start of the current span."""
-        return self._spans[-1].start_ns
-
-    @property
-    def end_ns(self) -> int:
-        """The end of the current span."""
-        return self._spans[-1].end_ns
-
-    def pack(self) -> None:
-        """Do nothing: the tags cannot be packed, because late values may arrive at any time."""
-
     def _start_span(self, wall_ns: int, *, is_partial: bool = False) -> None:
-        assert self.plan.every is not None
         self._covered_ns = 0
-        start_ns, end_ns = self.plan.every.bounds_ns(wall_ns, self._zone)
+        start_ns, end_ns = self._every.bounds_ns(wall_ns, self._zone)
         self._spans.append(self._span(start_ns, end_ns, is_partial=is_partial))
         self._spans[-1].corrections.update(self._next_corrections)
         self._next_corrections = {}
@@ -138,8 +112,7 @@ class LateGroup:
 
     def _carry(self, span: OpenSpan, following: OpenSpan) -> None:
         """Let counters continue from their last value in the previous span."""
-        assert self.plan.every is not None
-        skipped = self.plan.every.spans_in(following.start_ns - span.end_ns)
+        skipped = self._every.spans_in(following.start_ns - span.end_ns)
         for column, tag in enumerate(self.plan.tags):
             function, values = TAG_FUNCTIONS[tag.function], span.values[column]
             if function.carry is not None and isinstance(values, ReadingValues):
@@ -184,7 +157,8 @@ class LateGroup:
         return BAD | NOT_YET_READ if current is None else of_value(current.quality)
 
     def _schedule_next(self) -> None:
-        self.next_ns = min(self._spans[-1].end_ns, self._changed_ns)
+        self.start_ns, self.end_ns = self._spans[-1].start_ns, self._spans[-1].end_ns
+        self.next_ns = min(self.end_ns, self._changed_ns)
 
     # Input
 
@@ -329,7 +303,7 @@ class LateGroup:
             new = {column: outcome for column, outcome in new.items() if outcome[0] is not None}
         span.published = results
         if self._is_latest(span):
-            self._published |= {
+            self.results.inherited |= {
                 column: span_result(value, quality, span.start_ns, self._proven(span, column, quality))
                 for column, (value, quality) in new.items()
             }
@@ -342,14 +316,6 @@ class LateGroup:
         if isinstance(values, InnerSpanValues) and tag.function != "delta":
             return values.spans.proven(tag, span.before.get(column), span.start_ns)
         return proven_value(tag, self._state(span, column, span.end_ns)[0])
-
-    def estimate(self, column: int) -> SpanResult | None:
-        """As `SpanGroup.estimate`."""
-        return self._published.get(column)
-
-    def correct(self, results: Mapping[int, SpanResult]) -> None:
-        """As `SpanGroup.correct`."""
-        self._published |= results
 
     def _is_latest(self, span: OpenSpan) -> bool:
         """Return whether no later span has been published, so that this span's results are the current
@@ -380,13 +346,13 @@ class LateGroup:
         Earlier spans are unchanged.
         """
         newest = self._spans[-1]
-        until_ns = monotonic_ns + self._clock_offset_ns
+        until_ns = monotonic_ns + self.clock_offset_ns
         results = {
             column: (value, quality if quality & BAD else worst(quality, PARTLY_KNOWN))
             for column, (value, quality) in self._results(newest, until_ns).items()
         }
         end_ns = continued_end_ns(
-            self.plan.every,
+            self._every,
             self._zone,
             start_ns=newest.start_ns,
             left_ns=newest.end_ns - until_ns,
@@ -397,7 +363,7 @@ class LateGroup:
         newest.published = results
         if end_ns is None and max(until_ns, self._covered_ns) > newest.start_ns:
             yield self._batch(newest, results, wall_ns, monotonic_ns)
-        self._clock_offset_ns = wall_ns - monotonic_ns
+        self.clock_offset_ns = wall_ns - monotonic_ns
         self._current_samples = {
             column: replace(current, time_ns=wall_ns, received_ns=wall_ns)
             for column, current in self._current_samples.items()
@@ -409,7 +375,7 @@ class LateGroup:
         self._changed_ns = NEVER_NS
         if end_ns is None:
             self._start_span(wall_ns, is_partial=True)
-            self._spans[-1].start_ns = wall_ns
+            self.start_ns = self._spans[-1].start_ns = wall_ns
         else:
             self._first_ns.clear()
             self._continue((newest.start_ns, end_ns), states, until_ns=until_ns, wall_ns=wall_ns)
@@ -423,9 +389,7 @@ class LateGroup:
         span.partial_columns.update(range(len(self.plan.tags)))
         for column, state in states.items():
             span.unknown_from_ns[column] = self._covered_ns
-            if survives_step(
-                TAG_FUNCTIONS[self.plan.tags[column].function], self.plan.every, wall_ns - until_ns
-            ):
+            if survives_step(TAG_FUNCTIONS[self.plan.tags[column].function], self._every, wall_ns - until_ns):
                 span.before[column] = state
         self._spans = deque([span])
         self._schedule_next()
@@ -442,10 +406,8 @@ class LateGroup:
         first, self._first_ns, newest = self._first_ns, {}, self._spans[-1]
         tags_by_range: dict[tuple[int, int], list[MissingTag]] = {}
         for column, to_ns in first.items():
-            tag, from_ns = self.plan.tags[column], newest.unknown_from_ns.get(column, newest.start_ns)
-            if from_ns < to_ns:
-                missing = MissingTag(column, self.plan.sources[tag.source], tag.column, tag.function)
-                tags_by_range.setdefault((from_ns, to_ns), []).append(missing)
+            if (from_ns := newest.unknown_from_ns.get(column, newest.start_ns)) < to_ns:
+                tags_by_range.setdefault((from_ns, to_ns), []).append(MissingTag.of(self.plan, column))
         for (from_ns, to_ns), tags in tags_by_range.items():
             yield BackfillRequest(
                 tags,
@@ -465,30 +427,6 @@ class LateGroup:
             span.filled_ns[column] = stored.known_ns[0]
 
     # Redundant pairs
-
-    def shared(self, column: int, saved: SavedTag) -> SharedTag:
-        """As `SpanGroup.shared`."""
-        span = self._spans[-1]
-        is_reading = self._is_of_spans(column) or not self._quality(column) & LEVEL_MASK
-        is_whole = self._is_whole(span, column, self._state(span, column, saved.until_ns)[1])
-        return SharedTag(saved, is_whole and is_reading, is_reading)
-
-    def continue_from(self, adoptions: Mapping[int, Adoption], wall_ns: int) -> None:
-        """As `SpanGroup.continue_from`. The span is then partial."""
-        span = self._spans[-1]
-        rest = self._span(min(wall_ns, span.end_ns - 1), span.end_ns, is_partial=True)
-        empty = self._span(span.start_ns, span.end_ns, is_partial=True)
-        for column, (state, _, spans_until_ns) in adoptions.items():
-            if self._is_whole(span, column, self._state(span, column, wall_ns)[1]):
-                continue  # its own samples let it place late values
-            self._followed |= {column}
-            is_of_spans = self._is_of_spans(column)
-            span.values[column] = (empty if is_of_spans else rest).values[column]
-            span.before[column], span.unknown_from_ns[column] = state, wall_ns
-            span.carried.pop(column, None)
-            span.corrections.pop(column, None)
-            span.partial_columns.add(column)
-            self._spans_until_ns[column] = spans_until_ns
 
     def _recent(self) -> list[OpenSpan]:
         """Return the finished spans that a pair shares: as many as an `over` window has steps."""
@@ -531,21 +469,18 @@ class LateGroup:
             from_ns = (
                 span.start_ns if name in {"min", "max"} else min(other.counted_until_ns, span.end_ns - 1)
             )
-            span.values[column] = self._values(column, from_ns, span.end_ns)
+            span.replace_column(column, self._values(column, from_ns, span.end_ns))
             span.before[column] = upgrade_state(TAG_FUNCTIONS[name], other.state)
-            span.carried.pop(column, None)
-            span.corrections.pop(column, None)
-            span.partial_columns.add(column)
             span.published[column] = self._result(span, column, span.end_ns)
 
     # Reloads and restarts
 
-    def adopt(self, old: LateGroup, columns: Mapping[int, int]) -> None:
-        """Carry over unchanged tags after a reload. `columns` maps new columns to those in `old`."""
+    def adopt(self, old: Self, columns: Mapping[int, int]) -> None:
+        """As `Group.adopt`."""
         if old._covered_ns and old.end_ns != self.end_ns and old._zone == self._zone:  # the clock is behind
             self._continue((old.start_ns, old.end_ns), {}, until_ns=old._covered_ns, wall_ns=self.start_ns)
-        self._covered_ns, self._has_partner_spans = old._covered_ns, old._has_partner_spans
-        self._followed = frozenset(column for column, before in columns.items() if before in old._followed)
+        super().adopt(old, columns)
+        self._has_partner_spans = old._has_partner_spans
         newest = self._spans.pop()
         for other in old._spans:
             is_newest = other.end_ns == newest.end_ns
@@ -562,17 +497,15 @@ class LateGroup:
                 self._fillers[column] = old._fillers[before]
             self._before_outage_ns[column] = old._before_outage_ns.get(before, 0)
             self._spans_until_ns[column] = old._spans_until_ns.get(before, -1)
-            if before in old._published:
-                self._published[column] = old._published[before]
         self._changed_ns = old._changed_ns
         self.next_ns = min(self.next_ns, old._changed_ns)
 
     def mark_partial(self, column: int) -> None:
-        """As `SpanGroup.mark_partial`."""
+        """As `Group.mark_partial`."""
         self._spans[-1].partial_columns.add(column)
 
     def change_inputs(self, columns: Collection[int], wall_ns: int) -> None:
-        """As `SpanGroup.change_inputs`. A counter accepts no more late values from before the change."""
+        """As `Group.change_inputs`. A counter accepts no more late values from before the change."""
         newest = self._spans[-1]
         newest.partial_columns.update(columns)
         counters = [column for column in columns if self.plan.tags[column].function == "delta"]
@@ -592,24 +525,25 @@ class LateGroup:
         for column in counters:
             newest.values[column] = empty.values[column]
 
-    def states_to_save(self, monotonic_ns: int) -> Iterator[SavedTag]:
-        """Yield the state of each tag, to be saved for a restart."""
-        newest, until_ns = self._spans[-1], monotonic_ns + self._clock_offset_ns
-        for column, tag in enumerate(self.plan.tags):
-            state = self._state(newest, column, until_ns)[0]
+    def snapshot(self, monotonic_ns: int) -> dict[int, SharedTag]:
+        """As `Group.snapshot`."""
+        tags, newest, now_ns = {}, self._spans[-1], monotonic_ns + self.clock_offset_ns
+        for column, (tag, key) in enumerate(zip(self.plan.tags, self.plan.state_keys(), strict=True)):
+            state, missing_ns = self._state(newest, column, now_ns)
             # A correction that still waits would move the reading from which a counter starts.
             is_partial = column in newest.partial_columns or self._changed_ns != NEVER_NS
             if tag.function == "delta" and state is not None and is_partial:
                 state = without_anchor(state)
-            yield SavedTag(
-                tag=self.plan.layout.points[column].tag,
-                text=tag.text,
-                start_ns=newest.start_ns,
-                until_ns=max(until_ns, self._covered_ns),
-                spans_until_ns=self._until_ns(column),
-                state=state,
-                told=self._published.get(column),
-            )
+            is_reading, estimate = not self._quality(column) & LEVEL_MASK, None
+            if isinstance(values := newest.values[column], InnerSpanValues):
+                is_reading, estimate = (
+                    True,
+                    values.spans.estimate(tag, newest.before.get(column), self.start_ns),
+                )
+            saved = self._saved_tag(key, column, state, now_ns=now_ns, spans_until_ns=self._until_ns(column))
+            is_whole = is_reading and self._is_whole(newest, column, missing_ns)
+            tags[column] = SharedTag(saved, is_whole, is_reading, estimate=estimate)
+        return tags
 
     def _until_ns(self, column: int) -> int:
         if not self._is_of_spans(column):
@@ -617,55 +551,36 @@ class LateGroup:
         current = self._current_samples.get(column)
         return self._spans_until_ns.get(column, -1) if current is None else current.time_ns
 
-    def restore(
-        self,
-        saved_tags: Mapping[int, SavedTag],
-        wall_ns: int,
-        monotonic_ns: int,
-        *,
-        stopped_ns: int,
-        from_history: Collection[int],
-        is_synchronised: bool,
-    ) -> Batch | None:
-        """As `SpanGroup.restore`."""
-        self._published = last_results(
-            saved_tags, self.plan.every, self._zone, stopped_ns=min(stopped_ns, wall_ns)
-        )
-        saved_ns = interrupted_start(
-            saved_tags, self.plan.every, self._zone, stopped_ns=stopped_ns, wall_ns=wall_ns
-        )
-        if saved_ns is not None and saved_ns != self.start_ns:
+    def _resume_span(self, first: SavedTag, _saved: Mapping[int, SavedTag], at: Resumption) -> None:
+        if (ahead := span_ahead(first, self._every, self._zone, at)) is not None:
+            self._continue(ahead, {}, until_ns=first.until_ns, wall_ns=at.wall_ns)
+        elif first.start_ns != self.start_ns and is_interrupted(first, self._every, self._zone, at):
             self._spans.clear()
-            self._start_span(saved_ns, is_partial=True)
-            self._spans[-1].start_ns = saved_ns
-            self._from_history = from_history if self.end_ns <= wall_ns else ()
-        newest = self._spans[-1]
-        for column, saved in saved_tags.items():
-            self._spans_until_ns[column] = saved.spans_until_ns
-            if saved.start_ns == newest.start_ns:
-                newest.before[column], newest.unknown_from_ns[column] = saved.state, saved.until_ns
-                # After the save, a correction may have moved the reading from which a counter starts.
-                is_unsure = saved.until_ns < min(stopped_ns, saved.start_ns + self.plan.late_ns)
-                if is_unsure and self.plan.tags[column].function == "delta":
-                    self.mark_partial(column)
-            elif not self._is_of_spans(column):
-                newest.carried[column] = saved_level(
-                    TAG_FUNCTIONS[self.plan.tags[column].function],
-                    saved,
-                    recorded_until_ns=stopped_ns if column in from_history else 0,
-                )
-        ahead = span_ahead(
-            saved_tags,
-            self.plan.every,
-            self._zone,
-            stopped_ns=stopped_ns,
-            wall_ns=wall_ns,
-            is_synchronised=is_synchronised,
+            self._start_span(first.start_ns, is_partial=True)
+            self.start_ns = self._spans[-1].start_ns = first.start_ns
+            self._from_history = at.from_history if self.end_ns <= at.wall_ns else ()
+
+    def _resume_tag(self, column: int, tag: SharedTag, at: Resumption) -> None:
+        span, saved, own = self._spans[-1], tag.saved, self.plan.tags[column]
+        function = TAG_FUNCTIONS[own.function]
+        self._spans_until_ns[column] = saved.spans_until_ns
+        if saved.start_ns != span.start_ns:
+            if not self._is_of_spans(column):
+                span.carried[column] = saved_level(function, column, saved, at)
+            return
+        if at.cause is Cause.TAKEOVER:  # the partner's state does not show where a late value belongs
+            from_ns = span.start_ns if self._is_of_spans(column) else min(at.wall_ns, span.end_ns - 1)
+            span.replace_column(column, self._values(column, from_ns, span.end_ns))
+        elif own.function == "delta" and saved.until_ns < min(
+            at.stopped_ns, span.start_ns + self.plan.late_ns
+        ):
+            self.mark_partial(column)  # after the save, a correction may have moved its first reading
+        is_valid = span.start_ns <= at.wall_ns or survives_step(
+            function, self._every, at.wall_ns - saved.until_ns
         )
-        if ahead is not None:
-            states = {column: saved.state for column, saved in saved_tags.items()}
-            self._continue(ahead, states, until_ns=next(iter(saved_tags.values())).until_ns, wall_ns=wall_ns)
-        return republish_batch(self.plan.layout, self._published, wall_ns, monotonic_ns)
+        span.before[column], span.unknown_from_ns[column] = saved.state if is_valid else None, saved.until_ns
+        if isinstance(values := span.values[column], InnerSpanValues):
+            values.spans.resume(own, saved.state, tag.estimate)
 
 
 def _is_good(span: OpenSpan, column: int) -> bool:

@@ -10,6 +10,7 @@ import msgspec
 from gateway.core.aggregates.time_functions import State
 from gateway.core.history import Moment
 from gateway.core.point import Layout
+from gateway.pipeline.windows.plan import WindowGroup
 
 
 class MissingTag(NamedTuple):
@@ -19,6 +20,12 @@ class MissingTag(NamedTuple):
     source: Layout
     column: int  # column in the source
     function: str
+
+    @classmethod
+    def of(cls, group: WindowGroup, column: int) -> MissingTag:
+        """Return the tag in a column of a group."""
+        tag = group.tags[column]
+        return cls(column, group.sources[tag.source], tag.column, tag.function)
 
 
 class TagHistory(NamedTuple):

@@ -119,6 +119,13 @@ class OpenSpan:
         # published results by column, once the span has ended
         self.published: dict[int, tuple[Value, Quality]] | None = None
 
+    def replace_column(self, column: int, values: SpanValues) -> None:
+        """Discard what a tag has counted, because it continues from a partner's state. It is then partial."""
+        self.values[column] = values
+        self.carried.pop(column, None)
+        self.corrections.pop(column, None)
+        self.partial_columns.add(column)
+
     def copy_column(self, column: int, other: OpenSpan, before: int) -> None:
         """Copy a tag's state from column `before` of `other`, the same span before a reload."""
         self.values[column] = other.values[before]

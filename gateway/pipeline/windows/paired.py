@@ -9,15 +9,17 @@ from msgspec.structs import replace
 
 from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, end_input
 from gateway.core.batch import Batch
+from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_plan import AT_PLACE, StateKey
-from gateway.pipeline.windows.continuation import Group, tags_to_save
+from gateway.pipeline.windows.condition_group import ConditionGroup
 from gateway.pipeline.windows.engine import TimeWindows
-from gateway.pipeline.windows.group import SpanGroup
+from gateway.pipeline.windows.group import Group
 from gateway.pipeline.windows.held_results import HeldResults
-from gateway.pipeline.windows.partner_state import Provenance, SharedTag, adoption
+from gateway.pipeline.windows.partner_state import Provenance, adoption
 from gateway.pipeline.windows.past_state import Past
 from gateway.pipeline.windows.plan import ValuePosition
 from gateway.pipeline.windows.reloading import can_continue, moved_results
+from gateway.pipeline.windows.snapshot import Resumption, SharedTag
 
 
 class PairedWindows(TimeWindows):
@@ -74,7 +76,7 @@ class PairedWindows(TimeWindows):
         """Look tags up in `with_past`, and bring their groups up to date."""
         entries = [(tag, *self.with_past[tag]) for tag in tags if tag in self.with_past]
         for group in dict.fromkeys(entry[1] for entry in entries):
-            self._aggregate(group, monotonic_ns)
+            self._update(group, monotonic_ns)
             group.pack()
         return entries
 
@@ -141,7 +143,7 @@ class PairedWindows(TimeWindows):
         tags: list[SharedTag] = []
         for group in self.devices.get(device, ()):
             published = self.held.current(group.plan.layout)
-            for column, tag in enumerate(self._tags_of(group, monotonic_ns)):
+            for column, tag in group.snapshot(self._update(group, monotonic_ns)).items():
                 # A result that is held here, as during a handover, must not look published.
                 until_ns = 0 if group.plan.layout in self.held.batches else tag.saved.until_ns
                 told = tag.saved.told  # only this has the proven value
@@ -155,20 +157,12 @@ class PairedWindows(TimeWindows):
             group.pack()
         return tags
 
-    def _aggregate(self, group: Group, monotonic_ns: int) -> int:
-        """Aggregate a group's readings as far as they belong to its span, and return that time."""
-        until_ns = min(monotonic_ns, self._end_ns - self._clock_offset_ns)
-        self._apply_corrections(until_ns)
-        for layout in group.plan.sources:
-            if layout in self._sources:
-                self._sources[layout].aggregate_until(until_ns)
+    def _update(self, group: Group, monotonic_ns: int) -> int:
+        """Like `_aggregate`, but also mark the gaps that the group would otherwise learn of at its end."""
+        until_ns = self._aggregate(group, monotonic_ns)
         self._gaps.mark(group)
         self._sums.mark(group)
         return until_ns
-
-    def _tags_of(self, group: Group, monotonic_ns: int) -> list[SharedTag]:
-        until_ns = self._aggregate(group, monotonic_ns)
-        return [group.shared(column, saved) for column, saved in enumerate(tags_to_save(group, until_ns))]
 
     def follow(
         self, device: str, tags: Iterable[SharedTag], provenance: Provenance, monotonic_ns: int
@@ -191,7 +185,7 @@ class PairedWindows(TimeWindows):
                 is_fresh = provenance is Provenance.SNAPSHOT
                 copy = self.held.replace(plan.layout, saved, wall_ns, monotonic_ns, is_fresh=is_fresh)
                 if plan.layout not in self.held.batches:
-                    group.correct(self.held.current(plan.layout))
+                    group.results.correct(self.held.current(plan.layout))
                 if copy is not None:
                     yield copy
 
@@ -202,10 +196,10 @@ class PairedWindows(TimeWindows):
         self, group: Group, tags: Mapping[int, SharedTag], provenance: Provenance, monotonic_ns: int
     ) -> None:
         plan, wall_ns = group.plan, monotonic_ns + self._clock_offset_ns
-        if isinstance(group, SpanGroup) and plan.condition is not None:
+        if isinstance(group, ConditionGroup):
             group.follow_condition(next(iter(tags.values())).saved.start_ns, wall_ns)
             self._due_ns = min(self._due_ns, group.next_ns - self._clock_offset_ns)
-        own, adoptions = self._tags_of(group, monotonic_ns), {}
+        own, adoptions = group.snapshot(self._update(group, monotonic_ns)), {}
         for column, tag in tags.items():
             name, told = plan.tags[column].function, own[column].saved.told
             is_same_input = self._input_of(tag.saved.key) == self._input_of(own[column].saved.key)
@@ -214,12 +208,13 @@ class PairedWindows(TimeWindows):
             is_counted = told is not None and told.value is not None and tag.saved.start_ns <= told.start_ns
             if is_counted and provenance is not Provenance.SNAPSHOT and own[column].is_reading:
                 continue  # a local result already has the rise since then
+            if plan.late_ns and own[column].is_whole:
+                continue  # its own samples let it place late values
             if (new := adoption(name, own[column], tag, provenance)) is not None:
-                state = new.state if is_same_input else end_input(TAG_FUNCTIONS[name], new.state)
-                adoptions[column] = new._replace(state=state)
+                state = new.saved.state if is_same_input else end_input(TAG_FUNCTIONS[name], new.saved.state)
+                adoptions[column] = replace(new, saved=replace(new.saved, state=state, until_ns=wall_ns))
                 total = self._sums.sums.get(ValuePosition(plan.layout, column))
                 if total is not None and not own[column].is_reading:  # the state has their corrections
                     self._sums.meters.restore(tag.meters if is_same_input else (), total)
-        if adoptions:
-            group.continue_from(adoptions, wall_ns)
+        group.resume(adoptions, Resumption(Cause.TAKEOVER, wall_ns, monotonic_ns))
         group.pack()

@@ -117,6 +117,10 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
         """Return what identifies the state of each column."""
         return [key.at_place(self.place) for key in self.shared_keys()]
 
+    def state_key(self, column: int) -> StateKey:
+        """Return what identifies the state of one column."""
+        return self.shared_keys()[column].at_place(self.place)
+
     def shared_keys(self) -> Sequence[StateKey]:
         """Return the keys without the device's place, by default each tag's name and text."""
         return self.keys or [StateKey(point.tag, tag.text) for point, tag in self.named_tags()]

@@ -18,21 +18,20 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.flow.values.image import Image
-from gateway.pipeline.windows.group import SpanGroup
-from gateway.pipeline.windows.late import LateGroup
+from gateway.pipeline.windows.group import Group
 
 
 class ProvenValues:
     """Looks up the proven values of current results."""
 
-    def __init__(self, groups: Sequence[SpanGroup | LateGroup], calculated: Sequence[VirtualPoint]) -> None:
+    def __init__(self, groups: Sequence[Group], calculated: Sequence[VirtualPoint]) -> None:
         """`calculated` are in dependency order."""
         self._all_groups: Final = groups
         self._points: Final = calculated
         self.image: Callable[[], Image | None] = lambda: None
 
     @cached_property
-    def _groups(self) -> Mapping[Layout, SpanGroup | LateGroup]:
+    def _groups(self) -> Mapping[Layout, Group]:
         return {group.plan.layout: group for group in self._all_groups}
 
     @cached_property
@@ -81,5 +80,5 @@ class ProvenValues:
         position = image.place(*name.split("/", 1))
         if position is None or position[0] not in self._groups:
             return None
-        result = self._groups[position[0]].estimate(position[1])
+        result = self._groups[position[0]].results.current(position[1])
         return result.proven if result is not None and result.value == value else None

@@ -58,13 +58,15 @@ counters:
   an estimate ends no rate alarm: {status: done, proof: [tests/pipeline/windows/test_meter_recipes.py::test_an_estimate_ends_no_rate_alarm]}
   a DNP3 master gets exact or marked days: {status: done, proof: [tests/pipeline/windows/test_monthly_meters.py::test_a_dnp3_master_gets_exact_or_marked_days]}
   a sum of inner spans remembers an earlier outage across a restart or takeover: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_sum_remembers_that_it_contains_an_earlier_outage]}
-  a later standby, a sum with late and a tag with prev know of that outage:
+  a later standby and a sum with late know of that outage:
+    status: done
+    proof: [tests/pipeline/windows/test_continuity.py::test_a_standby_that_started_later_learns_of_the_outage, tests/pipeline/windows/test_continuity.py::test_a_sum_with_late_remembers_the_outage]
+  a tag with prev knows of that outage:
     status: todo
     kind: defect
     risk: wrong
-    when: "If an outage began before the span of a `sum` of `delta` results, the partial sum can raise a `high` alarm after a takeover by a standby that started later in that span. So can a sum with `late` after any restart or takeover, and a tag with `prev` that uses such results."
+    when: "The `delta` of the span that ends an outage contains all that was counted during it. A tag with `prev` that uses such results can therefore raise a `high` alarm."
     remedy: "Put the alarm on a `delta` with the longer span."
-    proof: [tests/pipeline/windows/test_continuity.py::test_a_standby_that_started_later_learns_of_the_outage, tests/pipeline/windows/test_continuity.py::test_a_sum_with_late_remembers_the_outage]
   a meter whose first reading is a wrong 0 is recognised:
     status: done
     proof: [tests/core/test_meter.py::test_a_total_that_only_rises, tests/pipeline/journal/queries/test_meter_pace.py::test_a_first_reading_of_zero_is_left_out_if_the_pace_contradicts_it]

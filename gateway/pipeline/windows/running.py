@@ -41,6 +41,13 @@ _ADDING: Final = frozenset({"sum", "total"})
 _PICKING: Final = frozenset({"first", "last", "min"})
 
 
+class Estimate(NamedTuple):
+    """A sum of inner spans that ends an outage from an earlier span, and what the readings prove of it."""
+
+    total: float
+    proven: float
+
+
 class InnerSpans:
     """Results of inner spans, keyed by wall-clock start time. A result may be replaced by a correction."""
 
@@ -51,7 +58,7 @@ class InnerSpans:
         self._results: dict[int, tuple[Value, Quality]] = {}
         self._proven: dict[int, float] = {}  # of the results that are estimates
         self._discarded_ns = -1  # the start of the last span that has left a sliding window
-        self.excess = 0.0  # by which the sum of the earlier inner spans exceeds what the readings prove
+        self._excess = 0.0  # by which the sum of the earlier inner spans exceeds what the readings prove
 
     @property
     def count(self) -> int:
@@ -117,9 +124,9 @@ class InnerSpans:
         `before` is the state of its earlier inner spans. In a sum, only the first result can contain the
         increase of an outage that began earlier. The share of the outer span stays in it.
         """
-        if self.excess:
+        if self._excess:
             total = self._result(tag, before, self._usable())
-            return None if total is None else total - self.excess
+            return None if total is None else total - self._excess
         if not self._proven or tag.function not in _ADDING | _PICKING:
             return None
         usable = self._usable()
@@ -131,6 +138,20 @@ class InnerSpans:
             own, missed = proven[first_ns], max(0, round((first_ns - start_ns) / NS_PER_S / self._span_s))
             proven = {first_ns: own + missed * min(own, (value - own) / (missed + 1), key=abs)}
         return self._result(tag, before, usable | proven) if proven else None
+
+    def estimate(self, tag: WindowTag, before: State, start_ns: int) -> Estimate | None:
+        """Return what a snapshot needs, because its state does not show the single inner spans."""
+        if tag.function not in _ADDING:
+            return None
+        total, proven = self._result(tag, before, self._usable()), self.proven(tag, before, start_ns)
+        return None if total is None or proven is None else Estimate(total, proven)
+
+    def resume(self, tag: WindowTag, before: State, estimate: Estimate | None) -> None:
+        """Apply an `estimate` to the state `before` that has replaced inner spans, if it has the same sum."""
+        self._excess = 0.0
+        total = None if estimate is None else self._result(tag, before, self._usable())
+        if estimate is not None and total is not None and isclose(total, estimate.total):
+            self._excess = total - estimate.proven
 
     def _result(self, tag: WindowTag, before: State, usable: Mapping[int, Any]) -> float | None:
         state = join_states(self._function, before, self._state_of(usable))
@@ -228,7 +249,12 @@ class RunningTag:
 
     def adopt(self, old: RunningTag) -> None:
         """Carry over the state of `old` after a reload."""
-        self.before, self.state, self.is_partial = old.before, old.state, old.is_partial
+        self.begins_ns, self.before, self.state, self.is_partial = (
+            old.begins_ns,
+            old.before,
+            old.state,
+            old.is_partial,
+        )
         self.unknown_from_ns, self.known_from_ns = old.unknown_from_ns, old.known_from_ns
         self.first_ns, self.quality = old.first_ns, old.quality
 
@@ -270,24 +296,6 @@ class RunningTag:
         is_growing = is_early and self.sliding.length < len(self.partials)
         state = join_states(self.function, self.sliding.all(), self.state if is_growing else None)
         return proven_value(self.tag, state, len(self.partials))
-
-    def estimated_sum(self, start_ns: int) -> tuple[float, float] | None:
-        """Return the sum of inner spans and its proven value, if it ends an outage from an earlier span."""
-        if self.spans is None or self.tag.function not in _ADDING:
-            return None
-        total, proven = self._sum(), self.proven(start_ns)
-        return None if total is None or proven is None else (total, proven)
-
-    def resume_estimate(self, estimate: tuple[float, float] | None) -> None:
-        """Apply an `estimated_sum` to a state that has replaced the inner spans, if that has the same sum."""
-        if self.spans is not None:
-            self.spans.excess = 0.0
-            if estimate is not None and (total := self._sum()) is not None and isclose(total, estimate[0]):
-                self.spans.excess = total - estimate[1]
-
-    def _sum(self) -> float | None:
-        state = self.combined_state()
-        return None if state is None else self.function.result(state, self.tag.argument)
 
     def change_input(self) -> None:
         """Make the span partial, and leave out a counter's step to its next reading."""

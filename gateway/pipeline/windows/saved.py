@@ -65,6 +65,21 @@ class SavedTag(msgspec.Struct, frozen=True, array_like=True):
     units: tuple[str, ...] = ()
     origin: str = ""
 
+    @classmethod
+    def of(
+        cls,
+        key: StateKey,
+        *,
+        start_ns: int,
+        until_ns: int,
+        spans_until_ns: int,
+        state: State,
+        told: SpanResult | None,
+    ) -> SavedTag:
+        """Return the saved state of the tag with a key."""
+        span = start_ns, until_ns, spans_until_ns, state, told
+        return cls(key.identity, key.signature, *span, key.basis, key.units, key.origin)
+
     @property
     def key(self) -> StateKey:
         """The key of the tag at the time of saving."""
@@ -292,27 +307,9 @@ def read_tags(record: Count) -> list[SavedTag]:
     return msgspec.json.decode(text if text.startswith("[") else _decompress(text), type=list[SavedTag])
 
 
-def interrupted_start(
-    saved: Mapping[int, SavedTag], every: Every | None, zone: tzinfo, *, stopped_ns: int, wall_ns: int
-) -> int | None:
-    """Return the start of the saved span, unless the previous run lived to publish its result.
-
-    `stopped_ns`: the last time at which that run is known to have been alive.
-    """
-    start_ns = next((tag.start_ns for tag in saved.values()), NEVER_NS)
-    if every is None or start_ns > wall_ns or every.bounds_ns(start_ns, zone)[1] <= stopped_ns:
-        return None
-    return start_ns
-
-
-def last_results(
-    saved: Mapping[int, SavedTag], every: Every | None, zone: tzinfo, *, stopped_ns: int
-) -> dict[int, SpanResult]:
-    """Return the saved results by column, unless the previous run lived to publish newer ones."""
-    start_ns = next((tag.start_ns for tag in saved.values()), NEVER_NS)
-    if every is not None and start_ns <= stopped_ns and every.bounds_ns(start_ns, zone)[1] <= stopped_ns:
-        return {}
-    return {column: tag.told for column, tag in saved.items() if tag.told is not None}
+def has_ended(saved: SavedTag, every: Every | None, zone: tzinfo, at_ns: int) -> bool:
+    """Return whether a saved span had ended by a time."""
+    return every is not None and saved.start_ns <= at_ns and every.bounds_ns(saved.start_ns, zone)[1] <= at_ns
 
 
 def span_result(value: Value, quality: Quality, start_ns: int, proven: float | None = None) -> SpanResult:

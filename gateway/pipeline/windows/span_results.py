@@ -67,11 +67,11 @@ class SpanResults:
 
     def correct(self, results: Mapping[int, SpanResult]) -> None:
         """Replace results of the last finished span, by column, in what is saved for a restart."""
-        last = {column: self.of(column) for column in range(len(self._plan.tags))}
-        self.inherited, self.last = (
-            {column: published for column, published in last.items() if published is not None},
-            None,
-        )
+        if (last := self.last) is not None:
+            self.inherited, self.last = (
+                {column: last.result(column) for column in range(len(last.values))},
+                None,
+            )
         self.inherited |= results
 
     def of(self, column: int) -> SpanResult | None:

@@ -9,10 +9,11 @@ from typing import Any, Final, NamedTuple
 from gateway.core.batch import Batch, BatchCause, columns_of
 from gateway.core.quality import LEVEL_MASK, of_value
 from gateway.pipeline.flow.reporting.batch_rows import item_at
-from gateway.pipeline.windows.group import SpanGroup
+from gateway.pipeline.windows.group import Group
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.plan import MeterSum, ValuePosition, WindowPlan
 from gateway.pipeline.windows.saved import SavedMeter
+from gateway.pipeline.windows.span_group import SpanGroup
 from gateway.pipeline.windows.summed_meters import Correction, SummedMeters
 
 
@@ -26,14 +27,14 @@ class _Queued(NamedTuple):
 class SumCorrections:
     """Connects `SummedMeters` to the groups of the `delta` tags."""
 
-    def __init__(self, plan: WindowPlan, groups: Sequence[SpanGroup | LateGroup]) -> None:
+    def __init__(self, plan: WindowPlan, groups: Sequence[Group]) -> None:
         self.meters: Final = SummedMeters(plan.meter_sums)
         self.sums: Final[dict[ValuePosition, MeterSum]] = {total.result: total for total in plan.meter_sums}
         self._groups: Final = {group.plan.layout: group for group in groups if plan.meter_sums}
         # A span that ends or starts with the same scan is known only later.
         self.queue: Final[deque[_Queued]] = deque()
         # by group and column: the wall-clock time until which a scan class may delay the step
-        self._delayed: Final[dict[SpanGroup | LateGroup, dict[int, int]]] = {}
+        self._delayed: Final[dict[Group, dict[int, int]]] = {}
 
     def add_batch(self, batch: Batch) -> None:
         """Take the pending corrections of the sums in a batch. Call it before the groups get the batch."""
@@ -67,7 +68,7 @@ class SumCorrections:
             assert isinstance(group, SpanGroup)
             group.correct_sum(total.result.column, at_ns, value, *correction)
 
-    def mark(self, group: SpanGroup | LateGroup) -> None:
+    def mark(self, group: Group) -> None:
         """Mark the tags whose correction may be in another span than their step."""
         for column, until_ns in self._delayed.pop(group, {}).items():
             if until_ns >= group.start_ns:

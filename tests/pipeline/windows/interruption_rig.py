@@ -10,8 +10,9 @@ import msgspec
 from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total, by_identity
 from gateway.pipeline.windows.held_results import HeldResults
 from gateway.pipeline.windows.paired import PairedWindows
-from gateway.pipeline.windows.partner_state import Provenance, SharedTag
+from gateway.pipeline.windows.partner_state import Provenance
 from gateway.pipeline.windows.past_state import Past
+from gateway.pipeline.windows.snapshot import SharedTag
 from tests.pipeline.windows.span_rig import METERS, SpanSite
 
 SECONDS = 100

@@ -123,12 +123,10 @@ def test_the_partner_gets_the_proven_value_of_an_estimate(tmp_path, event):
     assert run.site.hub.derived.proven_value("a/used", 350) == pytest.approx(100, abs=20)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the gateways do not exchange the proven sum")
 def test_a_standby_that_started_later_learns_of_the_outage(tmp_path):
     assert not alarm_after_an_outage(tmp_path, "takeover", later_load=10, at=65)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the state of late has no proven values")
 @pytest.mark.parametrize("event", ["restart", "takeover"])
 def test_a_sum_with_late_remembers_the_outage(tmp_path, event):
     assert not alarm_after_an_outage(tmp_path, event, later_load=10, keys="every: 40s, late: 1m")

@@ -68,8 +68,7 @@ def test_saving_does_not_unpack_and_stores_the_same_state(tmp_path: Path) -> Non
     assert [count.of for count in counts] == ["names of tags over time", "tags over time that rest"]
     restored = SavedSpans(counts).of_device("hall")
     assert len(restored) == len(TAGS)
-    for saved in group.states_to_save(monotonic_ns):  # each state individually
-        assert msgspec.json.encode(
-            msgspec.structs.replace(restored[saved.tag], basis="", units=(), origin="")
-        ) == msgspec.json.encode(saved)
+    for tag in group.snapshot(monotonic_ns).values():  # each state individually
+        saved = tag.saved
+        assert msgspec.json.encode(restored[saved.tag]) == msgspec.json.encode(saved)
         assert saved.told is not None

@@ -6,6 +6,7 @@ Across an interruption, they equal it or are marked.
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import cache, lru_cache
 
 import pytest
 
@@ -26,7 +27,8 @@ class Expected:
         siblings = [each for each in plant.windows.values() if each.device == window.device]
         is_calculated = "*" in window.input
         slides = any(each.kind == "over" and ("*" in each.input) == is_calculated for each in siblings)
-        self.reports = [*range(0, SECONDS * S, S if slides else 10 * S), *reports]
+        self.reports = sorted([*range(0, SECONDS * S, S if slides else 10 * S), *reports])
+        self.result = cache(self._result)
         self.condition, _ = model.timeline(plant.readings(window.device, "running"))
         self.periods, self.has_older = model.periods(self.condition), plant.has_older
 
@@ -39,7 +41,7 @@ class Expected:
             return at - 10 * S, at
         return at, self.periods.get(at) if self.window.kind == "while" else at + 10 * S
 
-    def result(self, start, end, known_at):
+    def _result(self, start, end, known_at):
         window = self.window
         readings = [each for each in self.readings if each.arrived < known_at]
         shown, older = model.timeline(readings, None if window.kind == "late" else self.reports)
@@ -49,7 +51,7 @@ class Expected:
         value, is_exact = model.result(window.function, argument, shown, older, start, end)
         if window.kind == "over" and window.function == "delta":  # it does not bridge a gap
             is_exact = is_exact and model.is_known(shown, start, end)
-        if window.kind == "while" and not (value is False and is_exact):
+        if window.kind == "while":
             is_exact = is_exact and model.is_known(self.condition, start - 1, end)
             value = value and is_exact if window.function == "stuck" else value
         if value is None or isinstance(value, bool):
@@ -76,13 +78,16 @@ class Expected:
         assert result.value == value or is_estimate, f"{self.window}: {result}"
 
 
+expected_for = lru_cache(maxsize=100)(Expected)  # most runs of a plant have the same results
+
+
 def check(plant, results, interruption=None):
     is_disturbed = interruption not in {None, "reload"}
     saved_s = plant.interrupted_s - plant.unsaved_s * (interruption == "kill")
-    reports = [saved_s * S + INTERRUPTED] if interruption else []
+    reports = (saved_s * S + INTERRUPTED,) if interruption else ()
     settled = (plant.interrupted_s + plant.off_s + 2) * S  # nothing is marked for ever
     for name, window in plant.windows.items():
-        expected, last, seen = Expected(plant, window, reports), {}, set()
+        expected, last, seen = expected_for(plant, window, reports), {}, set()
         for result in results[name]:
             span = expected.span(result.time_s)
             if not (is_disturbed and result[:3] in seen):  # shown again
@@ -106,14 +111,14 @@ def unchanged(window, results, end):
     return shown._replace(time_s=time_s)
 
 
-@seeds(3, of=8)
+@seeds(3, of=40)
 def test_windows_equal_the_model_for_every_packing(tmp_path, seed):
     plant = Plant(seed)
     for packing in PACKINGS:
         check(plant, play(tmp_path, plant, packing))
 
 
-@seeds(3, of=8)
+@seeds(3, of=40)
 def test_windows_equal_the_model_or_are_marked_across_an_interruption(tmp_path, seed):
     plant = Plant(seed)
     for interruption in INTERRUPTIONS:

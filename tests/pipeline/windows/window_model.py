@@ -1,5 +1,6 @@
 """The rule for windows, without batches, states or any code of the gateway. Times are in nanoseconds."""
 
+from bisect import bisect_right
 from dataclasses import dataclass
 from itertools import pairwise
 
@@ -46,7 +47,7 @@ def timeline(readings, reports=None):
         if reading.value is None and shown and shown[-1].value is None:
             continue
         read = reading.dated if not shown or reading.dated >= shown[-1].read else shown[-1].read + 1
-        reported = [at for at in reports or () if at <= reading.arrived]
+        reported = reports[: bisect_right(reports, reading.arrived)][-1:] if reports else []
         displaced = [each.since + 1 for each in shown[-1:] if each.since > each.read]
         shown.append(Shown(reading.value, read, max([read, *reported, *displaced])))
     return shown, [event for event in older if event not in shown]

@@ -20,8 +20,9 @@ from gateway.features.redundancy.sharing.replica import digest_of
 from gateway.features.redundancy.sharing.totals import CHECKPOINT_NS
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.windows.paired import PairedWindows
-from gateway.pipeline.windows.partner_state import Provenance, SharedTag
+from gateway.pipeline.windows.partner_state import Provenance
 from gateway.pipeline.windows.past_state import Past
+from gateway.pipeline.windows.snapshot import SharedTag
 
 PAGE_TAGS: Final = 500  # a message ends with the device that reaches this number, which bounds its CPU time
 _PAST_TAGS: Final = 25  # in one message; each has about 60 states
