@@ -110,6 +110,7 @@ class InputOrigins:
         self._points: Final = points
         self._origins: Final[dict[object, _Origin]] = {}  # by name, or by `_shared_key` if without places
         self._places: Final[dict[str, str]] = {}
+        self._of_models: Final[dict[object, _Origin]] = {}  # a device with tags of its own shares the others
 
     def of(self, name: str) -> str:
         """Return the origin of `device/tag`."""
@@ -177,8 +178,11 @@ class InputOrigins:
         if isinstance(spec.model, VirtualTag):
             return self._calculated(name, spec.model, inputs, found)
         device = self._points.devices[name.partition("/")[0]]
-        address = discovered_address(device, spec) or read_address(spec.model.field_address())
-        return _Origin(digest(f"{address} {tuple(scaling_of(spec.model))}"), None)
+        key = id(spec.model), discovered_address(device, spec)
+        if key not in self._of_models:
+            address = key[1] or read_address(spec.model.field_address())
+            self._of_models[key] = _Origin(digest(f"{address} {tuple(scaling_of(spec.model))}"), None)
+        return self._of_models[key]
 
     def _calculated(
         self, name: str, model: VirtualTag, inputs: Mapping[str, list[str]], found: Mapping[str, _Origin]

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Final
 
 import msgspec
@@ -55,6 +55,7 @@ class TagKinds:
 
     def __init__(self, by_device: Mapping[str, Mapping[str, Kind | ValueForm]]) -> None:
         self._by_device: Final = by_device
+        self._hints: Final[dict[str, str]] = {}  # each device of a template repeats a misspelt name
 
     def __contains__(self, name: str) -> bool:
         device, _, tag = name.partition("/")
@@ -64,8 +65,16 @@ class TagKinds:
         device, _, tag = name.partition("/")
         return self._by_device[device][tag]
 
-    def __iter__(self) -> Iterator[str]:
-        return (f"{device}/{tag}" for device, tags in self._by_device.items() for tag in tags)
+    def hint(self, name: str) -> str:
+        """Return a suggestion for an unknown tag: another one of its device, or else of another device."""
+        if name not in self._hints:
+            device, _, tag = name.partition("/")
+            if device in self._by_device:
+                names = [f"{device}/{other}" for other in self._by_device[device]]
+            else:
+                names = [f"{other}/{tag}" for other, tags in self._by_device.items() if tag in tags]
+            self._hints[name] = did_you_mean(name, names)
+        return self._hints[name]
 
     def matching(self, pattern: str) -> list[str]:
         """Return the tags that match `device/tag`, without arrays."""
@@ -244,7 +253,7 @@ class _TagRewriter:
         elif all(map(self._is_operand, parts := re.split(r"([/\-])", name))):
             expected = f"spaces around the operators: {' '.join(parts)!r}"
         else:
-            expected = f"device/tag, or a tag of {self._device}{did_you_mean(full, self._kinds)}"
+            expected = f"device/tag, or a tag of {self._device}{self._kinds.hint(full)}"
         raise ExpressionError(f"the name {name[:80]!r}", expected, position=start + 1, unknown_name=name)
 
     def _is_operand(self, part: str) -> bool:

@@ -121,6 +121,12 @@ def test_a_pattern_that_names_its_device_visits_no_other_device() -> None:
     assert calculation.inputs == (Input("d/b"), Input("d/a"))
 
 
+def test_a_misspelt_tag_is_compared_only_with_those_of_its_device() -> None:
+    kinds = tag_kinds({"d/speed": Kind.FLOAT, "d2/sped": Kind.FLOAT})
+    with pytest.raises(ExpressionError, match="did you mean 'd/speed'"):
+        compile_over_tags("sped", device="d", kinds=kinds, result=Kind.FLOAT)
+
+
 # --- random sources -----------------------------------------------------------------------------------------
 
 SOURCES_EACH = 500
