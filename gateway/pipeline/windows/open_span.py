@@ -1,30 +1,29 @@
-"""The state of tags in a span that stays open for late values."""
+"""The state of a tag in a span that stays open for late values."""
 
 from __future__ import annotations
 
-from typing import Final, Protocol
+from collections.abc import Sequence
+from typing import Final
 
-from gateway.core.aggregates.time_functions import State
-from gateway.core.point import Point, Value
-from gateway.core.quality import SUBSTITUTED, UNCERTAIN, Quality
+from gateway.core.aggregates.delta import (
+    corrected_rise,
+    is_anchored,
+)
+from gateway.core.aggregates.time_functions import (
+    TAG_FUNCTIONS,
+    State,
+    join_states,
+)
+from gateway.core.point import Point
+from gateway.core.quality import (
+    Quality,
+)
 from gateway.core.samples import Sample
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.journal.span_summary import is_usable
 from gateway.pipeline.windows.plan import WindowTag
-from gateway.pipeline.windows.running import InnerSpans
-from gateway.pipeline.windows.saved import NEVER_NS
-
-
-class SpanValues(Protocol):
-    """The state of one tag in one span."""
-
-    def add_sample(self, sample: Sample) -> None:
-        """Add one input sample."""
-        ...
-
-    def state(self, until_ns: int) -> tuple[State, int]:
-        """Return the state up to `until_ns`, and the number of ns without data."""
-        ...
+from gateway.pipeline.windows.running import InnerSpans, proven_value, result
 
 
 class ReadingValues:
@@ -50,6 +49,7 @@ class ReadingValues:
         self._holds_ns: Final = holds_ns
 
     def add_sample(self, sample: Sample) -> None:
+        """Add a value, which holds from its time unless a newer one is known."""
         current, spans = self._track.held, self._spans
         if sample.time_ns < self._after_ns:
             return
@@ -64,6 +64,7 @@ class ReadingValues:
         self._track.add_without_duration(sample)
 
     def state(self, until_ns: int) -> tuple[State, int]:
+        """Return the state up to a time, and the number of ns without data."""
         current, until_ns = self._track.held, min(until_ns, self._spans.to_ns)
         fresh_ns = current.time_ns + self._holds_ns if current is not None and self._holds_ns else until_ns
         summary = self._track.summary(0, min(until_ns, fresh_ns))
@@ -83,58 +84,60 @@ class ReadingValues:
         return is_usable(current) and not 0 < self._holds_ns < end_ns - current.time_ns
 
 
-class InnerSpanValues:
-    """The span state for inputs that are themselves results of whole spans."""
-
-    def __init__(self, tag: WindowTag, start_ns: int, end_ns: int, span_s: float) -> None:
-        self._start_ns, self._end_ns = start_ns, end_ns
-        self.spans: Final = InnerSpans(tag.aggregate, span_s)
-
-    def add_sample(self, sample: Sample) -> None:
-        if self._start_ns <= sample.time_ns < self._end_ns:
-            # Setting or releasing an override is an event without the time of a span.
-            quality = sample.quality if sample.is_device_time else UNCERTAIN | SUBSTITUTED
-            self.spans.add(sample.time_ns, sample.value, quality)
-
-    # spans that end later are not published yet
-    def state(self, until_ns: int) -> tuple[State, int]:  # noqa: ARG002
-        return self.spans.state(), 0 if self.spans.are_complete else NEVER_NS
-
-
 class OpenSpan:
-    """One span with the state of all tags of the group."""
+    """One tag in one span. `values` are its readings, or the results of its inner spans."""
 
-    def __init__(self, start_ns: int, end_ns: int, values: list[SpanValues], *, is_partial: bool) -> None:
+    def __init__(self, function: str, values: ReadingValues | InnerSpans, *, is_partial: bool) -> None:
+        self._function: Final = TAG_FUNCTIONS[function]
+        self.values = values
+        self.is_partial = is_partial  # for a reason that `values` does not show
+        self.carried: State = None  # from the previous span
+        self.before: State = None  # from a previous run, a partner or the history
+        self.is_replaced = False  # `before` contains what was carried
+        self.unknown_from_ns = 0  # end of the time that `before` covers
+        self.filled_ns = 0  # time covered by the history
+        # the amount, the jumps and `is_in_gap` of each correction of summed meters
+        self.corrections: Sequence[tuple[float, int, bool]] = ()
+        self.published: ValueAndQuality | None = None
+
+    def state(self, until_ns: int) -> tuple[State, bool]:
+        """Return the state up to a time, and whether it has no gap."""
+        if isinstance(self.values, InnerSpans):
+            state, is_whole = self.values.state(), self.values.are_complete
+        else:
+            state, missing_ns = self.values.state(until_ns)
+            is_whole = missing_ns <= self.filled_ns
+        state = join_states(self._function, join_states(self._function, self.carried, self.before), state)
+        for amount, jumps, is_in_gap in self.corrections if state is not None else ():
+            state = corrected_rise(state, amount, jumps, is_in_gap=is_in_gap)
+        return state, is_whole and not self.is_partial
+
+    def result(self, tag: WindowTag, point: Point, quality: Quality, until_ns: int) -> ValueAndQuality:
+        """Return the result up to a time. `quality` is that of the input."""
+        state, is_whole = self.state(until_ns)
+        if tag.function == "delta" and state is not None and isinstance(self.values, ReadingValues):
+            is_whole = is_whole or (
+                not self.is_partial and is_anchored(state) and self.values.is_known_at_end()
+            )
+        return result(tag, point, self._function, state, quality, is_whole=is_whole)
+
+    def proven(self, tag: WindowTag, start_ns: int, end_ns: int) -> float | None:
+        """Return what the readings prove if the partial result is an estimate, or else None."""
+        if isinstance(self.values, InnerSpans) and tag.function != "delta":
+            return self.values.proven(tag, self.before, start_ns)
+        return proven_value(tag, self.state(end_ns)[0])
+
+    def replace_values(self, values: ReadingValues | InnerSpans, before: State) -> None:
+        """Continue from a state in which no late value can be placed. The span is then partial."""
+        self.values, self.before, self.carried, self.corrections = values, before, None, ()
+        self.is_partial = self.is_replaced = True
+
+
+class Span:
+    """One span of a group."""
+
+    def __init__(self, start_ns: int, end_ns: int, tags: list[OpenSpan]) -> None:
         self.start_ns = start_ns
         self.end_ns: Final = end_ns
-        self.values: Final = values
-        self.before: Final[dict[int, State]] = {}  # by column: state from a previous run or the history
-        self.carried: Final[dict[int, State]] = {}  # by column: from the previous span
-        self.filled_ns: Final[dict[int, int]] = {}  # by column: time covered by the history
-        self.unknown_from_ns: Final[dict[int, int]] = {}  # by column: end of the time that `before` covers
-        # by column: the amount, the jumps and `is_in_gap` of each correction of summed meters
-        self.corrections: Final[dict[int, list[tuple[float, int, bool]]]] = {}
-        self.is_partial = is_partial  # results of inner spans may be missing
-        self.partial_columns: Final[set[int]] = set()  # columns whose input was redefined within the span
-        # published results by column, once the span has ended
-        self.published: dict[int, tuple[Value, Quality]] | None = None
-
-    def replace_column(self, column: int, values: SpanValues) -> None:
-        """Discard what a tag has counted, because it continues from a partner's state. It is then partial."""
-        self.values[column] = values
-        self.carried.pop(column, None)
-        self.corrections.pop(column, None)
-        self.partial_columns.add(column)
-
-    def copy_column(self, column: int, other: OpenSpan, before: int) -> None:
-        """Copy a tag's state from column `before` of `other`, the same span before a reload."""
-        self.values[column] = other.values[before]
-        self.before[column] = other.before.get(before)
-        self.carried[column] = other.carried.get(before)
-        self.filled_ns[column] = other.filled_ns.get(before, 0)
-        if before in other.corrections:
-            self.corrections[column] = other.corrections[before]
-        if before in other.partial_columns:
-            self.partial_columns.add(column)
-        if other.published is not None:
-            self.published = {**(self.published or {}), column: other.published[before]}
+        self.tags: Final = tags  # by column
+        self.is_published = False
