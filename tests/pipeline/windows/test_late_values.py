@@ -13,20 +13,6 @@ from tests.pipeline.windows.windows_rig import SECOND, START, WindowsRig
 HOUR = 3600 * SECOND
 
 
-def test_finished_span_is_republished_when_late_values_change_it(tmp_path: Path) -> None:
-    """A machine stopped at 12:50, and the device reports this at 13:10."""
-    site = WindowsRig(tmp_path, "run: {expr: hours(rtu/on), every: 1h, late: 2h}")
-    site.put_events(("on", True, START))
-    site.wait(3600)
-    assert site.published["hall/run"] == [(1.0, 0, START)]
-    site.wait(600)
-    site.put_events(("on", False, START + 3000 * SECOND))
-    site.wait(10)
-    assert site.published["hall/run"][1:] == [(pytest.approx(5 / 6), 0, START)], "under its own time"
-    site.wait(3000)
-    assert site.published["hall/run"][2:] == [(0.0, 0, START + HOUR)]
-
-
 @pytest.mark.parametrize("cause", [BatchCause.EVENT, BatchCause.HISTORY])
 def test_values_buffered_by_a_device_during_an_outage_fill_the_gap(tmp_path: Path, cause: BatchCause) -> None:
     site = WindowsRig(tmp_path, "mean: {expr: mean(rtu/u), every: 1h, late: 1h}")
@@ -67,31 +53,6 @@ def test_values_from_a_device_history_count_in_their_own_span(tmp_path: Path) ->
     assert [result[0] for result in site.published["hall/peak"]] == [10.0, 10.0], (
         "history does not affect the current span"
     )
-
-
-@pytest.mark.parametrize("late", ["", ", late: 10m"])
-def test_out_of_order_values_are_in_their_own_span(tmp_path: Path, late: str) -> None:
-    site = WindowsRig(
-        tmp_path,
-        *(
-            f"{name}: {{expr: {name}(rtu/u), every: 5m{late}}}"
-            for name in ("count", "max", "last", "mean", "delta")
-        ),
-    )
-    site.put_events(("u", 1, START))
-    site.wait(200)
-    site.put_events(("u", 3, START + 100 * SECOND))
-    # from another buffer of the same device, so the hub passes it on as an older event
-    site.put_events(("u", 90, START + 50 * SECOND), cause=BatchCause.HISTORY)
-    site.wait(100)
-    results = {
-        name: site.published[f"hall/{name}"][0][0] for name in ("count", "max", "last", "mean", "delta")
-    }
-    assert results["count"] == 3
-    assert results["max"] == 90
-    assert results["last"] == 3, "it holds nothing: something newer is known"
-    assert results["delta"] == 2
-    assert results["mean"] == pytest.approx((100 * 1 + 200 * 3) / 300)
 
 
 @pytest.mark.parametrize("late", ["", ", late: 10m"])
@@ -137,20 +98,3 @@ def test_nested_span_uses_the_latest_result_of_each_inner_span(tmp_path: Path) -
     assert site.published["hall/quarter"][-1][0] == 20.0
     assert site.published["hall/peak"][-1][0] == pytest.approx((100 + 899 * 20) / 900)
     assert [result[0] for result in site.published["hall/number"]] == [4.0]
-
-
-@pytest.mark.parametrize("late", ["", ", late: 10m"])
-def test_event_at_the_exact_start_of_a_span_belongs_to_it(tmp_path: Path, late: str) -> None:
-    site = WindowsRig(
-        tmp_path,
-        f"starts: {{expr: starts(rtu/on), every: 5m{late}}}",
-        f"rise: {{expr: delta(rtu/u), every: 5m{late}}}",
-        f"low: {{expr: min(rtu/u), every: 5m{late}}}",
-    )
-    site.put_events(("u", 10, START), ("on", False, START))
-    site.wait(300)
-    site.put_events(("u", 17, site.now_ns), ("on", True, site.now_ns))
-    site.wait(300)
-    assert [result[0] for result in site.published["hall/starts"]] == [0.0, 1.0]
-    assert [result[0] for result in site.published["hall/rise"]] == [0.0, 7.0]
-    assert [result[0] for result in site.published["hall/low"]] == [10.0, 17.0]

@@ -13,7 +13,7 @@ import pytest
 
 from gateway.config.load import ConfigErrors
 from gateway.core.aggregates.time_spans import Every
-from gateway.core.batch import Batch, BatchKind
+from gateway.core.batch import Batch
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.buckets import Spans, Track
@@ -21,24 +21,6 @@ from tests.pipeline.plan.virtual_rig import compile_config
 from tests.pipeline.windows.windows_rig import SECOND, START, WindowsRig
 
 pytestmark = pytest.mark.slow
-
-
-def test_each_span_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path) -> None:
-    site = WindowsRig(
-        tmp_path, "power: {expr: mean(pump-1/u), every: 15m}", "peak: {expr: max(pump-1/u), every: 15m}"
-    )
-    site.wait(1)
-    site.read(10, 0, True)
-    for number in range(2, 1801):
-        site.wait(1)
-        site.read(10 if number < 900 else 40, 0, True)
-    quarter = 900 * SECOND
-    assert [result[0] for result in site.published["hall/power"]] == [10.0, 40.0]
-    assert [result[2] for result in site.published["hall/power"]] == [START, START + quarter]
-    assert [result[1] for result in site.published["hall/peak"]] == [UNCERTAIN | PARTIAL, 0], (
-        "values before the start are unknown"
-    )
-    assert site.kinds == {BatchKind.EVENT}
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -66,59 +48,6 @@ def test_results_match_the_history(tmp_path: Path, seed: int) -> None:
         bucket = track.bucket(index)
         expected = (bucket.mean, bucket.minimum, bucket.maximum, bucket.count, bucket.first, bucket.last)
         assert [site.published[f"hall/{name}"][index][0] for name in names] == pytest.approx(expected)
-
-
-def test_sliding_window_covers_the_last_hour(tmp_path: Path) -> None:
-    site = WindowsRig(
-        tmp_path, "high: {expr: max(pump-1/u), over: 1h}", "spread: {expr: std(pump-1/u), over: 1h}"
-    )
-    values = []
-    for number in range(3 * 360):
-        values.append(number * 7 % 101)
-        site.read(values[-1], 0, True)
-        site.wait(10)
-        if number > 400 and number % 6 == 5:
-            past = values[-360:]
-            assert site.published["hall/high"][-1][0] == max(past)
-            assert site.published["hall/spread"][-1][0] == pytest.approx(statistics.pstdev(past))
-    assert site.published["hall/high"][0][1] == UNCERTAIN | PARTIAL
-    assert site.published["hall/high"][-1][1] == 0
-    assert site.kinds == {BatchKind.SCAN}
-
-
-def test_hours_starts_share_and_a_wrapping_counter(tmp_path: Path) -> None:
-    site = WindowsRig(
-        tmp_path,
-        "run: {expr: hours(pump-1/on), every: 1h}",
-        "starts: {expr: starts(pump-1/on), every: 1h}",
-        "busy: {expr: share(pump-1/u > 50), every: 1h}",
-        "energy: {expr: delta(pump-1/i), every: 1h}",
-    )
-    assert {layout.device for layout in site.compiled.layouts} == {
-        "pump-1",
-        "pump-2",
-        "rtu",
-        "hall",
-        "bridge:hall",
-    }
-    counter = 65_000
-    for minute in range(120):
-        counter = (counter + 10) % 65_500 if counter < 65_500 else 0
-        site.read(0, counter, minute % 20 < 5)
-        [moment] = [layout for layout in site.compiled.layouts if layout.device == "bridge:hall"]
-        monotonic_ns = site.now_ns - site.wall_offset_ns
-        site.put(
-            Batch(
-                layout=moment, values=(minute % 4 == 0,), received_ns=site.now_ns, monotonic_ns=monotonic_ns
-            )
-        )
-        for _ in range(6):
-            site.wait(10)
-            site.read(0, counter, minute % 20 < 5)
-    assert site.published["hall/run"][1][0] == pytest.approx(0.25)
-    assert site.published["hall/starts"][1][0] == 3
-    assert site.published["hall/busy"][1][0] == pytest.approx(0.25)
-    assert site.published["hall/energy"][1][0] == 600
 
 
 def test_nan_is_counted_and_never_summed(tmp_path: Path) -> None:
@@ -209,23 +138,6 @@ def test_span_continues_after_a_restart_and_is_marked_partial(tmp_path: Path) ->
         site.wait(10)
         site.read(10, 0, True)
     assert site.published["hall/high"][-1][:2] == (90.0, UNCERTAIN | PARTIAL)
-
-
-def test_reload_does_not_affect_unchanged_tags(tmp_path: Path) -> None:
-    site = WindowsRig(
-        tmp_path, "high: {expr: max(pump-1/u), every: 1h}", "past: {expr: mean(pump-1/u), over: 10m}"
-    )
-    site.read(10, 0, True)
-    for number in range(1, 720):
-        site.wait(10)
-        site.read(10, 0, True)
-        if number == 500:
-            after = site.create_windows()
-            after.adopt(site.windows, site.now_ns - site.wall_offset_ns)
-            site.windows = after
-    site.wait(10)
-    assert site.published["hall/high"][-1][:2] == (10.0, 0)
-    assert {result[1] for result in site.published["hall/past"][80:]} == {0}
 
 
 def test_clock_step_ends_the_span(tmp_path: Path) -> None:

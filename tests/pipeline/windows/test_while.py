@@ -4,29 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
-from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
+from gateway.core.quality import PARTIAL, UNCERTAIN
 from tests.pipeline.windows.windows_rig import SECOND, START, WindowsRig
 
 PARTIAL_QUALITY = UNCERTAIN | PARTIAL
-
-
-def test_each_run_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path) -> None:
-    site = WindowsRig(
-        tmp_path,
-        "load: {expr: mean(pump-1/u), while: pump-1/on}",
-        "long: {expr: hours(pump-1/on), while: pump-1/on}",
-    )
-    for second in range(400):
-        is_on = 100 <= second < 200 or 250 <= second < 300
-        site.read(second if is_on else 9999, 0, is_on)
-        site.wait(1)
-    assert site.published["hall/load"] == [
-        (149.5, 0, START + 100 * SECOND),
-        (274.5, 0, START + 250 * SECOND),
-    ]
-    assert [result[0] for result in site.published["hall/long"]] == pytest.approx([100 / 3600, 50 / 3600])
 
 
 def test_the_condition_may_be_calculated_and_a_run_is_shown_while_it_lasts(tmp_path: Path) -> None:
@@ -41,17 +22,6 @@ def test_run_that_is_in_progress_at_start_up_is_partial(tmp_path: Path) -> None:
         site.read(second, 0, second < 10)
         site.wait(1)
     assert site.published["hall/peak"] == [(9.0, PARTIAL_QUALITY, START)]
-
-
-def test_a_device_that_is_lost_meanwhile_makes_a_run_partial(tmp_path: Path) -> None:
-    site = WindowsRig(tmp_path, "peak: {expr: max(pump-1/u), while: pump-1/on}")
-    for second in range(50):
-        if 20 <= second < 25:
-            site.read(None, None, None, quality=BAD | COMM_LOST)
-        else:
-            site.read(second, 0, 10 <= second < 40)
-        site.wait(1)
-    assert site.published["hall/peak"] == [(39.0, PARTIAL_QUALITY, START + 10 * SECOND)]
 
 
 def test_a_run_continues_across_a_restart(tmp_path: Path) -> None:

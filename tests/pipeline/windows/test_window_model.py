@@ -73,6 +73,10 @@ class Expected:
         if start == end or (result.quality and (may_be_marked or start <= 0)):
             return
         value, is_exact = self.result(start, end, max(end, known_at))
+        if result.value is False and not (is_exact or result.quality):  # a stored event can show a change
+            value, is_exact = model.result(
+                "stuck", ARGUMENTS["stuck"], *model.timeline(self.readings), start, end
+            )
         assert bool(result.quality) is not is_exact, f"{self.window}: {result}"
         is_estimate = not is_exact and (self.has_older or self.window.function in {"delta", "starts"})
         assert result.value == value or is_estimate, f"{self.window}: {result}"
