@@ -119,7 +119,7 @@ def test_without_entries_a_wrong_figure_is_exact_only_if_the_readings_cannot_sho
     assert wrong > 10
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
+@pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.long) for seed in (1, 3, 4, 5))])
 def test_a_forgotten_ratio_never_counts_and_readings_by_hand_make_up_for_it(seed, tmp_path):
     building = TenantBuilding(seed, "2025-03-10", 16, incidents=["forgotten ratio"])
     routes = ConsumptionRoutes(RecordedBuilding(building, keep_days=8), tmp_path, tenant_config())

@@ -77,8 +77,8 @@ def with_decimals(entry: DatedEntry, recorded: Sequence[MeterReading]) -> DatedE
 def _unrounded(value: float, noted: float | None, before: Sequence[float], after: Sequence[float]) -> float:
     """`value` is `noted` in the unit of the tag. Move it by less than its last digit."""
     last_digit = (abs(value / noted) / in_counts(1, noted)) if noted else 0
-    nearest = min([max([value, *before]), *after])
-    return nearest if abs(nearest - value) < last_digit else value
+    contradicting = [*(low for low in before if low > value), *(high for high in after if high < value)]
+    return next((recorded for recorded in contradicting if abs(recorded - value) < last_digit), value)
 
 
 def frozen_reading(entry: DatedEntry, recorded: Sequence[MeterReading]) -> MeterReading | None:
