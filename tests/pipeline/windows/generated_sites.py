@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections import defaultdict
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -165,7 +166,9 @@ class Gateway(PairMember):
 
 def play(directory, plant, packing, interruption=None):
     """Return the published results, by tag."""
-    site = Gateway(directory, plant.tags)
+    site, by_second = Gateway(directory, plant.tags), defaultdict(list)
+    for message in plant.messages:
+        by_second[message.arrived // S].append(message)
     sites, published, saved, off_until_s = [site], [], (), 0
     for second in range(SECONDS):
         if interruption == "takeover" and second == plant.standby_s:
@@ -175,9 +178,8 @@ def play(directory, plant, packing, interruption=None):
         if second < off_until_s:
             continue
         for each in sites:
-            for message in plant.messages:
-                if message.arrived // S == second:
-                    each.receive(message, packing)
+            for message in by_second[second]:
+                each.receive(message, packing)
             each.wait_until(second + INTERRUPTED / S)
         if interruption == "kill" and second == plant.interrupted_s - plant.unsaved_s:
             saved = site.saved()

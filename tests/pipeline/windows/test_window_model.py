@@ -5,7 +5,6 @@ Across an interruption, they equal it or are marked.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import cache, lru_cache
 
 import pytest
@@ -28,7 +27,7 @@ class Expected:
         is_calculated = "*" in window.input
         slides = any(each.kind == "over" and ("*" in each.input) == is_calculated for each in siblings)
         self.reports = sorted([*range(0, SECONDS * S, S if slides else 10 * S), *reports])
-        self.result = cache(self._result)
+        self.result, self.timeline = cache(self._result), cache(self._timeline)
         self.condition, _ = model.timeline(plant.readings(window.device, "running"))
         self.periods, self.has_older = model.periods(self.condition), plant.has_older
 
@@ -41,12 +40,14 @@ class Expected:
             return at - 10 * S, at
         return at, self.periods.get(at) if self.window.kind == "while" else at + 10 * S
 
+    def _timeline(self, count):
+        return model.timeline(self.readings[:count], None if self.window.kind == "late" else self.reports)
+
     def _result(self, start, end, known_at):
         window = self.window
-        readings = [each for each in self.readings if each.arrived < known_at]
-        shown, older = model.timeline(readings, None if window.kind == "late" else self.reports)
+        shown, older = self.timeline(sum(each.arrived < known_at for each in self.readings))
         if window.kind == "over":
-            shown = [replace(each, read=each.since) for each in shown]
+            shown = [model.Shown(each.value, each.since, each.since) for each in shown]
         argument = ARGUMENTS.get(window.function)
         value, is_exact = model.result(window.function, argument, shown, older, start, end)
         if window.kind == "over" and window.function == "delta":  # it does not bridge a gap
@@ -122,8 +123,7 @@ def test_windows_equal_the_model_for_every_packing(tmp_path, seed):
         check(plant, play(tmp_path, plant, packing))
 
 
-@seeds(3, of=40)
+@seeds(8, of=120)
 def test_windows_equal_the_model_or_are_marked_across_an_interruption(tmp_path, seed):
-    plant = Plant(seed)
-    for interruption in INTERRUPTIONS:
-        check(plant, play(tmp_path, plant, plant.random.choice(PACKINGS), interruption), interruption)
+    plant, interruption = Plant(seed), INTERRUPTIONS[seed % len(INTERRUPTIONS)]
+    check(plant, play(tmp_path, plant, plant.random.choice(PACKINGS), interruption), interruption)
