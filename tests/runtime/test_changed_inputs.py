@@ -7,6 +7,7 @@ import pytest
 from gateway.change.packed import unpack
 from gateway.config.load import load
 from gateway.core.changes.change_plan import Change
+from gateway.core.consumption import Doubt
 from gateway.pipeline.plan.changes.calculation_changes import calculation_consequences
 from gateway.pipeline.plan.changes.change_facts import describe
 from gateway.pipeline.plan.compiled import compile_site
@@ -76,6 +77,19 @@ def test_all_figures_leave_out_the_same_step(tmp_path, change, used, restarts):
         assert await recorded(plant) == await recorded(plant, "both") == used
 
     play(tmp_path, story, restarts=restarts)
+
+
+def test_the_history_marks_the_restart_of_a_total_over_time(tmp_path):
+    site = {"meter": device(power=A, energy={"expr": "prev + power * dt", "start": 0})}
+
+    async def story(plant):
+        await plant.use(**site)
+        await plant.use(**site)
+        rows = await plant.rows("tag=meter/energy&from=-16s&every=4s&with=delta")
+        assert sum(row.get("reason") == Doubt.MISSED.value for row in rows) == 1
+        assert "reason" not in rows[-1]
+
+    play(tmp_path, story)
 
 
 def test_another_write_address_costs_no_step(tmp_path):
