@@ -45,7 +45,8 @@ class Evaluator:
                 continue
             if slots.has_times:
                 self._set_source_time(tag)
-            if tag.is_outdated or not (tag.is_stateless or tag.skips_unchanged(instant)):
+            # While it waits, an input may be unchanged only because of the scans that it must not see yet.
+            if tag.is_outdated or is_waiting or not (tag.is_stateless or tag.skips_unchanged(instant)):
                 tag.is_outdated = is_waiting
                 if is_waiting:
                     assert joint is not None

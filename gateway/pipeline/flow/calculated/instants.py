@@ -80,17 +80,21 @@ def split_events(
         return abs((first_ns or 0) - (second_ns or 0)) <= SAME_SAMPLE_NS
 
     parts: list[list[int]] = [[]]
-    read, first_rows = set[int](), dict[Hashable, int]()  # in the last part; by tag
+    read, first_rows = dict[int, int](), dict[Hashable, int]()  # in the last part; by column, and by tag
     for row in rows:
-        users = users_of(columns[row])
-        earlier = [first_rows[user] for user in users if user in first_rows]
-        if columns[row] in read or (earlier and not all(is_together(first, row) for first in earlier)):
+        earlier = [first_rows[user] for user in users_of(columns[row]) if user in first_rows]
+        other = next((first for first in earlier if not is_together(first, row)), read.get(columns[row]))
+        joining = [row]
+        if other is not None:  # the next part takes the whole instant of this row
+            while is_together(last := parts[-1][-1], row) and not is_together(other, last):
+                joining.append(parts[-1].pop())
             parts.append([])
-            read, first_rows = set(), {}
-        parts[-1].append(row)
-        read.add(columns[row])
-        for user in users:
-            first_rows.setdefault(user, row)
+            read, first_rows = {}, {}
+        for each in reversed(joining):
+            parts[-1].append(each)
+            read[columns[each]] = each
+            for user in users_of(columns[each]):
+                first_rows.setdefault(user, each)
     return (batch,) if len(parts) == 1 else [select_rows(batch, part) for part in parts]
 
 
