@@ -50,7 +50,7 @@ log = logging.getLogger("gateway.flow.gatekeeper")
 # Limit (Commands): Wait of a command without a `ttl` while the queue of its link stands still.
 # Beyond: The command is `expired`.
 DEADLINE_NS: Final = 10_000_000_000
-_QUEUE_LOST: Final = "accepted commands were not sent, because of a slow link or an offline device"
+_QUEUE_LOST: Final = "accepted commands were not sent, because of a slow line or an offline device"
 _LINK_STALLED: Final = Rejection(
     Outcome.EXPIRED, "expired while waiting for earlier commands on its link", RejectionCause.BUSY
 )

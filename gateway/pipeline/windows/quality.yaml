@@ -39,6 +39,12 @@ figures:
     remedy: "Use `delta` with `every`, or the plain `prev + energy - prev(energy)`."
     why: "an older timestamp can also mean that the device's clock was set back"
   a total marks the step that it omits at a restart: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py::test_a_total_that_restarts_without_its_last_reading_marks_the_step]}
+  a total is marked after a restore on an empty machine:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "After a restore on an empty machine, a total continues from the backup. A counter of events then lacks what it has counted since, and is good."
+    remedy: "Read the device's own counter."
   a meter that was stuck at 0 is replaced without a note: {status: todo, kind: defect, why: "the amounts are right, but have the note that an entry does not fit, because the readings show no step"}
   a right count of edges is not marked: {status: todo, kind: defect, why: "it is marked if two stages rise while a third input is bad"}
   a total marks its step across a gap, and so does its delta: {status: done, proof: [tests/pipeline/windows/test_gaps_of_totals.py]}

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Final, TypeGuard
 
 import msgspec
 
-from gateway.core.point import Layout, Value
+from gateway.core.batch import BatchCause
+from gateway.core.point import Layout, Value, ValueType
 from gateway.core.quality import BAD, CONFIG_FAULT, INVALID, Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
 from gateway.pipeline.flow.calculated.instants import Instant
@@ -23,6 +24,8 @@ if TYPE_CHECKING:  # the first two are loaded only when they are used
     from gateway.pipeline.flow.calculated.detectors import DetectorRunner
     from gateway.pipeline.flow.calculated.tallies import TalliedExpression
     from gateway.pipeline.flow.calculated.triggers import JointTags
+
+_RESPONSES: Final = frozenset({BatchCause.INTERROGATION, BatchCause.INTEGRITY})
 
 
 class UnseenChanges(msgspec.Struct):
@@ -46,11 +49,11 @@ class CalculatedTag:
         "edges",
         "follows_changes",
         "gateway_time_ns",
-        "has_missed_input",
+        "has_alarm", "has_missed_input",
         "has_own_scan",
         "has_scanned_dt",
         "index",
-        "is_discrete",
+        "is_discrete", "is_logic",
         "is_only_scanned",
         "is_outdated",
         "is_simple",
@@ -84,6 +87,11 @@ class CalculatedTag:
         self.has_own_scan = all(with_class)  # only scan classes trigger it
         # Whether the result depends only on the current inputs, and is recalculated on each change.
         self.is_stateless = not (any(with_class) or point.is_stateful)
+        # A test of quality or a vote has its own rule for bad inputs.
+        self.is_logic: Final = (
+            self.is_stateless and point.rule is None and point.shown.point.type is ValueType.BOOL
+        )
+        self.has_alarm: Final = self.is_logic and point.alarm_state is not None
         self.tallied: TalliedExpression | None = None
         expression = point.shown.expression
         if self.is_stateless and expression.reduced and point.rule is expression.quality_rule:
@@ -144,6 +152,8 @@ class CalculatedTag:
         # A partial count gets no readings, because it may already include the edge that is still open.
         if self.is_partial or (self.is_unsettled and is_for_restart):
             return msgspec.structs.replace(count, is_partial=True)
+        if self._adds_each_value:
+            return msgspec.structs.replace(count, span_ns=self._counted_ns)
         if not is_for_restart or memory is None or "dt" in point.names:  # `dt` omits the time in between
             return count
         # After a restart, a device may repeat older events. A plain difference undoes that drop, but a
@@ -153,6 +163,25 @@ class CalculatedTag:
         inputs = zip(point.input_keys, point.inputs, memory.sample.values, strict=True)
         readings = [(key, old) for key, source, old in inputs if source.is_before and _is_storable(old)]
         return msgspec.structs.replace(count, readings=tuple(readings))
+
+    @property
+    def _adds_each_value(self) -> bool:
+        """Whether it is a total such as `prev + weight`."""
+        point = self.point
+        return point.is_total and not point.needs_previous_sample and "dt" not in point.names
+
+    @property
+    def _counted_ns(self) -> int | None:
+        """The device time of the last value that such a total has added."""
+        if self.memory is None:
+            return None if self.saved is None else self.saved.span_ns
+        return self.memory.sample.source_ns
+
+    def is_repeated(self, sample: Sample, instant: Instant) -> bool:
+        """Return whether a device or a broker only shows a value again that a total may have added."""
+        if not (instant.is_retained or instant.cause in _RESPONSES) or not self._adds_each_value:
+            return False
+        return instant.is_retained if sample.source_ns is None else sample.source_ns == self._counted_ns
 
     def mark_partial(self) -> None:
         """Set `is_partial` of a total."""

@@ -28,7 +28,7 @@ class Count(msgspec.Struct, frozen=True, omit_defaults=True):
     units: tuple[str, ...] = ()  # that of a total, or those of a detector's inputs
     follows: tuple[str, ...] = ()  # totals of the same basis that had no owner when this one began
     merged: Count | None = None  # this total at the time when it was added to one of `follows`
-    span_ns: int | None = None  # of a total of spans: the start of the last one that it includes
+    span_ns: int | None = None  # the start of the last span that it includes, or the time of the last value
     before: bool | int | float | str | None = None  # the value before that span, in case it is corrected
     # each `prev(tag)`, by `VirtualPoint.input_keys`, so that the step across a restart counts
     readings: tuple[tuple[tuple[str, str, str], bool | int | float | str], ...] = ()

@@ -7,10 +7,11 @@ from typing import Final
 
 from gateway.core.batch import BatchCause
 from gateway.core.point import Layout, Value
-from gateway.core.quality import BAD, GOOD, STALE, UNCERTAIN, Quality, worst
+from gateway.core.quality import BAD, GOOD, REPLACED, STALE, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.edges import count_despite_bad_input, note_unseen_changes
+from gateway.pipeline.flow.calculated.formulas import Formula, Known
 from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.memory import Sample
 from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots, worst_of
@@ -31,6 +32,8 @@ class Evaluator:
         self.replays: Callable[[Layout], bool] = lambda _: False  # its device sends the events of an outage
         self.awaited_ns: Final[dict[int, int]] = {}  # by slot: when it is overdue if unread; monotonic
         self.showing_gaps: Final[set[CalculatedTag]] = set()  # totals whose mark no scan will end
+        self.logic: Final[dict[int, CalculatedTag]] = {}  # the tags with `is_logic`, by slot
+        self._formulas: Final[dict[CalculatedTag, Formula]] = {}
         # the tags with `prev` whose state may have changed since it was last taken for the journal
         self._unsaved_totals: Final[dict[CalculatedTag, None]] = {}
         self._unsaved_edges: Final[dict[CalculatedTag, None]] = {}  # those that are discrete
@@ -45,8 +48,9 @@ class Evaluator:
                 continue
             if slots.has_times:
                 self._set_source_time(tag)
-            # While it waits, an input may be unchanged only because of the scans that it must not see yet.
-            if tag.is_outdated or is_waiting or not (tag.is_stateless or tag.skips_unchanged(instant)):
+            # Its own inputs do not show what has changed behind a bad one, or behind an unfinished instant.
+            is_hidden = is_waiting or (tag.has_alarm and slots.qualities[tag.index])
+            if tag.is_outdated or is_hidden or not (tag.is_stateless or tag.skips_unchanged(instant)):
                 tag.is_outdated = is_waiting
                 if is_waiting:
                     assert joint is not None
@@ -56,10 +60,25 @@ class Evaluator:
                     result = self._result(tag, tag.pick(slots.values), tag.pick(slots.qualities), instant)
                 else:
                     result = self._coerce(tag, *tag.tallied.result())
+                if tag.has_alarm and result[1] & BAD and self._settle(tag) == (tag.point.alarm_state, GOOD):
+                    result = tag.point.alarm_state, REPLACED
                 slots.set_result(tag.index, *result)
             if slots.has_times:
                 is_ours = slots.source_ns[tag.index] is None and not slots.qualities[tag.index] & BAD
                 tag.gateway_time_ns = instant.received_ns if is_ours else 0
+
+    def _settle(self, tag: CalculatedTag) -> Known:
+        """Return the result that the good inputs of a tag decide alone, also those behind its bad ones."""
+        slots = self._slots
+        inputs: list[Known] = [
+            self._settle(inner)
+            if slots.qualities[slot] and (inner := self.logic.get(slot)) and slot not in slots.hidden
+            else (slots.values[slot], slots.qualities[slot])
+            for slot in tag.slots
+        ]
+        if tag not in self._formulas:
+            self._formulas[tag] = Formula(tag.point)
+        return self._formulas[tag].result(inputs)
 
     def requalify(self, tag: CalculatedTag, instant: Instant, *, ended: Quality = STALE) -> None:
         """Follow the quality of inputs that were not read again: `prev + x` must not count a value twice.
@@ -130,6 +149,8 @@ class Evaluator:
             instant.monotonic_ns,
             instant.is_change_driven,
         )
+        if tag.is_repeated(sample, instant):
+            return tag.point.shown.coerce(tag.prev, self._with_marks(tag, quality))
         value, quality = tag.update(sample, quality)
         self.note_unsaved(tag)
         if sample.is_held and tag.memory is not None and tag.memory.shows_gap:

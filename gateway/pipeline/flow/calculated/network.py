@@ -36,6 +36,7 @@ class Network:
         }
         self.scan_classes: Final[dict[str, Dependants]] = {}
         self.joints: Final[dict[frozenset[Layout], JointTags]] = {}
+        self.evaluator.logic.update({tag.index: tag for tag in self.tags if tag.is_logic})
         find_edges(plan, self.tags)
         self._connect(*self._find_triggers(grid))
 

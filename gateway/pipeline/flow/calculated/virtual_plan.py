@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:  # a site without calculated tags does not load them
 Source: TypeAlias = Layout | str
 """A trigger of calculated tags: a batch of a layout, or the name of a scan class."""
 AT_PLACE: Final = "@"  # separates the settings in an origin from its place; see `InputOrigins`
+_WORD: Final = re.compile(r"""'[^']*'|"[^"]*"|[\w./-]+|\S""")
 
 
 def complete_origin(origin: str, location: str) -> str:
@@ -59,8 +61,10 @@ class StateKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return bool(self.origin and old.basis) and old.basis != self.basis
 
     def is_same_calculation(self, signature: str, basis: str) -> bool:
-        """Return whether stored state comes from this calculation, although inputs may have been renamed."""
-        return signature == self.signature or (bool(basis) and basis == self.basis)
+        """Return whether stored state comes from this calculation, despite renamed inputs or other spaces."""
+        if signature == self.signature or (bool(basis) and basis == self.basis):
+            return True
+        return _WORD.findall(signature) == _WORD.findall(self.signature)
 
 
 class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,6 +75,7 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     inputs: tuple[Input, ...]
     rule: RedundancyRule | QualityRule | None = None  # set if it can have a result despite bad inputs
     detector: DetectorSettings | None = None  # detector that is applied to the expression's result
+    alarm_state: bool | None = None  # the value of a boolean that raises its alarm
     start: Value = None  # initial value of `prev`
     unit_correction: tuple[str, str] | None = None  # the tag's own `corrected_unit`
     sources: frozenset[Source]

@@ -344,10 +344,16 @@ def _point(
         rule=compiled_tag.calculation.expression.quality_rule
         or _redundancy_rule(compiled_tag.calculation, model),
         detector=_detector(compiled_tag, model, time_zone),
+        alarm_state=_alarm_state(model) if point.type is ValueType.BOOL else None,
         start=start,
         unit_correction=model.unit_correction(),
         sources=sources,
     )
+
+
+def _alarm_state(model: VirtualTag) -> bool | None:
+    states = () if model.alarm is None else model.alarm.when or ()
+    return next((bool(state) for state in states if isinstance(state, int)), None)
 
 
 def _with_key(point: VirtualPoint, signatures: Signatures, origins: InputOrigins) -> VirtualPoint:

@@ -278,3 +278,25 @@ def test_a_total_that_restarts_without_its_last_reading_marks_the_step(step):
     assert rig.current("rise") == (100, PARTIAL)
     happen(rig, "x/u", [151.0])
     assert rig.current("rise") == (101, 0)
+
+
+@pytest.mark.parametrize(("has_time", "total"), [(True, 6), (False, 1)])
+def test_a_retained_value_is_not_added_again(has_time, total):
+    rig = started(SITE + "      sum: {expr: prev + x/u, start: 0}\n", replays_events=False)
+    time_ns = rig.now if has_time else None
+    for _ in range(2):
+        rig.put([("x/u", 5.0, time_ns)], is_retained=True)
+        rig.configure()
+        rig.put([("x/u", 5.0, time_ns)], is_retained=True)
+        assert rig.current("sum")[0] == total
+        rig = rig.restarted().restarted()
+    happen(rig, "x/u", [5.0, 5.0])
+    assert rig.current("sum") == (total + 10, 0)
+
+
+@pytest.mark.parametrize(("edited", "total"), [("prev+  x/u*2", 2), ("prev + x/u * 3", 0)])
+def test_only_spaces_may_change_without_a_new_start(edited, total):
+    counts = started(SITE + "      sum: {expr: prev + x/u * 2, start: 0}\n").hub.counts()
+    rig = ReplayRig(SITE + f"      sum: {{expr: {edited}, start: 0}}\n", counts=counts)
+    happen(rig, "x/u", [0.0])
+    assert rig.current("sum")[0] == total

@@ -11,7 +11,7 @@ from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from gateway.core.quality import BAD, GOOD
-from gateway.pipeline.flow.calculated.replay.formulas import Known
+from gateway.pipeline.flow.calculated.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Node, Result
 from gateway.pipeline.flow.calculated.replay.tracks import Change
 

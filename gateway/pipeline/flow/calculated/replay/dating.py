@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from gateway.core.batch import Batch, BatchKind, columns_of
 from gateway.core.quality import GOOD
 from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
-from gateway.pipeline.flow.calculated.replay.formulas import Known
+from gateway.pipeline.flow.calculated.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result
 from gateway.pipeline.flow.calculated.replay.tracks import Change
 from gateway.pipeline.flow.reporting.batch_rows import expand_column, item_at

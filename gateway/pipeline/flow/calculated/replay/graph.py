@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from gateway.core.point import Layout, Value, ValueType
-from gateway.pipeline.flow.calculated.replay.formulas import Formula, Known
+from gateway.core.quality import BAD, REPLACED
+from gateway.pipeline.flow.calculated.formulas import Formula, Known
 from gateway.pipeline.flow.calculated.replay.tracks import InputTrack, Origin, ResultTrack
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan, VirtualPoint
 
@@ -58,6 +59,14 @@ class Result(Node):
     def is_combined(self) -> bool:
         """Whether its late results need the events of several inputs, and nothing else."""
         return len(self.leaves) > 1 and not self.has_memory
+
+    @property
+    def lacks_input(self) -> bool:
+        """Whether its live result is bad, or shows only the alarm that the good inputs justify."""
+        if self.track.live is None:
+            return False
+        state = self.track.live.state
+        return bool(state[1] & BAD) or state == (self.point.alarm_state, REPLACED)
 
 
 class Graph:

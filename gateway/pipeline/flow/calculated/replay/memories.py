@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from gateway.core import quality as q
-from gateway.pipeline.flow.calculated.replay.formulas import Known
+from gateway.pipeline.flow.calculated.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Node, Result, users_of
 from gateway.pipeline.flow.calculated.replay.recall import PastStates
 from gateway.pipeline.flow.calculated.replay.review import Moment

@@ -20,11 +20,11 @@ from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.engine import Calculator
 from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
+from gateway.pipeline.flow.calculated.formulas import Known
 from gateway.pipeline.flow.calculated.instants import event_at
 from gateway.pipeline.flow.calculated.replay.backlog import date_by_arrival
 from gateway.pipeline.flow.calculated.replay.counting import take_uncounted
 from gateway.pipeline.flow.calculated.replay.dating import date_results
-from gateway.pipeline.flow.calculated.replay.formulas import Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of
 from gateway.pipeline.flow.calculated.replay.memories import for_memories, past_states
 from gateway.pipeline.flow.calculated.replay.recall import PastStates, expect_rise, recall
@@ -264,7 +264,7 @@ class Replay:
     def _await_return(self, leaf: Leaf, event: Change) -> None:
         """Keep a live event for the results that are bad until another device has replayed its events."""
         for user in leaf.users:
-            if user.track.live and user.track.live.state[1] & q.BAD and user.is_combined:
+            if user.lacks_input and user.is_combined:
                 if user in self._due:
                     self._make_due(user, event.time_ns, 0)
                 elif user not in self._open and any(
@@ -362,7 +362,7 @@ class Replay:
                 result.track.uncounted_ns = min(oldest_ns, result.track.uncounted_ns or oldest_ns)
                 self._uncounted.add(result)
         # While a group signal is bad, so are its counters, and its late results are provisional.
-        complete = [r for r in self._uncounted if r.track.live and not r.track.live.state[1] & q.BAD]
+        complete = [r for r in self._uncounted if r.track.live and not r.lacks_input]
         yield from self._count([result for result in complete if result not in self._due], wall_ns, now_ns)
         for result in ready:
             yield from self._repeat_current(result, wall_ns, now_ns)

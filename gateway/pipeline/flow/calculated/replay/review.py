@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from gateway.core.quality import BAD, GOOD, Quality, worst
 from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
-from gateway.pipeline.flow.calculated.replay.formulas import UNKNOWN, Known
+from gateway.pipeline.flow.calculated.formulas import UNKNOWN, Known
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of, with_inputs
 from gateway.pipeline.flow.calculated.replay.tracks import Change
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality

@@ -1,4 +1,4 @@
-"""Evaluates a calculated tag for a moment of the past, at which some inputs may be unknown."""
+"""Evaluates a calculated tag although some inputs may be unknown."""
 
 from __future__ import annotations
 
