@@ -41,33 +41,11 @@ class CalculatedTag:
     """The triggers and the state of one calculated tag."""
 
     __slots__ = (
-        "_is_arithmetic",
-        "_is_rate",
-        "_scanned_ns",
-        "block",
-        "detector",
-        "edges",
-        "follows_changes",
-        "gateway_time_ns",
-        "has_alarm", "has_missed_input",
-        "has_own_scan",
-        "has_scanned_dt",
-        "index",
-        "is_discrete", "is_logic",
-        "is_only_scanned",
-        "is_outdated",
-        "is_simple",
-        "is_stateless",
-        "is_unsettled",
-        "joint",
-        "memory",
-        "order",
-        "pick",
-        "point",
-        "saved",
-        "slots",
-        "tallied",
-        "unseen",
+        "_adds_each_value", "_is_arithmetic", "_is_rate", "_scanned_ns", "block", "detector", "edges",
+        "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input", "has_own_scan",
+        "has_scanned_dt", "index", "is_discrete", "is_logic", "is_only_scanned", "is_outdated", "is_simple",
+        "is_stateless", "is_unsettled", "joint", "memory", "order", "pick", "point", "saved", "slots",
+        "tallied", "unseen",
     )  # fmt: skip
 
     def __init__(
@@ -112,6 +90,10 @@ class CalculatedTag:
         # Of a total that compares states with `prev(tag)`: the device of each, by slot. None if calculated.
         self.edges: Mapping[int, str | None] = {}
         self.is_discrete = "prev" in point.names and not point.is_total  # a latch, or a counter of edges
+        # as in `prev + weight`
+        self._adds_each_value: Final = (
+            point.is_total and not point.needs_previous_sample and "dt" not in point.names
+        )
         self._is_arithmetic: Final = "prev" in point.names and is_arithmetic(expression.tree)
         self.is_unsettled = False  # a total that may lack events which wait for the end of a replay
         self.unseen: UnseenChanges | None = None  # only if `edges` has a calculated or polled input
@@ -163,12 +145,6 @@ class CalculatedTag:
         inputs = zip(point.input_keys, point.inputs, memory.sample.values, strict=True)
         readings = [(key, old) for key, source, old in inputs if source.is_before and _is_storable(old)]
         return msgspec.structs.replace(count, readings=tuple(readings))
-
-    @property
-    def _adds_each_value(self) -> bool:
-        """Whether it is a total such as `prev + weight`."""
-        point = self.point
-        return point.is_total and not point.needs_previous_sample and "dt" not in point.names
 
     @property
     def _counted_ns(self) -> int | None:
