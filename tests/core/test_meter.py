@@ -11,6 +11,7 @@ import pytest
 from gateway.core.aggregates.delta import (
     _state_of,
     carry_rise,
+    is_rise_doubtful,
     join_rise,
     proven_rise,
     rise_result,
@@ -159,6 +160,58 @@ def test_ascending_readings_from_zero_have_the_state_that_each_step_gives(seed):
 @pytest.mark.parametrize("wrong", [(8123, 8123.5), (900, 7000), (900, 7000, 7000.5)])
 def test_different_wrong_readings_in_a_row_count_nothing(wrong):
     assert replay([412, 413, *wrong, 413.5, 414])[0] == 2
+
+
+RISING_WRONG = [
+    (0, 30_000),
+    (12, 30_000),
+    (100, 20_000),
+    (0, 25_000),
+    (20_000, 40_000),
+    (0, 0, 30_000),
+    (0, 15_000, 30_000),
+    (70_000, 30_000),
+    (70_000, 90_000),
+]
+
+
+@pytest.mark.parametrize("back", [50_016, 50_019])
+@pytest.mark.parametrize("wrong", RISING_WRONG)
+def test_wrong_readings_that_rise_by_similar_steps_count_nothing(wrong, back):
+    assert replay([50_000, 50_016, *wrong, back, 50_039])[0] == 39
+
+
+@pytest.mark.parametrize("wrong", RISING_WRONG)
+def test_a_span_that_begins_between_wrong_readings_is_an_estimate(wrong):
+    first = rise_state([50_000, 50_016, wrong[0]], None, None)
+    second = join_rise(carry_rise(first, is_stale=False), rise_state([*wrong[1:], 50_019], None, None))
+    assert rise_result(first, 0) + rise_result(second, 0) == 19
+    assert is_rise_doubtful(second)
+
+
+def test_a_large_rise_after_an_open_jump_is_an_estimate_that_raises_alarms():
+    first = rise_state([50_000, 50_016, 0], None, None)
+    second = join_rise(carry_rise(first, is_stale=False), rise_state([30_000], None, None))
+    assert (is_rise_doubtful(second), proven_rise(second)) == (True, 30_000)
+
+
+@pytest.mark.parametrize("steps", [2, 3, 4, 24])
+@pytest.mark.parametrize("step", [7, 500, 25_000])
+def test_each_batch_counts_and_only_its_reset_is_a_jump(step, steps):
+    batch = [step * index for index in range(steps + 1)]
+    end = advance_all(Meter(0), batch * 5)
+    assert (end.total, end.jumps) == (5 * batch[-1], 4)
+
+
+def test_a_fast_day_after_a_slow_night_is_exact():
+    day = [0, 5000, 10_000, 15_000, 20_000, 20_010]
+    dated = MeterAmounts(MeterReading(0, 20_000), 0)
+    for hour, reading in enumerate([20_010, *day], 1):
+        dated.enter(int(hour > 2))
+        dated.add(reading, (hour - 1) * 3600 * 10**9, hour * 3600 * 10**9)
+    assert dated.by_period(7 * 3600 * 10**9)[1] == (20_010, set())
+    start = advance_all(Meter(20_000), [20_010, 0])
+    assert is_exact(start, advance_all(start, day))
 
 
 @pytest.mark.parametrize("seed", range(10))

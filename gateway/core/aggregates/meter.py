@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
 from gateway.core.aggregates.counter_steps import (
@@ -29,11 +30,13 @@ from gateway.core.aggregates.counter_steps import (
 )
 from gateway.core.point import Point
 
-LEVELS_MAX: Final = 3  # jumps that are remembered at a time
+WRONG_MAX: Final = 3  # readings in a row that may be wrong although they rise like a counter
+LEVELS_MAX: Final = WRONG_MAX + 1  # jumps that are remembered at a time: these, and a real one
 NEAR: Final = 4  # a reading is near a level if it is within this part of the jump
 UNSAVED: Final = 16  # after a restart, a meter may lack this part of its total
 FIRST_COUNTS: Final = 1000  # a counter may count less than this in its first step from 0
-SIMILAR: Final = 2  # steep rises that differ by at most this factor are the meter's pace
+SIMILAR: Final = 2  # steep rises that differ by at most this factor may be the meter's pace
+BATCH_COUNTS: Final = 10_000  # below this, similar rises to the very same reading are another batch
 COLLAPSE: Final = 100  # a total that may fall was reset if one step leaves less than this part of it...
 SUDDEN_COLLAPSE: Final = 10  # ...or than this part, if the step is `COLLAPSE` times the one before
 
@@ -71,7 +74,8 @@ class Meter(NamedTuple):
     offset: Any = 0  # the corrected total minus the reading
     jumps: int = 0  # the number of implausible steps that have not been undone
     levels: tuple[Level, ...] = ()  # oldest first
-    stride: Any = 0  # the size of the last plain step; only for a total that may fall
+    # A total that may fall: its last plain step. Any other, while it has levels: its last steep pace.
+    stride: Any = 0
 
     @property
     def total(self) -> Any:
@@ -163,22 +167,28 @@ def _count(meter: Meter, reading: Any, *, may_fall: bool) -> tuple[Meter, Step]:
     step, counted = _interpret_signed(last, reading, stride) if may_fall else _interpret(last, reading)
     if step is Step.PLAIN and may_fall:
         return Meter(reading, offset, jumps, levels and _open_levels(levels, reading), abs(counted)), step
+    if not (levels or may_fall):
+        stride = 0
+    is_doubtful = False
     if step is Step.PLAIN:
         if levels and last == levels[-1].after > levels[-1].before:
             offset = levels[-1].offset  # a leap persists
         if not is_steep(last, reading):
-            return Meter(reading, offset, jumps, levels and _open_levels(levels, reading)), step
-        if _keeps_pace(meter, reading):
-            jumps, levels = levels[-1].jumps, _open_levels(levels[:-1], reading)
+            return Meter(reading, offset, jumps, levels and _open_levels(levels, reading), stride), step
+        if _sets_pace(meter, reading):
+            *_, first = takewhile(_is_counted_rise, reversed(_run(meter)))
+            jumps, levels, stride = first.jumps, _open_levels(levels[:-1], reading), reading - last
         elif not (last or levels) and in_counts(reading, reading) >= FIRST_COUNTS:
             step = Step.START
+        else:
+            is_doubtful = _is_large_after_jump(meter, reading)
     if len(levels) >= LEVELS_MAX:
         smallest = min(levels, key=lambda level: level.size)
         levels = tuple([level for level in levels if level is not smallest])
     levels = (*levels, Level(last, reading, offset, jumps))
     if step in {Step.WRAP, Step.RESET, Step.LEAP}:
         offset += last + counted - reading
-    return Meter(reading, offset, jumps + (step is not Step.PLAIN), levels, stride), step
+    return Meter(reading, offset, jumps + (is_doubtful or step is not Step.PLAIN), levels, stride), step
 
 
 def _interpret(before: Any, after: Any) -> tuple[Step, Any]:
@@ -212,10 +222,11 @@ def _interpret_signed(before: Any, after: Any, stride: Any) -> tuple[Step, Any]:
 
 def find_return(meter: Meter, reading: Any, *, may_fall: bool = False) -> Meter | None:
     """Return the state before the wrong readings, if a new reading is back at a remembered level."""
-    if reading == meter.last or _keeps_pace(meter, reading):
+    if reading == meter.last:
         return None
     for index, level in enumerate(meter.levels):
-        if _is_back(level, meter.last, reading, may_fall=may_fall):
+        is_back = _is_back(level, meter.last, reading, may_fall=may_fall)
+        if is_back and not _counts_past(level, meter, reading):
             earlier = Meter(level.before, level.offset, level.jumps, meter.levels[:index], meter.stride)
             return find_return(earlier, reading, may_fall=may_fall) or earlier
     return None
@@ -237,8 +248,7 @@ def _is_back(level: Level, last: Any, reading: Any, *, may_fall: bool) -> bool:
     if abs(reading - last) > BURST_FACTOR * abs(last - after):
         return bool((reading - before) * NEAR <= min(before, level.size))
     is_close = not (is_drop(before, reading) or is_steep(before, reading))
-    is_paced = after > before and _is_similar(reading - last, level.size)
-    is_jump = reading < last or (is_steep(last, reading) and not is_paced)
+    is_jump = reading < last or is_steep(last, reading)
     return is_close and is_jump and _is_large(before, reading) and not may_fall
 
 
@@ -252,13 +262,60 @@ def _is_certain(level: Level, meter: Meter, reading: Any) -> bool:
     return bool(is_dropout and is_sudden and is_near) or (level is top and last != meter.last)
 
 
-def _keeps_pace(meter: Meter, reading: Any) -> bool:
-    """Return whether a rise is like the steep one just before it, so that neither is a jump."""
+def _counts_past(level: Level, meter: Meter, reading: Any) -> bool:
+    """Return whether a meter reaches a level by counting at its own pace, as in the next batch."""
+    is_like_level = _is_counted_rise(level) and _is_similar(reading - meter.last, level.size)
+    if not (is_like_level or _repeats_rise(meter, reading)):
+        return False
+    is_batch = reading == level.before and in_counts(reading, reading, meter.last) < BATCH_COUNTS
+    return is_batch or _fits_pace(meter, reading)
+
+
+def _sets_pace(meter: Meter, reading: Any) -> bool:
+    """Return whether similar rises are counting. A few may be wrong, so they must not erase a level."""
+    if not _repeats_rise(meter, reading):
+        return False
+    run = _run(meter)
+    return len(run) >= WRONG_MAX or _fits_pace(meter, reading) or bool(_open_levels(run[:1], reading))
+
+
+def _fits_pace(meter: Meter, reading: Any) -> bool:
+    """Return whether a steep rise suits a meter: it has kept such a pace, or is too young to have one."""
+    run = _run(meter)
+    origin = run[0].before if run else meter.last
+    is_young = in_counts(abs(origin), origin, reading, *(level.after for level in run)) < FIRST_COUNTS
+    return is_young or bool(reading - meter.last <= BURST_FACTOR * meter.stride)
+
+
+def _run(meter: Meter) -> tuple[Level, ...]:
+    """Return the levels of the consecutive jumps and steep rises that led to the last reading."""
+    start, reading = len(meter.levels), meter.last
+    while start and meter.levels[start - 1].after == reading:
+        start -= 1
+        reading = meter.levels[start].before
+    return meter.levels[start:]
+
+
+def _repeats_rise(meter: Meter, reading: Any) -> bool:
+    """Return whether a rise is like the steep one just before it."""
     if not meter.levels:
         return False
     level, rise = meter.levels[-1], reading - meter.last
-    is_counted_rise = meter.last == level.after > level.before >= 0 and not _is_leap(level)
-    return is_counted_rise and _is_similar(rise, level.size)
+    return meter.last == level.after and _is_counted_rise(level) and _is_similar(rise, level.size)
+
+
+def _is_large_after_jump(meter: Meter, reading: Any) -> bool:
+    """Return whether a rise is so large, while a jump is open, that it may be a wrong reading too."""
+    rise = reading - meter.last
+    if in_counts(rise, meter.last, reading) < FIRST_COUNTS or rise <= BURST_FACTOR * meter.stride:
+        return False
+    return any(
+        level.jumps != meter.jumps and rise * (BURST_FACTOR - 1) >= level.size for level in meter.levels
+    )
+
+
+def _is_counted_rise(level: Level) -> bool:
+    return level.after > level.before >= 0 and not _is_leap(level)
 
 
 def _is_similar(rise: Any, other: Any) -> bool:

@@ -98,9 +98,11 @@ class MeterAmounts:
             undone = self._jumps[before.levels[len(earlier.levels)]]
             self._take_back(undone, earlier, meter)
             before = earlier
-        elif meter.jumps < before.jumps:  # a second rise shows that the first was the meter's pace
-            start = self._amounts[self._jumps[before.levels[-1]].position]
-            start.doubt = None if start.large and start.large.is_reset else start.doubt
+        elif meter.jumps < before.jumps:  # this rise shows that those before it were the meter's pace
+            for level in before.levels:
+                start = self._amounts[self._jumps[level].position]
+                if level.jumps >= meter.jumps and start.large is not None:
+                    start.doubt = None
         is_jump = meter.jumps > before.jumps or meter.offset != before.offset
         amount = self._list(meter, Doubt.JUMP if is_jump else None)
         if step in {Step.RESET, Step.START}:

@@ -85,7 +85,7 @@ counters:
   wrong readings that rise like a counter are recognised:
     status: exempt
     risk: wrong
-    when: "Wrong readings count, as an estimate, if they rise by similar steps, as in 413, 8,123, 16,000, 413. On a meter that shows 0 or under 100 counts, two different ones in a row can count too. A wrong first 0 is recognised only on a meter of 1,000 counts or more."
+    when: "Wrong readings count, as an estimate, if they rise by similar steps on a meter under 1,000 counts, as in 413, 8,123, 16,000, 413, or to the very same reading under 10,000, as in 4,000, 0, 2,000, 4,000. So do four or more in a row, or two that are within 4 % of each other, if they rise by an eighth of the jump. On a meter that shows 0 or under 100 counts, two different ones in a row can count too. A wrong first 0 is recognised only on a meter of 1,000 counts or more."
     remedy: "Give the tag a `range`. For a bill, [leave out that day](../operate/consumption.md#entries) and add \"same meter\"."
     why: "a counter that is reset after a few readings has the same ones"
   a wrong reading at the end of a period is recognised:
