@@ -78,7 +78,7 @@ class CalculatedState(MonitoredPart):
         )
 
     def _commit_with_results(self, compiled: CompiledSite) -> None:
-        """Put the state of tags with `prev` into the journal, so that no receiver has a later result."""
+        """Put the state of totals and windows into the journal, so that no receiver has a later result."""
         names = {point.shown.point.name for point in compiled.virtual.points if "prev" in point.names}
         layouts = [
             layout
@@ -86,14 +86,18 @@ class CalculatedState(MonitoredPart):
             if any(point.name in names for point in layout.points)
         ]
         self._has_prev = bool(names)
-        self._store.take_positions = self._take_positions if names else None
+        layouts += self.spans.commit_with_results(compiled)
+        self._store.take_positions = self._take_positions if names or layouts else None
         self._hub.derived.on_edges = self._commit_edges if names else None
         self._hub.withhold(frozenset(layouts) if compiled.site.journal.commit_ns <= WITHHOLD_NS_MAX else ())
         if names:  # the journal continues only a checkpoint, and lacks the state that an edit displaces
             self._counters.save_next()
 
     def _take_positions(self) -> dict[str, bytes]:
-        return self._committed.positions(self._hub.derived.take_unsaved())
+        positions = self.spans.take_positions()
+        if self._has_prev:
+            positions |= self._committed.positions(self._hub.derived.take_unsaved())
+        return positions
 
     def _commit_edges(self) -> None:
         """Write counters of edges and latches even if no record follows. Other totals wait for one."""

@@ -2,7 +2,7 @@
 
 The file is a checkpoint, and names the run and the number of the save. A position applies only to a
 checkpoint of its own run. So a file from a backup, or one that another release has saved, is never mixed
-with the journal.
+with the journal. The file `spans` is continued in the same way, by positions with a prefix of their own.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ class _Group:
 class CommittedCounts:
     """Encodes the changed totals of one run. Performs no I/O."""
 
-    def __init__(self, run_id: int) -> None:
+    def __init__(self, run_id: int, prefix: str = "") -> None:
+        self._prefix: Final = prefix
         self._run: Final = str(run_id)
         self._number = 0  # of the last checkpoint
         self._has_changes = False  # since that checkpoint
@@ -69,7 +70,7 @@ class CommittedCounts:
         for group, has_new_names in changed.items():
             if has_new_names:
                 positions[_NAMES + group.key] = encode_values([self._run, *group.names.values()])
-        return positions
+        return {self._prefix + key: position for key, position in positions.items()}
 
     def _add(self, identity: str) -> _Group:
         device = identity.partition("/")[0]
@@ -85,12 +86,12 @@ def has_checkpoint(saved: Iterable[Count]) -> bool:
     return any(count.tag == _CHECKPOINT for count in saved)
 
 
-def continued(saved: Sequence[Count], positions: Mapping[str, bytes]) -> tuple[Count, ...]:
+def continued(saved: Sequence[Count], positions: Mapping[str, bytes], prefix: str = "") -> tuple[Count, ...]:
     """Return the records of the file with what the journal adds to them, and without the checkpoint's."""
     checkpoint = next((count for count in saved if count.tag == _CHECKPOINT), None)
     counts = [count for count in saved if count is not checkpoint]
     indexes = {(count.tag, count.of): index for index, count in enumerate(counts)}
-    for count in () if checkpoint is None else _newer(checkpoint, positions):
+    for count in () if checkpoint is None else _newer(checkpoint, positions, prefix):
         if (index := indexes.get((count.tag, count.of))) is None:
             counts.append(count)
         else:
@@ -98,10 +99,10 @@ def continued(saved: Sequence[Count], positions: Mapping[str, bytes]) -> tuple[C
     return tuple(counts)
 
 
-def _newer(checkpoint: Count, positions: Mapping[str, bytes]) -> Iterator[Count]:
+def _newer(checkpoint: Count, positions: Mapping[str, bytes], prefix: str) -> Iterator[Count]:
     for key in positions:
-        states_key = _STATES + key.removeprefix(_NAMES)
-        if not key.startswith(_NAMES) or states_key not in positions:
+        states_key = prefix + _STATES + key.removeprefix(prefix + _NAMES)
+        if not key.startswith(prefix + _NAMES) or states_key not in positions:
             continue
         names: list[Any] = decode_values(positions[key])
         states: list[Any] = decode_values(positions[states_key])

@@ -4,19 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from datetime import UTC
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from gateway.core.clock import Clock
 from gateway.core.pair.duty import Duty, OutputGate
+from gateway.core.point import Layout
 from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.subscriptions import LANES
+from gateway.runtime.committed_counts import CommittedCounts, continued, has_checkpoint
 from gateway.runtime.store import Store
 
 if TYPE_CHECKING:
     from gateway.pipeline.windows.engine import TimeWindows
+
+_PREFIX: Final = "~"  # of the keys of positions
 
 
 class WindowState:
@@ -34,8 +39,37 @@ class WindowState:
         segments = [segment for lane in LANES for segment in store.journal.segments(lane)[-2:]]
         # time of the previous run's last record
         self._stopped_ns = max([segment.last_time_ns for segment in segments], default=0)
-        self._saved = spans.read()  # held until the first configuration is applied
+        records = spans.read()
+        # held until the first configuration is applied
+        self._saved = continued(records, store.journal.positions, _PREFIX)
         self._has_spans: Final = bool(self._saved)
+        self._had_checkpoint: Final = has_checkpoint(records)
+        self._is_configured = False
+        self._committed: Final = CommittedCounts(hub.run_id, _PREFIX)
+        self._layouts: frozenset[Layout] = frozenset()
+        self._positions: dict[str, bytes] = {}  # not yet in the journal
+
+    def commit_with_results(self, compiled: CompiledSite) -> frozenset[Layout]:
+        """Select and return the layouts whose state goes into the journal. Call it before `resume`."""
+        self._layouts = frozenset()
+        if compiled.windows is not None and compiled.site.pair is None:  # a partner has the state
+            from gateway.pipeline.windows.committed import committed_layouts
+
+            self._layouts = committed_layouts(compiled.windows)
+        if self._is_configured:
+            if self._layouts:  # the journal continues only a checkpoint, and lacks what an edit displaces
+                self._spans.save_next()
+        elif self._layouts or self._had_checkpoint:  # before this run replaces the previous one's positions
+            self._spans.check_disk((*self._saved, self._committed.checkpoint(())))
+        self._is_configured = True
+        return self._layouts
+
+    def take_positions(self) -> dict[str, bytes]:
+        """Return the positions for the state of the groups that have changed since the last call."""
+        positions, self._positions = self._positions, {}
+        if self.windows is not None and (counts := self.windows.take_unsaved()):
+            positions |= self._committed.positions(counts)
+        return positions
 
     def resume(self, compiled: CompiledSite, counts: Iterable[Count]) -> TimeWindows | None:
         """Return the windows of a configuration. `counts` are the records of the file of totals."""
@@ -63,6 +97,7 @@ class WindowState:
             stopped_ns=self._stopped_ns,
             # a run that continues an epoch is later than the run that stored it
             epoch=self._store.journal.epoch + self._store.journal.continues_epoch,
+            committed=self._layouts,
         )
         if isinstance(windows, PairedWindows):
             windows.held = (
@@ -113,4 +148,10 @@ class WindowState:
             self._hub.derived.on_clock_step()
 
     def _states(self) -> Iterable[Count]:
-        return () if self.windows is None else self.windows.states_to_save(self._clock.monotonic_ns)
+        if self.windows is None:
+            return ()
+        states = self.windows.states_to_save(self._clock.monotonic_ns)
+        if not self._layouts:
+            return states
+        self._positions = self.take_positions()  # they are older than this checkpoint
+        return chain([self._committed.checkpoint(())], states)

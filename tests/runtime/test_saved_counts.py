@@ -48,3 +48,11 @@ def test_a_change_writes_a_few_bytes_however_many_totals_there_are():
     journal.positions(counts)
     [state] = journal.positions([replace(counts[0], value=8.0)]).values()
     assert len(state) < 16 * GROUP_MAX
+
+
+def test_each_file_is_continued_only_by_the_positions_with_its_prefix():
+    totals, spans = CommittedCounts(1), CommittedCounts(1, "~")
+    checkpoint, later = totals.checkpoint([]), replace(ENERGY, value=8.0)
+    positions = totals.positions([ENERGY]) | spans.positions([later])
+    assert continued([checkpoint], positions) == (ENERGY,)
+    assert continued([checkpoint], positions, "~") == (later,)

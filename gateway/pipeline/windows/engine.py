@@ -35,6 +35,7 @@ from gateway.pipeline.windows.saved import (
     SavedSpans,
     SavedTag,
     SpanResult,
+    committed_record,
     group_record,
     inner_spans_record,
     jumps_record,
@@ -43,8 +44,9 @@ from gateway.pipeline.windows.saved import (
     names_record,
     read_meters,
     republish_batch,
+    with_committed,
 )
-from gateway.pipeline.windows.scans import Source
+from gateway.pipeline.windows.scans import LATE_NS, Source
 from gateway.pipeline.windows.sliding_group import SlidingGroup
 from gateway.pipeline.windows.snapshot import (
     Resumption,
@@ -75,6 +77,7 @@ class TimeWindows:
         counts: Iterable[Count] = (),
         stopped_ns: int = 0,
         epoch: int = 0,
+        committed: Collection[Layout] = (),
     ) -> None:
         """`is_synchronised` is as for `due`.
 
@@ -82,6 +85,7 @@ class TimeWindows:
 
         `stopped_ns` is the wall-clock time of the previous run's last journal write, or 0 if unknown.
         `epoch` is that of the journal, or 0 without one.
+        `committed` are the layouts of the groups whose state `take_unsaved` returns.
         """
         self.plan: Final = plan
         self._clock_offset_ns = wall_ns - monotonic_ns
@@ -109,7 +113,11 @@ class TimeWindows:
         self._end_ns = 0  # earliest end of any current span
         self._finished_ns = 0  # for `pop_finished_ns`
         self._epoch: Final = epoch
-        counts = tuple(counts)
+        self._committed: Final = OrderedSet(group for group in self._groups if group.plan.layout in committed)
+        self._unsaved: dict[Group, Count] = {}
+        self._aggregated_ns = monotonic_ns  # how far results and saves have aggregated the sources
+        counts, moments = with_committed(tuple(counts))
+        self._committed_at = {tag: moment for tag, moment in moments.items() if moment.epoch < epoch}
         saved = SavedSpans(counts)
         self._continuation: Final = Continuation(plan, self._groups, self._sources, KeptSpans(counts))
         self._sums.meters.restore(read_meters(counts))
@@ -169,10 +177,13 @@ class TimeWindows:
         if pending:
             self._ready.extend(moved_results(pending, self.plan, before.plan))
             self._due_ns = monotonic_ns
-        self._saved_at = before._saved_at
+        self._saved_at, self._committed_at = before._saved_at, before._committed_at
         at = Resumption(Cause.RELOAD, wall_ns, monotonic_ns, self._is_synchronised)
         self._continuation.adopt(before._continuation, at)
         self._backfill_queue.extend(self._groups)
+        self._aggregated_ns = monotonic_ns
+        for group in self._committed:  # for the results that were pending
+            self._capture(group, monotonic_ns)
 
     def states_to_save(self, monotonic_ns: Callable[[], int]) -> Iterator[Count]:
         """Yield the state of the current spans, to be saved for a restart.
@@ -212,7 +223,26 @@ class TimeWindows:
         until_ns = min(monotonic_ns, self._end_ns - self._clock_offset_ns)
         self._apply_corrections(until_ns)
         group.aggregate_until(until_ns)
+        self._aggregated_ns = max(self._aggregated_ns, until_ns)
         return until_ns
+
+    def _capture(self, group: Group, monotonic_ns: int) -> None:
+        """Keep a committed group's state for `take_unsaved`, as of the time that its sources have reached."""
+        if group not in self._committed:
+            return
+        until_ns = max(self._aggregate(group, monotonic_ns - LATE_NS), self._aggregated_ns)
+        group.aggregate_until(until_ns)
+        until_ns = max(until_ns, min(group.start_ns - group.clock_offset_ns, monotonic_ns))
+        plan, tags = group.plan, group.snapshot(until_ns)
+        group.pack()
+        inner = list(inner_spans_to_save(self.plan, plan, tags, until_ns + group.clock_offset_ns))
+        moment = Moment(self._epoch, until_ns)
+        self._unsaved[group] = committed_record(plan, moment, saved_tags(plan, tags).values(), inner)
+
+    def take_unsaved(self) -> Collection[Count]:
+        """Return the records of committed groups that gave or took a result since the last call."""
+        unsaved, self._unsaved = self._unsaved, {}
+        return unsaved.values()
 
     def pop_finished_ns(self) -> int:
         """Return the length of the longest `every` span ended or stepped since the last call, or 0."""
@@ -288,11 +318,17 @@ class TimeWindows:
                         if (group.plan.layout, tag.place) in self._sums.sums:
                             group.mark_partial(tag.place)
                 if tags:
-                    saved_at = None if query.from_ns == query.span_ns else self._saved_at
+                    saved_at = (
+                        None if query.from_ns == query.span_ns else self._moment_of(group.plan, tags[0])
+                    )
                     queries.append(msgspec.structs.replace(query, tags=tags, counted_until=saved_at))
                     rows += len({(tag.source, tag.column) for tag in tags}) * query.steps
             group.pack()
         return queries
+
+    def _moment_of(self, plan: WindowGroup, tag: MissingTag) -> Moment | None:
+        """Return when the state was saved from which a tag continues."""
+        return self._committed_at.get((plan.identity, plan.state_key(tag.place).identity), self._saved_at)
 
     # Processing
 
@@ -324,7 +360,7 @@ class TimeWindows:
         for late in self._late.get(batch.layout, ()):
             late.add_batch(batch, proven)
         if source is not None and source.is_of_spans:
-            source.add_span_results(batch, proven)
+            self._add_span_results(source, batch, proven)
         if batch.cause is BatchCause.HISTORY:  # historical values do not change the current state
             if source is not None and not source.is_of_spans:
                 source.add_stored_events(batch)
@@ -333,19 +369,31 @@ class TimeWindows:
                 yield from self.after(derived)
             return
         for group in self._conditions.get(batch.layout, ()):
-            if group in self._gaps.batches:
-                self._gaps.mark(group)
-            self._sums.mark(group)
-            for result_batch in group.process_condition(batch):
-                yield self._with_time_quality(result_batch)
-            if group.opening_ns is not None:
-                self._has_openings = True
+            yield from self._process_condition(group, batch)
         if source is not None and not source.is_of_spans:
             source.add_batch(batch)
         self._gaps.mark_short_steps(batch)
         if self._has_openings and batch.layout not in self.plan.calculated:
             self._has_openings = False
             yield from self._openings([group for group in self._so_far if group.plan.condition is not None])
+
+    def _add_span_results(self, source: Source, batch: Batch, proven: Mapping[int, Value]) -> None:
+        source.add_span_results(batch, proven)
+        for group in self._committed:
+            if batch.layout in group.plan.sources:
+                self._capture(group, batch.monotonic_ns)
+
+    def _process_condition(self, group: ConditionGroup, batch: Batch) -> Iterator[Batch]:
+        if group in self._gaps.batches:
+            self._gaps.mark(group)
+        self._sums.mark(group)
+        start_ns = group.start_ns
+        for result_batch in group.process_condition(batch):
+            yield self._with_time_quality(result_batch)
+        if group.start_ns != start_ns:
+            self._capture(group, batch.monotonic_ns)
+        if group.opening_ns is not None:
+            self._has_openings = True
 
     def _openings(self, groups: Iterable[SpanGroup]) -> list[Batch]:
         return [group.opening_batch() for group in groups if group.opening_ns is not None]
@@ -378,6 +426,7 @@ class TimeWindows:
                     yield self._with_time_quality(result_batch)
                 if is_long(group.plan.every):  # save now, or a backfill would count the skipped time
                     self._record_finished(group)
+                self._aggregated_ns = monotonic_ns
                 group.pack()
             if is_synchronised and isinstance(group, CalendarGroup):
                 group.unsure_since_ns = None
@@ -387,6 +436,7 @@ class TimeWindows:
         yield from self._openings(self._so_far)
         while self._groups and (at_ns := min(map(_next, self._groups))) <= wall_ns:
             self._apply_corrections(monotonic_ns)
+            self._aggregated_ns = max(self._aggregated_ns, at_ns - self._clock_offset_ns)
             due = [group for group in self._groups if group.next_ns == at_ns]
             yield from self._advance(due, wall_ns, monotonic_ns)
             yield from self._openings(self._so_far)
@@ -407,6 +457,7 @@ class TimeWindows:
             self._gaps.mark(group)
             self._sums.mark(group)
             batch = group.due(wall_ns, monotonic_ns)
+            self._capture(group, monotonic_ns)
             group.pack()
             if batch is not None:
                 yield self._with_time_quality(batch, is_final=is_ahead)

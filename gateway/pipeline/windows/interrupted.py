@@ -29,7 +29,7 @@ class InterruptedSpan:
 
         `publish` receives the results that differ from those of the saved state.
         """
-        self._plan: Final = plan
+        self.plan: Final = plan
         self._start_ns, self._end_ns = bounds_ns
         self._states: Final[dict[int, State]] = {}
         self._from_ns = self._start_ns
@@ -41,7 +41,7 @@ class InterruptedSpan:
 
     def missing(self) -> Iterator[BackfillRequest]:
         """Yield the query for the part that was not saved."""
-        plan = self._plan
+        plan = self.plan
         tags = [
             MissingTag.of(plan, column)
             for column, tag in enumerate(plan.tags)
@@ -56,7 +56,7 @@ class InterruptedSpan:
     def _fill(self, history: Mapping[int, TagHistory]) -> None:
         results = {}
         for column, stored in history.items():
-            tag, point = self._plan.tags[column], self._plan.layout.points[column]
+            tag, point = self.plan.tags[column], self.plan.layout.points[column]
             function, saved = TAG_FUNCTIONS[tag.function], self._states.get(column)
             old, new = (
                 result(tag, point, function, state, 0, is_whole=False)

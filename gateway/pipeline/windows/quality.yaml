@@ -6,6 +6,14 @@ stack: {status: done, how: "custom; see docs/development/translation.md"}
 figures:
   good results agree with the complete series: {status: done, proof: [tests/pipeline/windows/test_span_model.py]}
   windows equal their reference model for every packing, or are marked after an interruption: {status: done, proof: [tests/pipeline/windows/test_window_model.py]}
+  a delivered so_far value does not go back after a power cut: {status: done, proof: [tests/simulation/gateway/test_delivered_totals.py::test_a_delivered_total_never_goes_back]}
+  the state of every window is committed with its result:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "After a crash or power cut, some `so_far` tags and windows of windows continue from a state that is up to a minute old, so a count or peak can fall, marked as partial. This applies in a pair; to `over`, `late`, spans under 10 s and a `delta` of several meters, with the windows of those and a device's other tags with the same spans; and beyond 200 tags or 50 groups (a device's tags with the same spans). Inner windows count as tags, and so does every 500th inner span of a tag, for each inner group that its group uses."
+    remedy: "For billed demand, take the peak from the history of the inner window."
+    why: "each result would write the state again, which wears the card"
   a correction is not taken back after a power cut:
     status: todo
     kind: defect
@@ -130,6 +138,13 @@ counters:
     remedy: "Use the tag's `scale`, or have the plug-in return that key from the device's `field_address`."
     why: "most such keys are timeouts and passwords, whose change must cost no step"
   starts counts every replayed event: {status: todo, kind: defect, why: "the result is partial, and lacks events that arrive after the outage was filled; with late, a restart ends the correction of finished spans"}
+  starts ignores the events that a station repeats:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A `starts` window counts again the events that a station repeats after a lost connection. Its result is then partial."
+    remedy: "Count trips with a [counter](../connect/tags.md#replayed-events)."
+    why: "only tags with `prev` recognise repeated events"
   what a frozen meter has counted belongs to the days before its replacement:
     status: done
     proof: [tests/features/consumption/test_entries.py::test_what_a_frozen_meter_has_counted_belongs_to_the_days_before_its_replacement]

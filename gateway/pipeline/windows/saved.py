@@ -30,6 +30,7 @@ MOMENT: Final = "moment of tags over time"
 METERS: Final = "summed meters, version 1"  # releases that do not know a kind of record ignore it
 JUMPS: Final = "open jumps of sliding windows"
 INNER_SPANS: Final = "inner spans of windows, version 1"
+COMMITTED: Final = "committed group of tags over time, version 1"
 
 
 class SpanResult(msgspec.Struct, frozen=True, array_like=True):
@@ -256,6 +257,32 @@ def group_record(device: str, number: int, saved: SavedPackedGroup | Iterable[Sa
     if isinstance(saved, SavedPackedGroup):
         return Count(f"{device} {number}", PACKED_RECORD, _compress(msgspec.msgpack.encode(saved)))
     return Count(f"{device} {number}", OVER_TIME, _compress(msgspec.json.encode(list(saved))))
+
+
+def committed_record(
+    group: WindowGroup, moment: Moment, tags: Iterable[SavedTag], inner: Sequence[SavedInnerSpans]
+) -> Count:
+    """Return a group's records as one for the journal. It refers to no number, which a reload can change."""
+    parts = *moment, group_record("", 0, tags).value, inner_spans_record(0, inner).value if inner else ""
+    return Count(f"{group.identity} {group.shared_keys()[0].identity}", COMMITTED, " ".join(map(str, parts)))
+
+
+def with_committed(counts: Sequence[Count]) -> tuple[list[Count], dict[tuple[str, str], Moment]]:
+    """Return the records, followed by those within each `committed_record`, which override earlier ones.
+
+    Also return the moments of the latter, by the identities of device and tag.
+    """
+    records, moments, committed = list(counts), dict[tuple[str, str], Moment](), []
+    for record in counts:
+        if record.of == COMMITTED:
+            epoch, monotonic_ns, tags, inner = str(record.value).split(" ")
+            committed.append((Moment(int(epoch), int(monotonic_ns)), record.tag, tags, inner))
+    for moment, name, tags, inner in sorted(committed):
+        records.append(Count(name, OVER_TIME, tags))
+        moments |= {(name.partition(" ")[0], saved.tag): moment for saved in read_tags(records[-1])}
+        if inner:
+            records.append(Count(name, INNER_SPANS, inner))
+    return records, moments
 
 
 def _compress(data: bytes) -> str:

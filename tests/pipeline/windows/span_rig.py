@@ -22,6 +22,7 @@ from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.windows.committed import committed_layouts
 from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.hub_rig import Rig, S
 
@@ -55,6 +56,7 @@ class SpanSite:
 
     engine = TimeWindows
     meter_keys = ""
+    commits = False  # the state of windows with their results
     stopped_ns = 0  # for the next start: when the previous run ended
 
     def __init__(self, directory: Path, tags: dict[str, str]) -> None:
@@ -116,6 +118,7 @@ class SpanSite:
             monotonic_ns=self.clock.now_ns,
             counts=counts,
             stopped_ns=self.stopped_ns,
+            committed=committed_layouts(self.compiled.windows) if self.commits else (),
         )
         self.stopped_ns = 0
         if before is not None:

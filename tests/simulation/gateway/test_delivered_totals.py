@@ -24,7 +24,7 @@ def test_a_delivered_total_never_goes_back(seed):
         Story(seed, {"plc": {}, "meter": {"publish": True}, "cloud": {}}, (*steps, "wait 45"))
     )
     assert violations == []
-    for tag in ("lifetime", "starts", "used", "spans"):
+    for tag in ("lifetime", "starts", "used", "spans", "today", "day-starts", "day-spans", "day-peak"):
         assert messages(Timeline(trace), f"total/{tag}")[-1][1]["v"] > 10
 
 

@@ -140,7 +140,10 @@ def _is_day_saved(timeline: Timeline, at_s: float) -> bool:
 
 def delivered_totals_never_go_back(timeline: Timeline) -> Iterator[Violation]:
     """A total that a receiver has is a lower bound for all later ones, and no total counts anything twice."""
-    for tag, per_s in {"lifetime": 1, "used": 1, "spans": 1, "starts": 0.5}.items():
+    rates: dict[str, float] = {"lifetime": 1, "used": 1, "spans": 1, "starts": 0.5}
+    if _is_same_span(timeline, 0, timeline.trace.healed_s + SAVE_S):
+        rates |= {"today": 1, "day-spans": 1, "day-peak": 1, "day-starts": 0.5}
+    for tag, per_s in rates.items():
         rows = sorted(
             (row["e"], row["n"], row["v"], at_s) for at_s, row in messages(timeline, f"total/{tag}")
         )

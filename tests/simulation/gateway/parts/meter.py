@@ -20,6 +20,9 @@ TOTALS = {  # with the option `publish`
     "starts": {"expr": "prev + (1 if running and not prev(running) else 0)", "start": 0},
     "used": {"expr": "prev + (energy - prev(energy) if energy > prev(energy) else 0)", "start": 0},
     "spans": {"expr": "prev + span", "start": 0},
+    "day-starts": {"expr": "starts(running)", "every": "day", "so_far": True},
+    "day-spans": {"expr": "sum(span)", "every": "day", "so_far": True},
+    "day-peak": {"expr": "max(span)", "every": "day", "so_far": True},
 }
 EVENT_COUNTERS = {
     "trips": {"expr": "prev + (1 if bay/on and not prev(bay/on) else 0)", "start": 0},
@@ -65,7 +68,7 @@ class Meter(RegisterDevice):
             totals = TOTALS | (EVENT_COUNTERS if "bay" in self.trace.site else {})
             config["devices"][self.name]["tags"] |= {"running": running, **totals}
             config["publish"].append({
-                "uplink": "cloud", "match": [f"meter/{tag}" for tag in ("lifetime", *totals)],
+                "uplink": "cloud", "match": [f"meter/{tag}" for tag in ("lifetime", "today", *totals)],
                 "topic": "total/{tag}", "fields": {"v": "value", "q": "quality", "e": "epoch", "n": "seq"},
             })  # fmt: skip
 
