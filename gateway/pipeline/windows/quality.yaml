@@ -96,6 +96,18 @@ counters:
     when: "Wrong readings count, as an estimate, if they rise by similar steps on a meter under 1,000 counts, as in 413, 8,123, 16,000, 413, or to the very same reading under 10,000, as in 4,000, 0, 2,000, 4,000. So do four or more in a row, or two that are within 4 % of each other, if they rise by an eighth of the jump. On a meter that shows 0 or under 100 counts, two different ones in a row can count too. A wrong first 0 is recognised only on a meter of 1,000 counts or more."
     remedy: "Give the tag a `range`. For a bill, [leave out that day](../operate/consumption.md#entries) and add \"same meter\"."
     why: "a counter that is reset after a few readings has the same ones"
+  equal batches with few readings are counted:
+    status: exempt
+    risk: wrong
+    when: "A counter that restarts for each batch can count 0, as an estimate, if its batches are equal, have at least 10,000 counts, and are read only two or three times."
+    remedy: "Give the counter a shorter `scan`."
+    why: "a meter that returns after wrong readings has the same ones"
+  a span that ends just after a crash has the rise of the downtime:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "If the gateway returns from a crash less than a second before a span ends, its `delta` and the sums of that can lack the rise during the downtime. A total such as `prev + quarter` can also fall briefly after a crash. These results are partial."
+    remedy: "Use `delta` with the longer span, or the history."
   a wrong reading at the end of a period is recognised:
     status: exempt
     risk: wrong
