@@ -6,7 +6,8 @@ is calculated once for each instant in which one of its inputs was read, after t
     batch → `instants` → `before` → `after`: store the inputs → calculate their dependants → yield the results
 
 A tag with inputs in several polled layouts waits for their scans, at most until its shortest period ends.
-Nothing else waits. An event or a scan class that triggers such a tag meanwhile sees the previous scans.
+An event of another layout or a scan class that triggers such a tag meanwhile does not wait: it sees the
+previous scans, which `JointTags` keeps. Any further reading of a layout that the tag polls ends the wait.
 
 Time and quality can change results too (`due`, `requalify`). `network.py` connects the tags, `evaluator.py`
 calculates one, and `resuming.py` passes their state on. `window_inputs.py` and `replay` supply the results
@@ -106,13 +107,13 @@ class Calculator:
 
     def _after_events(self, source: InputLayout, batch: Batch, instant: Instant) -> Iterator[Batch]:
         affected, combined = source.affected_by(columns_of(batch)), source.dependants.combined
-        if batch.part is not None:  # the others have had their part
+        if batch.part is not None:  # an extra read; `_after_part` has calculated the tags of one layout
             tags = [tag for tag in affected.tags if tag.joint is not None and tag.is_stateless]
             affected, instant = Dependants(tags), event_at(instant.received_ns, instant.monotonic_ns)
         elif source.joints and _is_scan(batch):
             affected = Dependants([tag for tag in affected.tags if tag.joint is None], affected.accumulators)
         if combined is not None and len(affected.tags) * TOGETHER_SHARE >= len(combined.tags):
-            combined.calculate()
+            combined.calculate()  # only for speed
         return self.network.calculate(affected, instant)
 
     def _after_part(

@@ -15,7 +15,7 @@ from gateway.pipeline.flow.calculated.formulas import Formula, Known
 from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.memory import Sample
 from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots, worst_of
-from gateway.pipeline.flow.calculated.triggers import JointTags
+from gateway.pipeline.flow.calculated.triggers import ORDER, JointTags
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
@@ -69,16 +69,19 @@ class Evaluator:
 
     def _settle(self, tag: CalculatedTag) -> Known:
         """Return the result that the good inputs of a tag decide alone, also those behind its bad ones."""
-        slots = self._slots
-        inputs: list[Known] = [
-            self._settle(inner)
-            if slots.qualities[slot] and (inner := self.logic.get(slot)) and slot not in slots.hidden
-            else (slots.values[slot], slots.qualities[slot])
-            for slot in tag.slots
-        ]
-        if tag not in self._formulas:
-            self._formulas[tag] = Formula(tag.point)
-        return self._formulas[tag].result(inputs)
+        slots, behind = self._slots, [tag]
+        states: dict[int, Known] = {}
+        for user in behind:  # it grows, because a chain may be too long for recursion
+            for slot in user.slots:
+                if slot not in states:
+                    states[slot] = slots.values[slot], slots.qualities[slot]
+                    if slots.qualities[slot] and slot in self.logic and slot not in slots.hidden:
+                        behind.append(self.logic[slot])
+        for user in sorted(behind, key=ORDER):
+            if user not in self._formulas:
+                self._formulas[user] = Formula(user.point)
+            states[user.index] = self._formulas[user].result([states[slot] for slot in user.slots])
+        return states[tag.index]
 
     def requalify(self, tag: CalculatedTag, instant: Instant, *, ended: Quality = STALE) -> None:
         """Follow the quality of inputs that were not read again: `prev + x` must not count a value twice.

@@ -67,3 +67,15 @@ def test_the_trips_of_such_a_group_count_once(is_live):
     rig.respond(Y)
     rig.wait(4000)
     assert rig.current("n") == (2, 0)
+
+
+def test_tags_that_share_inputs_are_settled_once():
+    levels = "".join(
+        f"      a{n}: {{expr: a{n - 1} or b{n - 1}}}\n      b{n}: {{expr: b{n - 1} or a{n - 1}}}\n"
+        for n in range(1, 40)
+    )
+    tags = f"      a0: {{expr: x/a}}\n      b0: {{expr: y/a}}\n{levels}"
+    rig = started(SITE + tags + "      top: {expr: a39, alarm: {when: true}}\n")
+    rig.lose(Y)
+    rig.put([("x/a", True, rig.now)])
+    assert rig.current("top") == (True, REPLACED)
