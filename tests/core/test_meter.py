@@ -270,3 +270,9 @@ def test_a_window_counts_the_same_in_any_grouping(seed, is_carried):
 @pytest.mark.parametrize("readings", [(12_000, 12_010, 50_000), (0, 0, 38_000), (900, 0, 1, 38_001)])
 def test_a_leak_counts_for_alarms_with_its_first_reading(readings):
     assert proven_rise(rise_state(readings, None, None)) >= 38_000
+
+
+@pytest.mark.parametrize("readings", [[29.5, 0, 0.1, 0.3, 31.0], [2950, 0, 10, 30, 3100]])
+def test_a_daily_counter_that_is_back_at_its_level_after_an_outage_is_not_exact(readings):
+    start = Meter(readings[0])
+    assert not is_exact(start, advance_all(start, readings[1:]))

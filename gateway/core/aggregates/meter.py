@@ -33,6 +33,7 @@ from gateway.core.point import Point
 WRONG_MAX: Final = 3  # readings in a row that may be wrong although they rise like a counter
 LEVELS_MAX: Final = WRONG_MAX + 1  # jumps that are remembered at a time: these, and a real one
 NEAR: Final = 4  # a reading is near a level if it is within this part of the jump
+FLICKER: Final = 1000  # readings that move by less than this part of their return were a dropout
 UNSAVED: Final = 16  # after a restart, a meter may lack this part of its total
 FIRST_COUNTS: Final = 1000  # a counter may count less than this in its first step from 0
 SIMILAR: Final = 2  # steep rises that differ by at most this factor may be the meter's pace
@@ -256,7 +257,9 @@ def _is_certain(level: Level, meter: Meter, reading: Any) -> bool:
     """Return whether no reset and no real rise explains a return equally well."""
     top = meter.levels[-1]
     last = top.before if meter.last == top.after and _is_leap(top) else meter.last
-    is_sudden = abs(reading - last) > BURST_FACTOR * (abs(last) - abs(level.after))
+    has_counted = level.after not in (last, top.before)  # in several steps, as a daily counter does
+    factor = FLICKER if has_counted else BURST_FACTOR
+    is_sudden = abs(reading - last) > factor * (abs(last) - abs(level.after))
     is_dropout = abs(level.after) < abs(level.before) and _is_large(level.size, level.before, reading)
     is_near = (abs(reading) - abs(level.before)) * NEAR <= level.size
     return bool(is_dropout and is_sudden and is_near) or (level is top and last != meter.last)

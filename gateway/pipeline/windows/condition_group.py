@@ -68,8 +68,8 @@ class ConditionGroup(SpanGroup):
             if self.plan.so_far:
                 self._date(final, max(self.start_ns, at_ns + self.clock_offset_ns - LAST_MOMENT_NS))
             self.opening_ns = None
-            yield final
             self.start_ns = self.end_ns = self.next_ns = NEVER_NS
+            yield final
 
     def _start_span(self, wall_ns: int, *, is_partial: bool = False) -> None:
         self.start_ns, self.next_ns = wall_ns, self._next_ns(wall_ns)

@@ -11,7 +11,7 @@ figures:
     status: todo
     kind: defect
     risk: lost
-    when: "After a crash or power cut, some `so_far` tags and windows of windows continue from a state that is up to a minute old, so a count or peak can fall, marked as partial. This applies in a pair; to `over`, `late`, spans under 10 s and a `delta` of several meters, with the windows of those and a device's other tags with the same spans; and beyond 200 tags or 50 groups (a device's tags with the same spans). Inner windows count as tags, and so does every 500th inner span of a tag, for each inner group that its group uses."
+    when: "After a crash or power cut, some `so_far` tags and windows of windows continue from a state that is up to a minute old, so a count or peak can fall, marked as partial. This applies in a pair; to `over`, `late`, spans under 10 s and a `delta` of several meters, with the windows of those and a device's other tags with the same spans; and beyond 200 tags or 50 groups (a device's tags with the same spans). Inner windows count as tags, and so do 500 inner spans. It also applies to the windows of a calculated tag if any window with its spans has `late`. A `while` result can then be published again with a lower value."
     remedy: "For billed demand, take the peak from the history of the inner window."
     why: "each result would write the state again, which wears the card"
   a correction is not taken back after a power cut:
@@ -96,12 +96,19 @@ counters:
     when: "Wrong readings count, as an estimate, if they rise by similar steps on a meter under 1,000 counts, as in 413, 8,123, 16,000, 413, or to the very same reading under 10,000, as in 4,000, 0, 2,000, 4,000. So do four or more in a row, or two that are within 4 % of each other, if they rise by an eighth of the jump. On a meter that shows 0 or under 100 counts, two different ones in a row can count too. A wrong first 0 is recognised only on a meter of 1,000 counts or more."
     remedy: "Give the tag a `range`. For a bill, [leave out that day](../operate/consumption.md#entries) and add \"same meter\"."
     why: "a counter that is reset after a few readings has the same ones"
-  equal batches with few readings are counted:
-    status: exempt
-    risk: wrong
-    when: "A counter that restarts for each batch can count 0, as an estimate, if its batches are equal, have at least 10,000 counts, and are read only two or three times."
-    remedy: "Give the counter a shorter `scan`."
-    why: "a meter that returns after wrong readings has the same ones"
+  a counter that restarts is told from a dropout:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "If a daily or batch counter goes from about 0 to about its previous total in one step, as after an outage, the restart counts as a dropout, and that day or batch is lost. The result is exact if the counter had moved at most once since its restart. Equal batches of 10,000 counts or more that are read only two or three times can count 0, as an estimate."
+    remedy: "Use the device's lifetime counter. For batches, give the counter a shorter `scan`."
+    why: "the rule sees the readings without their times"
+  every alarm that the good inputs justify is raised:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "While one input is bad, only a boolean made of `any`, `all`, `and`, `or` and `not` raises its alarm. An extreme, a count, a number or a text, such as `max(oven-*/temp)`, is bad and raises none. A latch without an alarm misses what happens meanwhile."
+    remedy: "Use [`usable`](../connect/tags.md#bad-inputs), as in `max(usable(oven-*/temp))`."
   a span that ends just after a crash has the rise of the downtime:
     status: todo
     kind: defect
@@ -154,7 +161,7 @@ counters:
     status: todo
     kind: defect
     risk: wrong
-    when: "A `starts` window counts again the events that a station repeats after a lost connection. Its result is then partial."
+    when: "A `starts` window counts again the events that a station repeats after a lost connection, and `count` a retained MQTT message. The result is then partial."
     remedy: "Count trips with a [counter](../connect/tags.md#replayed-events)."
     why: "only tags with `prev` recognise repeated events"
   what a frozen meter has counted belongs to the days before its replacement:

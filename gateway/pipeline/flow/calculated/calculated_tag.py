@@ -66,10 +66,12 @@ class CalculatedTag:
         # Whether the result depends only on the current inputs, and is recalculated on each change.
         self.is_stateless = not (any(with_class) or point.is_stateful)
         # A test of quality or a vote has its own rule for bad inputs.
-        self.is_logic: Final = (
-            self.is_stateless and point.rule is None and point.shown.point.type is ValueType.BOOL
+        is_plain = point.rule is None and point.shown.point.type is ValueType.BOOL
+        self.is_logic: Final = is_plain and self.is_stateless
+        is_latch = point.names == ("prev",) and not point.needs_previous_sample
+        self.has_alarm: Final = (
+            is_plain and point.alarm_state is not None and (is_latch or not point.is_stateful)
         )
-        self.has_alarm: Final = self.is_logic and point.alarm_state is not None
         self.tallied: TalliedExpression | None = None
         expression = point.shown.expression
         if self.is_stateless and expression.reduced and point.rule is expression.quality_rule:
@@ -158,6 +160,13 @@ class CalculatedTag:
         if not (instant.is_retained or instant.cause in _RESPONSES) or not self._adds_each_value:
             return False
         return instant.is_retained if sample.source_ns is None else sample.source_ns == self._counted_ns
+
+    def latch(self, *, state: bool) -> None:
+        """Set `prev` of a boolean, if it has any, without a complete sample."""
+        if self.memory is not None:
+            self.memory.result = state
+        elif self.point.names:
+            self.saved = count_of(self.point, state)
 
     def mark_partial(self) -> None:
         """Set `is_partial` of a total."""

@@ -83,6 +83,9 @@ class Calculator:
         """Store the readings of one instant, and yield the results that need no other scan."""
         if (source := self._inputs.get(batch.layout)) is None:
             return
+        if source.read_ns == NEVER_NS:  # results from before a reload may rest on inputs that are unread now
+            for tag in [tag for slot in source.slot_of.values() for tag in self._slots.users[slot]]:
+                tag.is_outdated = True
         instant = instant_of(batch)
         joints = source.joints if source.joints and _is_scan(batch) else ()
         for joint in joints:

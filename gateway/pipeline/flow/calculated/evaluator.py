@@ -62,6 +62,7 @@ class Evaluator:
                     result = self._coerce(tag, *tag.tallied.result())
                 if tag.has_alarm and result[1] & BAD and self._settle(tag) == (tag.point.alarm_state, GOOD):
                     result = tag.point.alarm_state, REPLACED
+                    tag.latch(state=bool(tag.point.alarm_state))
                 slots.set_result(tag.index, *result)
             if slots.has_times:
                 is_ours = slots.source_ns[tag.index] is None and not slots.qualities[tag.index] & BAD
@@ -80,7 +81,8 @@ class Evaluator:
         for user in sorted(behind, key=ORDER):
             if user not in self._formulas:
                 self._formulas[user] = Formula(user.point)
-            states[user.index] = self._formulas[user].result([states[slot] for slot in user.slots])
+            earlier: list[Known] = [(user.prev, GOOD)] if user.point.names else []
+            states[user.index] = self._formulas[user].result(earlier + [states[slot] for slot in user.slots])
         return states[tag.index]
 
     def requalify(self, tag: CalculatedTag, instant: Instant, *, ended: Quality = STALE) -> None:

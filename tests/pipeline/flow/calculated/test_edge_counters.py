@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from gateway.core.batch import BatchCause
+from gateway.core.quality import BAD, NOT_YET_READ
 from tests.pipeline.flow.calculated.replay_rig import (
     LOST,
     PARTIAL,
@@ -12,6 +13,7 @@ from tests.pipeline.flow.calculated.replay_rig import (
     ReplayRig,
     X,
     Y,
+    compiled,
     replay,
     started,
 )
@@ -300,3 +302,15 @@ def test_only_spaces_may_change_without_a_new_start(edited, total):
     rig = ReplayRig(SITE + f"      sum: {{expr: {edited}, start: 0}}\n", counts=counts)
     happen(rig, "x/u", [0.0])
     assert rig.current("sum")[0] == total
+
+
+def test_a_total_of_a_calculated_tag_adds_nothing_when_a_reload_makes_its_input_unread():
+    text = SITE + "      sum: {expr: prev + double, start: 0}\n"
+    rig = started(text, replays_events=False)
+    rig.site = compiled(
+        text.replace("u: {at: 3, type: float}", "u: {at: 3, type: float}, v: {at: 4, type: float}")
+    )
+    rig.configure()
+    rig.put([("x/u", None, None)], quality=BAD | NOT_YET_READ)
+    happen(rig, "x/u", [5.0])
+    assert rig.current("sum")[0] == 12

@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 
 from gateway.core.quality import REPLACED
-from tests.pipeline.flow.calculated.replay_rig import LOST, PULSES, SITE, X, Y, replay, started
+from tests.pipeline.flow.calculated.replay_rig import LOST, PULSES, SITE, ReplayRig, X, Y, replay, started
 
 ALARMS = {
     "trip": ('"any(x/a, y/a)"', True, lambda x, y: x or y),
@@ -79,3 +79,28 @@ def test_tags_that_share_inputs_are_settled_once():
     rig.lose(Y)
     rig.put([("x/a", True, rig.now)])
     assert rig.current("top") == (True, REPLACED)
+
+
+@pytest.mark.parametrize("is_read", [True, False])
+@pytest.mark.parametrize("expression", ["prev or x/a or y/a", "(prev or group) and not x/b"])
+def test_a_latch_keeps_a_trip_while_another_input_is_bad(expression, is_read):
+    text = SITE + f"      latch: {{expr: {expression}, start: false, alarm: {{when: true}}}}\n"
+    rig = started(text) if is_read else ReplayRig(text)
+    rig.respond(X)
+    rig.lose(Y)
+    rig.wait(20_000)
+    assert rig.current("latch")[0] is None
+    for value in (True, False):
+        rig.wait(200)
+        rig.put([("x/a", value, rig.now)])
+        assert rig.current("latch") == (True, REPLACED)
+    rig.respond(Y)
+    assert rig.current("latch") == (True, 0)
+
+
+def test_a_group_with_a_scan_class_shows_its_alarm():
+    rig = started(SITE + "      slow: {expr: x/a or y/a, scan: 1s, alarm: {when: true}}\n")
+    rig.lose(Y)
+    rig.put([("x/a", True, rig.now)])
+    rig.wait(2000)
+    assert rig.current("slow") == (True, REPLACED)
