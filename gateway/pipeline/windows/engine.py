@@ -389,9 +389,7 @@ class TimeWindows:
         self._sums.mark(group)
         start_ns = group.start_ns
         for result_batch in group.process_condition(batch):
-            self._capture(
-                group, batch.monotonic_ns
-            )  # before the result is stored, so that they share a commit
+            self._capture(group, batch.monotonic_ns)  # first, so that it shares the result's commit
             yield self._with_time_quality(result_batch)
         if group.start_ns != start_ns:
             self._capture(group, batch.monotonic_ns)

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from gateway.core.batch import Batch
 from gateway.core.quality import PARTIAL, UNCERTAIN
+from gateway.pipeline.windows.engine import TimeWindows
+from gateway.pipeline.windows.saved import NEVER_NS, SavedSpans, with_committed
 from tests.pipeline.windows.windows_rig import SECOND, START, WindowsRig
 
 PARTIAL_QUALITY = UNCERTAIN | PARTIAL
@@ -32,3 +35,20 @@ def test_a_run_continues_across_a_restart(tmp_path: Path) -> None:
         if second == 20:
             site.restart(2)
     assert site.published["hall/peak"] == [(99.0, PARTIAL_QUALITY, START + 10 * SECOND)]
+
+
+def test_the_state_after_a_run_is_ready_before_its_result_is_stored(tmp_path: Path) -> None:
+    plan = WindowsRig(tmp_path, "peak: {expr: max(pump-1/u), while: pump-1/on}").compiled.windows
+    [group] = plan.groups
+    windows = TimeWindows(plan, wall_ns=START, monotonic_ns=0, epoch=1, committed=[group.layout])
+    states = []
+    for second, is_on in enumerate([False, True, True, False]):
+        now_ns = second * SECOND
+        scan = Batch(
+            layout=group.sources[0], values=(is_on, 7, 0), received_ns=START + now_ns, monotonic_ns=now_ns
+        )
+        for _ in windows.after(scan):
+            states += (
+                SavedSpans(with_committed([*windows.take_unsaved()])[0]).of_device(group.identity).values()
+            )
+    assert [(state.start_ns, state.told.value) for state in states] == [(NEVER_NS, 7)]
