@@ -152,6 +152,8 @@ def test_a_partner_that_is_too_old_is_named_and_only_one_gateway_is_active(tmp_p
         plant.wait(lambda: f"member {old} runs 0.5.0" in warnings(), "the warning")
         assert STEP in warnings()
         assert STEP in gateways[new].log
+        # Without its partner, a total omits and marks what is counted before its first reading.
+        plant.wait(lambda: gateways[new].points()["press/strokes"]["value"] is not None, "the first reading")
         await_roles(old, new)
         upgrade(3)
         await_roles(new, old)
