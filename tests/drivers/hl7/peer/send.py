@@ -16,11 +16,14 @@ def text(name: str, number: int) -> str:
 
 
 def with_hl7(port: int, name: str, number: int) -> str:
-    from hl7.client import MLLPClient
+    from hl7.client import MLLPClient, MLLPException
 
     with MLLPClient("127.0.0.1", port) as client:
         client.socket.settimeout(WAIT_S)
-        return client.send_message(text(name, number)).decode()
+        try:
+            return client.send_message(text(name, number)).decode()
+        except MLLPException as closed:
+            raise ConnectionError from closed
 
 
 def with_hl7apy(port: int, name: str, number: int) -> str:
