@@ -26,7 +26,7 @@ _IDLE_MAX_NS: Final = 7 * 86_400_000_000_000  # a meter that stands still for lo
 
 
 class _Amount(msgspec.Struct, gc=False):
-    """What was counted in one period: by a jump, by a large step, or by the plain steps between them."""
+    """The amount of one period: a jump, a large step, or the ordinary steps between them."""
 
     period: int
     terms: tuple[Any, ...]  # they are added last, so that a period is the exact difference of its readings

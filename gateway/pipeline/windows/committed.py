@@ -31,11 +31,17 @@ def committed_layouts(plan: WindowPlan) -> frozenset[Layout]:
             continue
         of_spans = [source for source in group.sources if source in plan.of_spans]
         inner = [producers.get(source) or producers.get(plan.grids.get(source), []) for source in of_spans]
-        if any(len(some) > GROUPS_MAX or any(one.layout not in needs for one in some) for some in inner):
+        if any(len(groups) > GROUPS_MAX for groups in inner):
             continue
-        needs[group.layout] = {group}.union(*[needs[one.layout] for some in inner for one in some])
-        if (group.so_far or of_spans) and len(wanted := chosen | needs[group.layout]) <= GROUPS_MAX:
-            chosen = wanted if sum(_cost(plan, one) for one in wanted) <= TAGS_MAX else chosen
+        layouts = {producer.layout for groups in inner for producer in groups}
+        if not layouts <= needs.keys():
+            continue
+        needs[group.layout] = {group}.union(*[needs[layout] for layout in layouts])
+        if not (group.so_far or of_spans):
+            continue
+        extended = chosen | needs[group.layout]
+        if len(extended) <= GROUPS_MAX and sum(_cost(plan, member) for member in extended) <= TAGS_MAX:
+            chosen = extended
     return frozenset(group.layout for group in chosen)
 
 

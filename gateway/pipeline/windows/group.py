@@ -1,4 +1,4 @@
-"""What all groups of window tags have in common.
+"""Behaviour shared by all groups of window tags.
 
 The kinds are `CalendarGroup` (`every`), `SlidingGroup` (`over`), `ConditionGroup` (`while`) and `LateGroup`.
 """

@@ -19,7 +19,7 @@ INTERRUPTIONS = ["reload", "restart", "kill", "takeover"]
 
 
 class Expected:
-    """What the model gives for one window."""
+    """The model's result for one window."""
 
     def __init__(self, plant, window, reports):
         self.window, self.readings = window, plant.readings(window.device, window.input)
