@@ -36,8 +36,8 @@ class PendingRows(Generic[T]):
     """One batch, as a queue of requests. It does no I/O, and keeps its progress during an outage.
 
     A refused request is replaced by its halves until single rows remain. If the receiver does not blame the
-    data, such rows are only doubtful until it stores another one. `DeliveryEntry.waiting` counts an entry's
-    rows.
+    data, such rows are only doubtful. They are sent again once it stores another one, because it may just
+    have been repaired. `DeliveryEntry.waiting` counts an entry's rows.
     """
 
     def __init__(
@@ -130,9 +130,7 @@ class PendingRows(Generic[T]):
         if request:
             self._outcomes.stored(request)
             self._has_stored = True
-            for (row, origin), reason in self._doubtful:
-                self._outcomes.refused(row, origin, reason)
-                self._on_found(row, origin)
+            self._requests.extendleft([item] for item, _ in reversed(self._doubtful))
             self._doubtful.clear()
 
     def on_refused(self, error: BatchRejectedError) -> None:

@@ -9,7 +9,14 @@ import pytest
 
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
-from gateway.uplink.batching.sink import BatchTooLargeError, BusyError, NotReadyError, Row, RowRejection
+from gateway.uplink.batching.sink import (
+    BatchRejectedError,
+    BatchTooLargeError,
+    BusyError,
+    NotReadyError,
+    Row,
+    RowRejection,
+)
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 from tests.uplink.batching.engine_rig import VALUE_BYTES, engine, row_of, with_engine
@@ -198,6 +205,22 @@ async def test_a_receiver_that_refuses_everything_sets_nothing_aside(rig):
     rig.sink.bad = set()
     await sleep(61)
     assert rig.sink.values == list(range(2_000))
+    assert rig.rule.is_delivered
+
+
+@pytest.mark.parametrize("rejections", range(1, 22))
+@with_engine()
+async def test_a_receiver_that_is_repaired_during_the_search_gets_every_value_at_once(rig, rejections):
+    async def rejecting_at_first(rows, values):
+        if len(sent(rig)) <= rejections:
+            raise BatchRejectedError("not set up", is_certain=False)
+        rig.sink.values += values
+        return ()
+
+    rig.sink.respond = rejecting_at_first
+    rig.rule.offer_each(range(200))
+    await sleep(3)
+    assert (sorted(rig.sink.values), rig.uplink.report().quarantined) == (list(range(200)), 0)
     assert rig.rule.is_delivered
 
 
