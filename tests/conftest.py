@@ -9,11 +9,13 @@ import signal
 import tempfile
 import uuid
 from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from gateway.aio.environment import Environment
 from gateway.aio.host.backports import patch_asyncio
 from gateway.aio.host.heap import YOUNG_MAX
 from gateway.disk.mounts import memory_mount
@@ -115,6 +117,15 @@ def _private_gateway_registry(_gateway_registries):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("GATEWAY_REGISTRY", str(_gateway_registries / uuid.uuid4().hex))
         patch.setenv("XDG_STATE_HOME", str(_gateway_registries / uuid.uuid4().hex))
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _seeded_jitter(request):
+    """Give a test the same jitter and samples in every run, so that one in virtual time is deterministic."""
+    seeds = Random(request.node.nodeid)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Environment, "random", lambda _self: Random(seeds.getrandbits(64)))
         yield
 
 
