@@ -63,3 +63,28 @@ def _wrong_readings(rng: random.Random, level: int, before_leak: int | None) -> 
 def _is_plausible(one: int, other: int) -> bool:
     """Return whether two readings are so close that a meter may have counted from one to the other."""
     return 0 < abs(one - other) <= 0.05 * max(one, other)
+
+
+class Cycle(NamedTuple):
+    """A day or a batch of a counter that restarts with each."""
+
+    readings: list[float | None]  # one for each scan; None in an outage
+    total: float
+
+
+def generate_cycles(rng: random.Random, scans: int, count: int = 6) -> list[Cycle]:
+    """Return days or batches, often equal ones. Some are read only at their start and their end."""
+    usual, per_count = rng.choice([300, 2950, 20_000, 900_000]), rng.choice([1, 0.1, 0.001])
+    spread, cycles = rng.choice([0, 0.01, 0.3]), []
+    for number in range(count):
+        total = round(usual * (1 + rng.uniform(-spread, spread)))
+        idle = rng.randint(0, (scans - 2) // 4)  # scans without counting, at the start and at the end
+        counts = [
+            max(0, min(total, total * (scan - idle) // (scans - 1 - 2 * idle))) for scan in range(scans)
+        ]
+        readings: list[float | None] = [value * per_count for value in counts]
+        if number > 1 and rng.random() < 0.5:
+            start, stop = 1 + rng.randint(0, scans // 8), scans - 1 - rng.randint(0, scans // 8)
+            readings[start:stop] = [None] * (stop - start)
+        cycles.append(Cycle(readings, total * per_count))
+    return cycles

@@ -32,7 +32,7 @@ from gateway.core.aggregates.meter import (
 from gateway.core.aggregates.meter_amounts import MeterAmounts
 from gateway.core.consumption import MeterReading
 from gateway.core.point import Point, ValueType
-from tests.core.generated_meter import MARKER, amounts, generate
+from tests.core.generated_meter import MARKER, amounts, generate, generate_cycles
 
 
 def replay(readings, *, falls=False):
@@ -245,6 +245,27 @@ def test_each_period_has_what_the_true_readings_give(seed, length):
             hours = slice(period * length, (period + 1) * length)
             assert amount == pytest.approx(sum(true[hours]), abs=1e-5), (period, readings)
             assert doubts or not any(reading.is_reset for reading in readings[hours])
+
+
+@pytest.mark.parametrize("scan_s", [5, 3600])
+@pytest.mark.parametrize("scans", [2, 3, 4, 24])
+def test_each_day_or_batch_counts_also_if_only_its_start_and_end_are_read(scans, scan_s):
+    """A counter that only ever shows 0 and its total looks like an unused one with wrong readings."""
+    rng, scan_ns = random.Random(scans), scan_s * 10**9
+    for _ in range(100):
+        cycles, since_ns = generate_cycles(rng, scans), 0
+        dated = MeterAmounts(MeterReading(0, 0), 0)
+        for number, cycle in enumerate(cycles):
+            dated.enter(number)
+            for scan, reading in enumerate(cycle.readings):
+                if reading is not None:
+                    at_ns = (number * scans + scan) * scan_ns
+                    dated.add(reading, since_ns, at_ns, follows_outage=at_ns - since_ns > scan_ns)
+                    since_ns = at_ns
+        periods = dated.by_period(since_ns)
+        for number, cycle in enumerate(cycles):
+            amount, doubts = periods[number]
+            assert amount == pytest.approx(cycle.total) or (scans == 2 and doubts), (number, cycles)
 
 
 @pytest.mark.parametrize("is_carried", [False, True])

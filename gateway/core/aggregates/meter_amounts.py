@@ -6,8 +6,9 @@
     amounts.add(414, 1, 2)
     amounts.by_period(2)  # 0 in period 0 and 1 in period 1, both as estimates
 
-`meter` interprets each step. A return takes back the amounts since its jump, and `meter_pace` judges the
-large steps last, when it has seen all the others.
+`meter` interprets each step, unless the meter has had the time to count its way up from a drop. A return
+takes back the amounts since its jump, and `meter_pace` judges the large steps last, when it has seen all
+the others.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from gateway.core.aggregates.counter_steps import NOISE, is_marker, is_steep
+from gateway.core.aggregates.counter_steps import BURST_FACTOR, NOISE, is_marker, is_steep
 from gateway.core.aggregates.meter import Level, Meter, Step, advance, find_return, increase, is_exact, rebase
-from gateway.core.aggregates.meter_pace import LargeStep, too_fast
+from gateway.core.aggregates.meter_pace import Climb, LargeStep, too_fast
 from gateway.core.consumption import Doubt, MeterReading
 
 _IDLE_MAX_NS: Final = 7 * 86_400_000_000_000  # a meter that stands still for longer after a reset was dead
@@ -41,6 +42,7 @@ class Jump(NamedTuple):
     before: MeterReading  # its time is long ago for an idle meter
     at_ns: int
     position: int  # of its amount
+    climb: Climb  # before it
 
 
 class MeterAmounts:
@@ -50,6 +52,8 @@ class MeterAmounts:
         self.first: Final = first
         self.meter = Meter(first.value)
         self.may_fall = False
+        self.lacks_from_ns: int | None = None  # readings from then until `first` may show another pace
+        self._climb = Climb(first.time_ns, first.value)
         self._period = period
         self._listed = self.meter  # the state up to which `_amounts` is complete
         self._amounts: Final[list[_Amount]] = []
@@ -83,6 +87,12 @@ class MeterAmounts:
         self._mark_stuck(at_ns)
         earlier = find_return(before, reading, may_fall=self.may_fall) if before.levels else None
         meter, step = advance(before, reading, may_fall=self.may_fall)
+        is_explained, is_possible = self._judge_way_up(reading, at_ns) if before.levels else (False, False)
+        if is_explained and (earlier is not None or (follows_outage and step is Step.PLAIN)):
+            jumps = before.jumps + (earlier is not None)
+            meter, step, earlier = Meter(reading, before.offset, jumps), Step.PLAIN, None
+        elif is_possible and earlier is not None:
+            meter = meter._replace(jumps=before.jumps + 1)
         rise = reading - (earlier or before).last
         if step is Step.PLAIN and self.may_fall and rise < 0:
             self._fallen -= rise
@@ -97,7 +107,7 @@ class MeterAmounts:
         if earlier is not None:
             undone = self._jumps[before.levels[len(earlier.levels)]]
             self._take_back(undone, earlier, meter)
-            before = earlier
+            before, self._climb = earlier, undone.climb
         elif meter.jumps < before.jumps:  # this rise shows that those before it were the meter's pace
             for level in before.levels:
                 start = self._amounts[self._jumps[level].position]
@@ -112,7 +122,13 @@ class MeterAmounts:
             amount.large = LargeStep(before.last, 0, since_ns, at_ns, self._counted(), is_rescaled=True)
         elif is_large:
             amount.large = LargeStep(before.last, rise, since_ns, at_ns, self._counted())
-        jump = Jump(self._period, MeterReading(since_ns, before.last), at_ns, len(self._amounts) - 1)
+        jump = Jump(
+            self._period, MeterReading(since_ns, before.last), at_ns, len(self._amounts) - 1, self._climb
+        )
+        if step in {Step.RESET, Step.WRAP, Step.LEAP}:
+            self._climb = Climb(at_ns, meter.total, is_complete=True)
+        elif not (is_explained or self._climb.explains(before.total, since_ns, rise, at_ns)):
+            self._climb = self._climb._replace(largest=max(self._climb.largest, rise))
         self._jumps = {
             level: self._jumps[level] if level in before.levels else jump for level in meter.levels
         }
@@ -132,6 +148,7 @@ class MeterAmounts:
             self._listed = rebase(before, reading)
             amount = self._list(self._listed, Doubt.REDEFINED)
             amount.large = LargeStep(before.last, 0, since_ns, at_ns, self._counted(), is_rescaled=True)
+        self._climb = Climb(at_ns, self.meter.total, is_complete=True)
 
     def forget_jumps(self) -> None:
         """Let no later reading undo or confirm a step."""
@@ -190,6 +207,17 @@ class MeterAmounts:
     def _counted(self) -> Any:
         """Return what the meter has counted since its first reading, in either direction."""
         return self.meter.total - self.first.value + 2 * self._fallen
+
+    def _judge_way_up(self, reading: Any, at_ns: int) -> tuple[bool, bool]:
+        """Return whether the meter's pace explains its rise since the last drop, and whether it allows it."""
+        drop = next((level for level in reversed(self.meter.levels) if level.after < level.before), None)
+        if drop is None or self.may_fall or (reading - drop.after) * (BURST_FACTOR - 1) < drop.size:
+            return False, False
+        jump = self._jumps[drop]
+        if self._period >= 0 and (from_ns := jump.climb.lacks_from_ns(jump.at_ns, at_ns)) is not None:
+            self.lacks_from_ns = min(from_ns, self.lacks_from_ns or from_ns)
+        way = drop.before + drop.offset, jump.at_ns, reading - drop.after, at_ns
+        return reading > self.meter.last and jump.climb.explains(*way), not jump.climb.rules_out(*way)
 
     def _take_back(self, jump: Jump, earlier: Meter, returned: Meter) -> None:
         """Remove what wrong readings have counted. If they span several periods, all are estimates."""

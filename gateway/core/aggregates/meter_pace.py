@@ -17,6 +17,34 @@ _PACE_FACTOR: Final = 5  # a meter may keep up this multiple of its average pace
 _BURST_HOURS: Final = 96  # ...and count the average of this many hours at once
 _LIFE_HOURS: Final = 87_600  # a meter has needed at most about ten years for its reading
 _TYPICAL_NS: Final = 24 * _HOUR_NS  # a shorter stretch may be slow only because it is night
+_RESTART_FACTOR: Final = 4  # after a restart, a meter may count this many times as fast as before
+
+
+class Climb(NamedTuple):
+    """What a meter has counted since its last restart, or else since its first reading.
+
+    Its pace tells whether a rise after a drop is counting, as in the next day or batch, or a dropout's end.
+    """
+
+    since_ns: int
+    start: Any  # the corrected total at that time
+    is_complete: bool = False  # earlier readings do not belong to it
+    largest: Any = 0  # of the steps that no pace has explained; it may be the step to another meter
+
+    def explains(self, total: Any, drop_ns: int, rise: Any, at_ns: int) -> bool:
+        """Return whether a meter that had `total` when it dropped has had the time to count `rise` since."""
+        counted, duration_ns = total - self.start - self.largest, drop_ns - self.since_ns
+        return bool(0 < rise * duration_ns <= _RESTART_FACTOR * counted * (at_ns - drop_ns) and counted > 0)
+
+    def rules_out(self, total: Any, drop_ns: int, rise: Any, at_ns: int) -> bool:
+        """Like `explains`, but return whether that rise would be too fast."""
+        counted, duration_ns = max(total - self.start, 0), drop_ns - self.since_ns
+        return _is_too_fast(rise, at_ns - drop_ns, level=rise, rest=counted, rest_ns=duration_ns)
+
+    def lacks_from_ns(self, drop_ns: int, at_ns: int) -> int | None:
+        """Return the time from which earlier readings could change these judgements, if there is one."""
+        from_ns = drop_ns - _BURST_HOURS * _HOUR_NS - _PACE_FACTOR * (at_ns - drop_ns)
+        return None if self.is_complete or self.since_ns <= from_ns else from_ns
 
 
 class LargeStep(NamedTuple):

@@ -106,10 +106,30 @@ class ConsumptionPass:
         }
         yield from self._read_range(second, repeated)
         results = feed.replays | {name: second.replays.get(name, []) for name in repeated}
+        results |= yield from self._with_known_pace(results)
         for name in self._entries.keys() - {name for name, replays in results.items() if replays}:
             device, _, tag = name.partition("/")  # a meter that has only been read by hand
             results[name] = [self._new_replay(Point(device=device, tag=tag, type=ValueType.FLOAT))]
         return [self._periods(replay) for replays in results.values() for replay in replays]
+
+    def _with_known_pace(
+        self, results: Mapping[str, list[MeterReplay]]
+    ) -> Generator[None, None, dict[str, list[MeterReplay]]]:
+        """Repeat the meters that have risen after a drop, if earlier readings show the pace before it."""
+        amounts = {name: replays[0].amounts for name, replays in results.items() if replays}
+        lacking = {name: item for name, item in amounts.items() if item and item.lacks_from_ns is not None}
+        if not lacking:
+            return {}
+        feed, from_ns = self._new_feed(), min(item.lacks_from_ns or 0 for item in lacking.values())
+        length_ns = max(self._boundaries_ns[0] - from_ns, LOOK_BACK_NS)
+        yield from self._look_back(feed, dict.fromkeys(lacking, 0), length_ns)
+        repeated = {
+            name
+            for name, replays in feed.replays.items()
+            if replays and (item := replays[0].amounts) and item.first.time_ns < lacking[name].first.time_ns
+        }
+        yield from self._read_range(feed, repeated)
+        return {name: feed.replays[name] for name in repeated}
 
     def _periods(self, replay: MeterReplay) -> MeterPeriods:
         periods = replay.finish()
@@ -128,9 +148,11 @@ class ConsumptionPass:
             return EnteredReplay(point, self._boundaries_ns, self._runs, late, entries)
         return MeterReplay(point, self._boundaries_ns, self._runs, late)
 
-    def _look_back(self, feed: MeterFeed, reaches: Mapping[str, float]) -> _Steps:
+    def _look_back(
+        self, feed: MeterFeed, reaches: Mapping[str, float], length_ns: int = LOOK_BACK_NS
+    ) -> _Steps:
         """Replay ever more earlier parts, until each meter has a reading and has moved by its reach."""
-        open_names, length_ns, count = set(reaches), LOOK_BACK_NS, 0
+        open_names, count = set(reaches), 0
         while open_names:
             since_ns = self._boundaries_ns[0] - length_ns
             parts, is_all = self._parts_since(since_ns)
