@@ -102,6 +102,30 @@ def test_bad_and_substituted_values_are_not_counted() -> None:
     assert counters.counts["bridge:meter/in since"].base == 100
 
 
+@pytest.mark.parametrize(
+    ("restarts", "readings", "has_jumped"),
+    [
+        (1, (2950, 0, 3100), False),
+        (1, (2950, None, 0, 3100), False),
+        (1, (2950, 0, None, 3100), True),
+        (0, (2950, 0, None, 3100), False),
+    ],
+)
+def test_a_drop_before_an_outage_may_have_been_a_restart(
+    restarts: int, readings: tuple[Value, ...], has_jumped: bool
+) -> None:
+    counters, name = ResettableCounters([BLOCK]), "bridge:meter/in since"
+    for reading in (*(2800, 0) * restarts, 1000, 2000, 2900):
+        list(counters.after(scan(1, reading, 60)))
+    freeze_and_clear(counters, name, 2900)
+    for reading in readings:
+        list(counters.after(scan(1, reading, 60, quality=(0, q.BAD if reading is None else 0, 0))))
+    assert counters.counts[name].has_jumped == has_jumped
+    freeze_and_clear(counters, name, 3100)
+    assert [batch.values for batch in counters.after(scan(1, 3105, 60))] == [(60, 5)]
+    assert not counters.counts[name].has_jumped
+
+
 def test_counter_that_restarts_while_its_reset_is_saved_shows_the_device_value() -> None:
     name = "bridge:meter/in since"
     counters = ResettableCounters([BLOCK], {name: Count(base=0, last=130)})

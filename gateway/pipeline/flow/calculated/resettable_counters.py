@@ -23,6 +23,7 @@ COUNTER_RESTARTED: Final = 1
 """Native flag of a resettable counter: the device counter restarted, so the count is discontinuous."""
 _SIGNED_RANGE: Final = 1 << 32
 _NOT_COUNTED: Final = BAD | SUBSTITUTED
+_NEVER_EXACT: Final = -1  # a number of jumps that no meter has
 
 
 class Count(msgspec.Struct, frozen=True, kw_only=True):
@@ -239,10 +240,13 @@ class ResettableCounters:
 
         Bad and overridden values pass unchanged.
         """
-        if not isinstance(value, int) or quality & _NOT_COUNTED:
-            return value, 0
         name = block.layout.points[index].name
         count, origin = self.counts[name], block.origins.get(name, "")
+        if not isinstance(value, int) or quality & _NOT_COUNTED:
+            if count.has_jumped and _corrections(count.meter)[1] > 1:
+                # A counter that restarts repeatedly may count its way back unseen, so no return is exact.
+                self.counts[name] = replace(count, at_freeze=(count.at_freeze[0], _NEVER_EXACT))
+            return value, 0
         before, base = count.state, count.base
         if before is None:
             meter, has_jumped = (
