@@ -25,6 +25,7 @@ class Doubt(enum.Enum):
     MOVED = "the link's address changed, and the readings continue as if from the same meter"
     STUCK = "the reading has stood still since it dropped or jumped"
     INPUT = "an input of the calculation was reset, jumped or changed"
+    UNCHECKED = "an input of the calculation has no recorded readings, so its reset would not show"
     MISSED = "the calculated total lacks the time of an outage or a restart"
     FROZEN = "the reading stood still, but the meter had counted further when it was replaced"
     CLOCK = "the clock was set back"

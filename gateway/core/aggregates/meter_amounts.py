@@ -85,10 +85,11 @@ class MeterAmounts:
         if reading == before.last:
             return None
         self._mark_stuck(at_ns)
+        is_explained, is_possible = self._judge_way_up(reading, at_ns) if before.levels else (False, False)
         earlier = find_return(before, reading, may_fall=self.may_fall) if before.levels else None
         meter, step = advance(before, reading, may_fall=self.may_fall)
-        is_explained, is_possible = self._judge_way_up(reading, at_ns) if before.levels else (False, False)
         if is_explained and (earlier is not None or (follows_outage and step is Step.PLAIN)):
+            # It has counted, so it needs no level to return to. What looked like a return is an estimate.
             jumps = before.jumps + (earlier is not None)
             meter, step, earlier = Meter(reading, before.offset, jumps), Step.PLAIN, None
         elif is_possible and earlier is not None:
@@ -109,10 +110,7 @@ class MeterAmounts:
             self._take_back(undone, earlier, meter)
             before, self._climb = earlier, undone.climb
         elif meter.jumps < before.jumps:  # this rise shows that those before it were the meter's pace
-            for level in before.levels:
-                start = self._amounts[self._jumps[level].position]
-                if level.jumps >= meter.jumps and start.large is not None:
-                    start.doubt = None
+            self._confirm([level for level in before.levels if level.jumps >= meter.jumps])
         is_jump = meter.jumps > before.jumps or meter.offset != before.offset
         amount = self._list(meter, Doubt.JUMP if is_jump else None)
         if step in {Step.RESET, Step.START}:
@@ -218,6 +216,12 @@ class MeterAmounts:
             self.lacks_from_ns = min(from_ns, self.lacks_from_ns or from_ns)
         way = drop.before + drop.offset, jump.at_ns, reading - drop.after, at_ns
         return reading > self.meter.last and jump.climb.explains(*way), not jump.climb.rules_out(*way)
+
+    def _confirm(self, levels: list[Level]) -> None:
+        """Make the large steps from these levels exact."""
+        for level in levels:
+            if (amount := self._amounts[self._jumps[level].position]).large is not None:
+                amount.doubt = None
 
     def _take_back(self, jump: Jump, earlier: Meter, returned: Meter) -> None:
         """Remove what wrong readings have counted. If they span several periods, all are estimates."""

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from gateway.core.consumption import MeterInputs
 from gateway.core.point import NUMBER_TYPES, Layout, Point, Value, ValueType
+from gateway.core.samples import Sample
+
+RunMoment: TypeAlias = tuple[int, int]
+"""An epoch of the journal and a monotonic time. Their order does not depend on the wall clock."""
+NO_MOMENT: Final[RunMoment] = (0, 0)
 
 
 class Conversion(NamedTuple):
@@ -32,6 +37,7 @@ class PastPoint(Point, frozen=True, kw_only=True):
     is_superseded: bool = False  # its values cannot be converted to the tag's current type and unit
     removals_ns: tuple[int, ...] = ()  # each time at which the tag left the configuration, ascending
     redefinitions_ns: tuple[int, ...] = ()  # each time at which its address, scaling or calculation changed
+    moments: tuple[RunMoment, ...] = ()  # of each of them, or `NO_MOMENT`
     moves_ns: tuple[int, ...] = ()  # those of them at which only its link's address changed
     rescalings_ns: tuple[int, ...] = ()  # those at which its scaling or calculation is known to have changed
 
@@ -55,6 +61,10 @@ class PastNames(Protocol):
         """Return the inputs of a tag that is calculated from several counters, or with a variable factor."""
         ...
 
+    def former_inputs(self, name: str) -> list[tuple[int, MeterInputs]]:
+        """Return a meter's earlier inputs, oldest first, each after the time until which it had them."""
+        ...
+
 
 def is_superseded(point: Point) -> bool:
     """Return whether recorded values have a type or unit that cannot be converted to their tag's."""
@@ -68,15 +78,37 @@ def is_redefined(point: Point, one_ns: int, other_ns: int) -> bool:
     )
 
 
-def is_only_moved(point: PastPoint, one_ns: int, other_ns: int) -> bool:
-    """Return whether all changes of a tag's input between two times were of its link's address."""
-    changes_ns = [at_ns for at_ns in point.redefinitions_ns if (one_ns < at_ns) != (other_ns < at_ns)]
-    return set(changes_ns) <= set(point.moves_ns)
+def changes_between(one: Sample, other: Sample) -> set[int]:
+    """Return the `redefinitions_ns` between two samples of a tag, also if the clock was wrong at the time."""
+    point = other.point
+    if not isinstance(point, PastPoint):
+        return set()
+    first, second = (one.key[0], one.monotonic_ns), (other.key[0], other.monotonic_ns)
+    return {
+        at_ns
+        for at_ns, moment in zip(point.redefinitions_ns, point.moments, strict=True)
+        if (
+            (first < moment) != (second < moment)
+            if moment[0] and one.monotonic_ns and other.monotonic_ns
+            else (one.received_ns < at_ns) != (other.received_ns < at_ns)
+        )
+    }
 
 
-def is_rescaled(point: PastPoint, one_ns: int, other_ns: int) -> bool:
-    """Return whether a tag's scaling or calculation changed between two times."""
-    return any((one_ns < at_ns) != (other_ns < at_ns) for at_ns in point.rescalings_ns)
+def is_redefined_during(point: Point, first: RunMoment, last: RunMoment) -> bool:
+    """Return whether a tag's input is known to have changed from one moment to another."""
+    return isinstance(point, PastPoint) and any(first <= moment <= last for moment in point.moments)
+
+
+def is_only_moved(one: Sample, other: Sample) -> bool:
+    """Return whether all changes of a tag's input between two samples were of its link's address."""
+    return isinstance(other.point, PastPoint) and changes_between(one, other) <= set(other.point.moves_ns)
+
+
+def is_rescaled(one: Sample, other: Sample) -> bool:
+    """Return whether a tag's scaling or calculation changed between two samples."""
+    point = other.point
+    return isinstance(point, PastPoint) and not changes_between(one, other).isdisjoint(point.rescalings_ns)
 
 
 def removals_of(point: Point) -> tuple[int, ...]:

@@ -75,10 +75,11 @@ class HistoryService(Service[JournalSection]):
         With `backfills_counters`, the tags are stored even if the site keeps no history.
         """
         now_ns, is_kept = self._clock.wall_ns(), self._journal.retention is not None
+        moment = self._journal.epoch, self._clock.monotonic_ns()
 
         def update() -> tuple[Lineage, list[RemovedMeter]]:
             lineage = file.update(
-                tags, now_ns, may_create=is_kept or backfills_counters, entries=self._entries
+                tags, now_ns, may_create=is_kept or backfills_counters, entries=self._entries, moment=moment
             )
             self._names = names = tags.names(lineage)
             if self._entries is not None:

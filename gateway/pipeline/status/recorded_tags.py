@@ -21,6 +21,7 @@ from gateway.config.site import Site, TagSpec
 from gateway.config.tags.device_tags import per_template, summary_of
 from gateway.config.tags.virtual import VirtualTag
 from gateway.core.changes.outline import DeviceOutline, Outline, Succession, TagOutline
+from gateway.core.changes.past_points import NO_MOMENT, RunMoment
 from gateway.core.consumption import MeterFacts, MeterInputs
 from gateway.core.errors import StorageError
 from gateway.core.identity import IdentityEntry, Uids
@@ -406,11 +407,18 @@ class RecordedTags:
         return HistoryNames(uids, lambda name: devices[name].tags, stored.lineage, meters=tags.meters)
 
     def update(
-        self, tags: ConfiguredTags, now_ns: int, *, may_create: bool, entries: EntryBook | None = None
+        self,
+        tags: ConfiguredTags,
+        now_ns: int,
+        *,
+        may_create: bool,
+        entries: EntryBook | None = None,
+        moment: RunMoment = NO_MOMENT,
     ) -> Lineage:
         """Record the active configuration, and return the lineage. Disk errors are logged.
 
-        The descriptions of meters that have changed are noted in `entries`.
+        The descriptions of meters that have changed are noted in `entries`. `moment` is `now_ns` in the
+        journal's own terms.
         """
         try:
             stored = self._file.load() or _Stored()
@@ -425,6 +433,9 @@ class RecordedTags:
             encoded = msgspec.Raw(msgspec.json.encode(new))
             if stored.digest and encoded != stored.tags:
                 lineage = _lineage_after(lineage, old, new, calculations, now_ns)
+                lineage = lineage.with_moment(now_ns, moment).with_former_inputs(
+                    old.meters, new.meters, now_ns
+                )
             if entries is not None:
                 try:
                     entries.note_descriptions(

@@ -11,7 +11,7 @@ import msgspec
 
 from gateway.core.aggregates.meter import may_fall
 from gateway.core.changes.outline import TagOutline
-from gateway.core.changes.past_points import PastPoint
+from gateway.core.changes.past_points import NO_MOMENT, PastPoint
 from gateway.core.consumption import MeterFacts, MeterInputs, RemovedMeter
 from gateway.core.identity import Identities, Uids
 from gateway.core.point import NUMBER_TYPES, Layout, Point, ValueType
@@ -48,7 +48,12 @@ class HistoryNames:
         facts = self._meters.get(self.identity_of(name))
         if facts is None or facts.inputs is None:
             return self._inputs_of(name)
-        return facts.inputs.renamed(lambda identity: (self._look_up(identity) or (identity,))[0])
+        return facts.inputs.renamed(self._current_name)
+
+    def former_inputs(self, name: str) -> list[tuple[int, MeterInputs]]:
+        """Return a meter's earlier inputs, oldest first, each after the time until which it had them."""
+        former = self._lineage.former_inputs.get(self.identity_of(name), ())
+        return [(until_ns, inputs.renamed(self._current_name)) for until_ns, inputs in former]
 
     def removed_meters(self) -> list[RemovedMeter]:
         """Return the meters that have left the configuration, under the names that queries accept."""
@@ -108,6 +113,7 @@ class HistoryNames:
         moves_ns = self._lineage.link_moves.get(identity, ())
         rescalings_ns = self._lineage.rescalings.get(identity, ())
         fields |= {"redefinitions_ns": redefinitions_ns, "moves_ns": moves_ns, "rescalings_ns": rescalings_ns}
+        fields["moments"] = tuple([self._lineage.moments.get(at_ns, NO_MOMENT) for at_ns in redefinitions_ns])
         if not is_convertible((point.type, point.unit), (type_, unit)):
             return PastPoint(**fields, is_superseded=True)
         if unit == point.unit:
@@ -122,6 +128,7 @@ class HistoryNames:
             conversion=stored_conversion(point.unit, unit),
             removals_ns=removals_ns,
             redefinitions_ns=redefinitions_ns,
+            moments=fields["moments"],
             moves_ns=moves_ns,
             rescalings_ns=rescalings_ns,
         )
@@ -142,6 +149,9 @@ class HistoryNames:
             return name, tag
         removed = self._lineage.removed.get(identity)
         return None if removed is None else (self._removed_names[identity], removed)
+
+    def _current_name(self, identity: str) -> str:
+        return (self._look_up(identity) or (identity,))[0]
 
     def _tag(self, name: str) -> TagOutline | None:
         device, _, tag = name.partition("/")

@@ -8,12 +8,13 @@ from typing import Final
 import msgspec
 
 from gateway.core.changes.outline import Outline, Succession
-from gateway.core.consumption import MeterFacts
+from gateway.core.changes.past_points import RunMoment
+from gateway.core.consumption import MeterFacts, MeterInputs
 from gateway.core.identity import as_written
 from gateway.core.point import ValueType
 
 _REMEMBERED: Final = 20_000  # the history of older entries appears as it was recorded
-_TIMES: Final = 32  # remembered for each tag
+_TIMES: Final = 32  # remembered for each tag; more of its redefinitions if fewer tags have any
 
 
 class RemovedTag(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -37,6 +38,27 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
     rescalings: dict[str, tuple[int, ...]] = {}  # those at which the scaling or calculation changed
     corrected_units: dict[str, tuple[str, str]] = {}  # the wrong and the right unit, from `corrected_unit`
     meters: dict[str, MeterFacts] = {}  # of the removed tags that were meters
+    moments: dict[
+        int, RunMoment
+    ] = {}  # of the times in `redefinitions`, at which the clock may have been wrong
+    former_inputs: dict[str, tuple[tuple[int, MeterInputs], ...]] = {}  # of calculated meters, and until when
+
+    def with_moment(self, now_ns: int, moment: RunMoment) -> Lineage:
+        """Return the lineage with the moment of the latest redefinitions."""
+        used = set[int]().union(*self.redefinitions.values())
+        moments = {at_ns: item for at_ns, item in (self.moments | {now_ns: moment}).items() if at_ns in used}
+        return msgspec.structs.replace(self, moments=moments)
+
+    def with_former_inputs(
+        self, old: Mapping[str, MeterFacts], new: Mapping[str, MeterFacts], now_ns: int
+    ) -> Lineage:
+        """Return the lineage with the old inputs of each meter whose calculation now has other ones."""
+        former = dict(self.former_inputs)
+        for identity, facts in old.items():
+            inputs = facts.inputs if facts.sources else MeterInputs()
+            if inputs is not None and identity in new and inputs != (new[identity].inputs or MeterInputs()):
+                former[identity] = (*former.pop(identity, ()), (now_ns, inputs))[-_TIMES:]
+        return msgspec.structs.replace(self, former_inputs=dict(list(former.items())[-_REMEMBERED:]))
 
     def with_meters(self, known: Mapping[str, MeterFacts]) -> Lineage:
         """Return the lineage with the facts of those meters that have been removed."""
@@ -82,7 +104,7 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
                 )
             if earlier is not None and earlier.successor != identity and as_written(identity) == successor:
                 answered[identity], moves[identity] = successor, ""
-                redefinitions[successor] = (*redefinitions.get(successor, ()), earlier.removed_ns)[-_TIMES:]
+                redefinitions[successor] = (*redefinitions.get(successor, ()), earlier.removed_ns)
             elif successor and is_return:
                 merges[identity] = successor
             else:
@@ -105,6 +127,8 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
             redefinitions=redefinitions,
             link_moves=self.link_moves,
             rescalings=self.rescalings,
+            moments=self.moments,
+            former_inputs=self.former_inputs,
             corrected_units=self.corrected_units,
             absences=dict(list(absences.items())[-_REMEMBERED:]),
             removed=dict(left[-_REMEMBERED:]),
@@ -117,8 +141,9 @@ def _with_time(
 ) -> dict[str, tuple[int, ...]]:
     times = dict(earlier)
     for identity in identities:
-        times[identity] = (*times.pop(identity, ()), now_ns)[-_TIMES:]
-    return dict(list(times.items())[-_REMEMBERED:])
+        times[identity] = (*times.pop(identity, ()), now_ns)
+    latest = list(times.items())[-_REMEMBERED:]
+    return {identity: times_ns[-(_TIMES * _REMEMBERED // len(latest)) :] for identity, times_ns in latest}
 
 
 def _is_calculated_return(change: Succession, name: str, earlier: RemovedTag | None) -> bool:

@@ -9,7 +9,7 @@ import pytest
 
 from gateway.config.load import load
 from gateway.core.consumption import Doubt
-from gateway.core.history import RunningEpoch
+from gateway.core.history import RunningEpoch, consumption_query
 from gateway.core.point import Layout
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
@@ -17,7 +17,7 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags
 from tests.features.consumption.consumption_rig import ConsumptionRoutes
-from tests.pipeline.journal.columnar.compacting import HOUR_NS, CompactingJournal, SettableClock
+from tests.pipeline.journal.columnar.compacting import HOUR_NS, CompactingJournal, SettableClock, layout
 from tests.pipeline.journal.historian_model import complete_page
 
 DAY_NS = 24 * HOUR_NS
@@ -74,12 +74,12 @@ def routes(tmp_path_factory, request):
             file = RecordedTags(RealFileSystem(), state)
             names = tags.names(file.update(tags, site.clock.wall_ns(), may_create=True))
             points = [spec.point for spec in compiled.site.devices["d"].tags.values()]
-            layout = Layout(device="d", scan="normal", points=points)
+            block = Layout(device="d", scan="normal", points=points)
         now = {name: reading(day) for name, reading in READINGS.items()}
         now["rest"], now["both"] = now["big"] - now["small"], now["big"] + now["small"]
         now["former"] = now["rest"]
         now["joined"] = now["high"] * 1000 + now["low"]
-        site.put(layout, [now[p.tag] if p.type.value == "int" else float(now[p.tag]) for p in points])
+        site.put(block, [now[p.tag] if p.type.value == "int" else float(now[p.tag]) for p in points])
         site.seal()
     site.journal.commit()
     historian, epoch = site.journal.historian(), RunningEpoch(site.clock.wall_ns(), site.journal.epoch)
@@ -119,3 +119,91 @@ def test_a_removed_meter_counts_in_totals_until_its_removal(routes, day, amount,
     [total] = table["totals"]
     assert (total["current"]["consumption"], total["current"]["state"]) == (amount, "exact")
     assert [row["description"] for row in table["meters"] if row["is_in_total"]] == ["Shop"] * rows
+
+
+class EditedSite:
+    """A gateway with the meters `main` and `shop`, and `rest`, which is calculated. It reads once an hour."""
+
+    def __init__(self, folder):
+        self._folder, self._file = folder, RecordedTags(RealFileSystem(), folder)
+        self.site = CompactingJournal(clock=SettableClock(wall_ns=START_NS + HOUR_NS // 2))
+
+    def edit(self, *, scale=1, expr="main - shop"):
+        tags = {
+            "main": {"at": "hr:0", "type": "float32", "scale": scale, **METER},
+            "shop": {"at": "hr:2", "type": "float32", **METER},
+            "hall": {"at": "hr:4", "type": "float32", **METER},
+            "rest": {"expr": expr, **METER},
+        }
+        edited = config(is_edited=True) | {"devices": {"d": {"link": "bus", "unit": 1, "tags": tags}}}
+        (self._folder / "gateway.yaml").write_text(json.dumps(edited))
+        compiled = compile_site(load(self._folder, kinds()))
+        tags, clock = ConfiguredTags(compiled.site, compiled.journal_layouts, compiled), self.site.clock
+        moment = self.site.journal.epoch, clock.monotonic_ns()
+        self._names = tags.names(self._file.update(tags, clock.wall_ns(), may_create=True, moment=moment))
+
+    def read(self, **readings):
+        """Record each tag's readings."""
+        block = layout("d", tuple(readings), "kWh")
+        for values in zip(*readings.values(), strict=True):
+            self.site.put(block, map(float, values))
+            self.site.wait(HOUR_NS)
+        self.site.seal()
+
+    def figure(self, tag, from_hour, to_hour):
+        historian = self.site.journal.historian()
+        historian.use_names(self._names)
+        query = consumption_query([f"d/{tag}"], [START_NS + hour * HOUR_NS for hour in (from_hour, to_hour)])
+        now = RunningEpoch(self.site.clock.wall_ns(), self.site.journal.epoch)
+        [period] = complete_page(historian.query(query, now)).consumption[f"d/{tag}"]
+        return period.amount, period.doubt
+
+
+@pytest.mark.parametrize("is_restart", [False, True])
+@pytest.mark.parametrize("error_ns", [0, -2 * HOUR_NS, -400 * DAY_NS, 400 * DAY_NS])
+def test_a_changed_scale_is_left_out_whatever_the_clock_showed(tmp_path, error_ns, is_restart):
+    edited = EditedSite(tmp_path)
+    edited.edit()
+    edited.read(main=range(5000, 5004))
+    if is_restart:
+        edited.site.restart()
+    edited.site.clock.now_wall_ns += error_ns
+    edited.edit(scale=1.01)
+    edited.site.clock.now_wall_ns -= error_ns
+    edited.read(main=range(5054, 5059))
+    for _ in ("rows", "columns"):
+        assert edited.figure("main", 1, 4) == (3, None)
+        assert edited.figure("main", 1, 8) == (6, Doubt.REDEFINED)
+        edited.site.compact()
+
+
+def test_a_changed_scale_is_left_out_after_many_later_changes(tmp_path):
+    edited = EditedSite(tmp_path)
+    edited.edit()
+    edited.read(main=[5000, 5001])
+    edited.edit(scale=1.01)
+    edited.read(main=[5052, 5053, 5054])
+    for number in range(33):
+        edited.edit(scale=2 + number % 2)
+    assert edited.figure("main", 1, 4) == (2, Doubt.REDEFINED)
+
+
+SHOP_IS_RESET = {"main": range(90_000, 90_040, 10), "rest": [89_900, 89_908, 90_018, 90_026]}
+
+
+def test_a_calculated_meter_is_checked_against_the_inputs_that_it_had_then(tmp_path):
+    edited = EditedSite(tmp_path)
+    edited.edit()
+    edited.read(**SHOP_IS_RESET, shop=[100, 102, 2, 4])
+    for expr in ("main - hall", "main"):
+        edited.edit(expr=expr)
+        assert edited.figure("rest", 1, 2) == (8, None)
+        assert edited.figure("rest", 2, 3) == (8, Doubt.INPUT)
+        edited.site.wait(HOUR_NS)
+
+
+def test_a_calculated_meter_is_an_estimate_if_an_input_is_not_recorded(tmp_path):
+    edited = EditedSite(tmp_path)
+    edited.edit()
+    edited.read(**SHOP_IS_RESET)
+    assert edited.figure("rest", 2, 3) == (110, Doubt.UNCHECKED)

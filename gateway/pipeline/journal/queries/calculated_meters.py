@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from gateway.core.changes.past_points import PastNames
 from gateway.core.consumption import Consumption, Doubt, MeterInputs, MeterPeriods, joined
 
 _START: Final = attrgetter("start_ns")
@@ -20,12 +21,21 @@ _JUMPS: Final = frozenset({Doubt.REDEFINED, Doubt.JUMP, Doubt.TOO_FAST, Doubt.ST
 _OWN_JUMPS: Final = frozenset({Doubt.JUMP, Doubt.TOO_FAST})  # which exact inputs refute
 
 
+def inputs_since(names: PastNames, name: str, from_ns: int) -> list[tuple[float, MeterInputs]]:
+    """Return a meter's inputs since a time, if it had any, each after the time until which it had them."""
+    dated: list[tuple[float, MeterInputs]] = [item for item in names.former_inputs(name) if item[0] > from_ns]
+    dated.append((math.inf, names.meter_inputs(name)))
+    return dated if any(inputs.counters for _, inputs in dated) else []
+
+
 def checked_against(
-    meter: MeterPeriods, inputs: MeterInputs, results: Mapping[str, Sequence[Consumption]]
+    meter: MeterPeriods,
+    dated: Sequence[tuple[float, MeterInputs]],
+    results: Mapping[str, Sequence[Consumption]],
 ) -> MeterPeriods:
     """Return a meter's periods, corrected or marked where one of its inputs has jumped.
 
-    The periods of the inputs may be shorter.
+    `dated` is from `inputs_since`. The periods of the inputs may be shorter.
     """
 
     def during(period: Consumption, name: str) -> Consumption:
@@ -35,6 +45,7 @@ def checked_against(
         return joined(results[name][start:end])
 
     def checked(period: Consumption) -> Consumption:
+        inputs = next(inputs for until_ns, inputs in dated if period.start_ns < until_ns)
         terms = [(during(period, name), weight) for name, weight in inputs.counters]
         result = _checked(period, terms, [during(period, name) for name in inputs.factors])
         return replace(result, parts=tuple(map(checked, period.parts))) if period.parts else result
@@ -46,7 +57,7 @@ def _checked(
     own: Consumption, terms: Sequence[tuple[Consumption, float]], factors: Sequence[Consumption]
 ) -> Consumption:
     has_entries = any(term.entries for term, _ in terms)
-    if own.amount is None or own.entries or (own.doubt is Doubt.REDEFINED and not has_entries):
+    if not terms or own.amount is None or own.entries or (own.doubt is Doubt.REDEFINED and not has_entries):
         return own
     largest = max([abs(weight) for _, weight in terms], default=0)
     counters = [term for term, weight in terms if not _is_low_register(term, weight, largest)]
@@ -55,6 +66,8 @@ def _checked(
         or any(term.doubt in _JUMPS for term in counters)
         or any(factor.amount or factor.doubt in _JUMPS for factor in factors)
     )
+    if not (has_jump or own.doubt) and any(item.amount is None for item in (*counters, *factors)):
+        return replace(own, doubt=Doubt.UNCHECKED)
     if not has_jump and (own.doubt not in _OWN_JUMPS or any(term.doubt for term, _ in terms)):
         return own
     if not factors and len(counters) == len(terms) and _is_sum(own, terms):

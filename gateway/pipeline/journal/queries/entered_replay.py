@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.aggregates.meter import may_fall
-from gateway.core.changes.past_points import PastPoint, is_only_moved, is_rescaled
+from gateway.core.changes.past_points import is_only_moved, is_rescaled
 from gateway.core.consumption import Consumption, MeterReading, joined
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
 from gateway.core.point import Point
@@ -155,9 +155,8 @@ class EnteredReplay(MeterReplay):
         self._awaited_ns = []
 
     def _change_input(self, last: Sample, sample: Sample, value: Any) -> None:
-        point, times_ns = sample.point, (last.received_ns, sample.received_ns)
-        if isinstance(point, PastPoint) and not is_only_moved(point, *times_ns):
-            self._changes.append(InputChange(sample.time_ns, is_rescaled(point, *times_ns)))
+        if not is_only_moved(last, sample):
+            self._changes.append(InputChange(sample.time_ns, is_rescaled(last, sample)))
         super()._change_input(last, sample, value)
 
     def _note_readings_around(self) -> None:

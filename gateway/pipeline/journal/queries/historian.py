@@ -44,7 +44,7 @@ from gateway.pipeline.journal.parts import (
     recorded_since,
 )
 from gateway.pipeline.journal.queries.aggregation import Item, LaneAggregation, read_parts
-from gateway.pipeline.journal.queries.calculated_meters import checked_against
+from gateway.pipeline.journal.queries.calculated_meters import checked_against, inputs_since
 from gateway.pipeline.journal.queries.consumption import ConsumptionPass, by_tag, with_consumption
 from gateway.pipeline.journal.queries.expired_values import (
     expired_until_ns,
@@ -176,20 +176,22 @@ class Historian:
         series = yield from self._replayed(query, now, names, boundaries_ns)
         if self._names is None:
             return series
-        inputs = [self._names.meter_inputs(meter.point.name) for meter in series]
-        needed = {name for item in inputs for name in (*dict(item.counters), *item.factors)}
+        inputs = [inputs_since(self._names, meter.point.name, boundaries_ns[0]) for meter in series]
+        needed = {
+            name for dated in inputs for _, item in dated for name in (*dict(item.counters), *item.factors)
+        }
         if not needed:
             return series
         # The inputs are split wherever a calculated meter is.
-        calculated = [meter for meter, item in zip(series, inputs, strict=True) if item.counters]
+        calculated = [meter for meter, dated in zip(series, inputs, strict=True) if dated]
         parts = [part for meter in calculated for period in meter.periods for part in period.parts]
         boundaries_ns = sorted({*boundaries_ns, *(part.start_ns for part in parts)})
         of_inputs = msgspec.structs.replace(consumption_query(needed, boundaries_ns), entries=query.entries)
         results = by_tag((yield from self._replayed(of_inputs, now, needed, boundaries_ns)), of_inputs)
         self._query_caches.discard(of_inputs.wanted)
         return [
-            checked_against(meter, item, results) if item.counters else meter
-            for meter, item in zip(series, inputs, strict=True)
+            checked_against(meter, dated, results) if dated else meter
+            for meter, dated in zip(series, inputs, strict=True)
         ]
 
     def _replayed(

@@ -9,11 +9,12 @@ from typing import Any, Final
 
 from gateway.core.aggregates.counter_steps import is_steep
 from gateway.core.aggregates.meter import Meter, advance_all, may_fall
-from gateway.core.changes.past_points import PastPoint, series_of
+from gateway.core.changes.past_points import PastPoint, is_redefined_during, series_of
 from gateway.core.point import Point
 from gateway.core.quality import GOOD
 from gateway.core.samples import Gap, Sample
 from gateway.disk.record import Position
+from gateway.pipeline.journal.buckets import STEP_NS
 from gateway.pipeline.journal.columnar.file_format import SlabEntry, SlabRises
 from gateway.pipeline.journal.columnar.point_selection import SelectedColumns
 from gateway.pipeline.journal.columnar.rises import extremes_after, odd_steps
@@ -76,8 +77,14 @@ class MeterFeed:
         if replays and (meter := replays[-1].meter) is not None and _may_return(meter, column.values):
             return True
         if isinstance(point, PastPoint) and point.redefinitions_ns:
-            times = series.slab.records.received_ns
-            if any(times[0] <= at_ns <= times[-1] for at_ns in point.redefinitions_ns):
+            records = series.slab.records
+            times, (first, last) = (
+                records.received_ns,
+                (records.moment(at)[:2] for at in (0, len(records.seqs) - 1)),
+            )
+            if is_redefined_during(point, first, last) or any(
+                times[0] <= at_ns <= times[-1] for at_ns in point.redefinitions_ns
+            ):
                 return True
         for start, stop in runs_of(column, series.start, series.stop):
             if stop - start < 2 or to_number(column.values[start]) is None:
@@ -101,11 +108,16 @@ class MeterFeed:
         if rises is None or _has_time_within(self._boundaries_ns, entry):
             return tuple([column for column in slab.columns if column[1].name in self._names])
         remaining: SelectedColumns = ()
+        # The monotonic times of rises are approximate, so they cannot place a change that is close to them.
+        since = entry.first[0], entry.low_ns - rises.clock_offset_ns - STEP_NS
+        until = entry.last[0], entry.high_ns - rises.clock_offset_ns + STEP_NS
         for number, point in slab.columns:
             if (rise := rises.rises.get(number)) is None:
                 if number in rises.others and point.name in self._names:
                     remaining += ((number, point),)
-            elif is_steep(rise.first, rise.last):  # releases up to 0.5.0 stored steep steps as a rise
+            elif is_steep(rise.first, rise.last) or (  # releases up to 0.5.0 stored steep steps as a rise
+                type(point) is PastPoint and is_redefined_during(point, since, until)
+            ):
                 remaining += ((number, point),) * (point.name in self._names)
             elif (replay := self._replay(point, entry.low_ns + rise.first_ns)) is not None:
                 first_ns, offset_ns = entry.low_ns + rise.first_ns, rises.clock_offset_ns

@@ -13,7 +13,7 @@ import msgspec
 from gateway.core.aggregates.counter_steps import BURST_FACTOR, NOISE, STEEP, WORD, is_drop
 from gateway.core.aggregates.meter import Meter, may_fall
 from gateway.core.aggregates.meter_amounts import Jump, MeterAmounts
-from gateway.core.changes.past_points import PastPoint, is_only_moved, is_redefined
+from gateway.core.changes.past_points import PastPoint, changes_between, is_only_moved
 from gateway.core.consumption import Consumption, Doubt, MeterReading, ranked
 from gateway.core.point import Point
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, PARTIAL, SUBSTITUTED
@@ -162,7 +162,7 @@ class MeterReplay:
             or last.key[0] != sample.key[0]
             or (sample.is_device_time and _is_ahead(sample))
             or (self._waiting and self._waiting[-1].time_ns < sample.time_ns)
-            or (type(point) is PastPoint and is_redefined(point, last.received_ns, sample.received_ns))
+            or (type(point) is PastPoint and changes_between(last, sample))
             or not amounts.rise_to(value)
         ):
             return False
@@ -210,9 +210,7 @@ class MeterReplay:
             self._enter(index, self.amounts.first, None if is_known else Doubt.START)
         else:
             amounts.may_fall = may_fall(point)
-            is_changed = type(point) is PastPoint and is_redefined(
-                point, last.received_ns, sample.received_ns
-            )
+            is_changed = type(point) is PastPoint and bool(changes_between(last, sample))
             if sample.time_ns >= self.end_ns:
                 is_comparable = not (omitted or is_changed or self._is_ended or self._has_missed)
                 is_same = is_comparable and value == amounts.meter.last
@@ -246,9 +244,9 @@ class MeterReplay:
 
     def _change_input(self, last: Sample, sample: Sample, value: Any) -> None:
         assert self.amounts is not None
-        assert isinstance(sample.point, PastPoint)
-        is_moved = is_only_moved(sample.point, last.received_ns, sample.received_ns)
-        self.amounts.change_input(value, last.time_ns, sample.time_ns, is_only_moved=is_moved)
+        self.amounts.change_input(
+            value, last.time_ns, sample.time_ns, is_only_moved=is_only_moved(last, sample)
+        )
 
     def _show_true_reading(self, undone: Jump) -> None:
         """Give the boundaries since an undone jump the last reading before it."""
