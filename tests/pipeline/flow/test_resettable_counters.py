@@ -126,6 +126,16 @@ def test_a_drop_before_an_outage_may_have_been_a_restart(
     assert not counters.counts[name].has_jumped
 
 
+@pytest.mark.parametrize(("reading", "count"), [(50_007, 7), (3, 3)], ids=["dropout", "reset"])
+def test_a_freeze_without_a_value_leaves_the_count_after_a_drop(reading: int, count: int) -> None:
+    counters, name = ResettableCounters([BLOCK]), "bridge:meter/in since"
+    list(counters.after(scan(1, 50_000, 60)))
+    freeze_and_clear(counters, name, 50_000)
+    list(counters.after(scan(1, 0, 60)))
+    assert not freeze_and_clear(counters, name, None)
+    assert [*counters.after(scan(1, reading, 60))][-1].values == (60, count)
+
+
 def test_counter_that_restarts_while_its_reset_is_saved_shows_the_device_value() -> None:
     name = "bridge:meter/in since"
     counters = ResettableCounters([BLOCK], {name: Count(base=0, last=130)})

@@ -152,6 +152,7 @@ def check(building, name, start_ns, end_ns, value, is_exact):
     [
         (1, "2025-10-23", 42),
         (2, "2026-02-26", 36),
+        pytest.param(10, "2025-10-23", 42, marks=pytest.mark.long),  # a freeze in an outage after a dropout
         *[pytest.param(seed, "2025-10-23", 436, marks=pytest.mark.long) for seed in range(3, 6)],
     ],
 )

@@ -158,6 +158,9 @@ class ResettableCounters:
         changed = set()
         for name in names:
             now, requested = self.counts[name], counts[name]
+            if requested.frozen is not None and requested.frozen.value is None:  # its period continues
+                self.counts[name] = replace(now, frozen=requested.frozen)
+                continue
             corrections = _corrections(now.state)
             base = requested.base - (corrections[0] - requested.at_freeze[0])  # it may have jumped meanwhile
             self.counts[name] = replace(
