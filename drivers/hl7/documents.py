@@ -46,6 +46,7 @@ from gateway.core.documents.document import (
     Select,
     ShownField,
     ShownPart,
+    SingleDocumentError,
 )
 from gateway.core.documents.document_editing import Content, PathUse, SegmentUse, TextTemplate
 from gateway.core.documents.document_outline import OutlineNode, check_outline_size
@@ -130,7 +131,8 @@ class Hl7Documents:
 
     def split_chunks(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         """Split a stream of chunks into messages. See `StreamingKind.split_chunks`."""
-        return split_chunks(chunks)
+        if not (yield from split_chunks(chunks)):
+            raise SingleDocumentError  # its byte order mark must stay with it
 
     def look(self, data: bytes) -> Part:
         """Parse a message leniently as a single part. Raises ValueError if there are several messages."""

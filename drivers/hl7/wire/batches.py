@@ -6,7 +6,7 @@ All searches go through the data in windows, so that no single call holds the in
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from itertools import chain
 from typing import Final
 
@@ -62,25 +62,28 @@ def each_checked_message(data: bytes) -> Iterator[tuple[bytes, bool]]:
         yield message, is_whole
 
 
-def split_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the messages of a file that is read in chunks.
+def split_chunks(chunks: Iterable[bytes]) -> Generator[bytes, None, bool]:
+    """Yield the messages of a file that is read in chunks. Return whether it is a batch, or has several.
 
-    Raises `DocumentTooLargeError` for a huge message, and `ValueError` after the last of several messages if
-    a segment belongs to none of them. Other text between messages, as in a log, is ignored.
+    Raises `DocumentTooLargeError` for a huge message, and `ValueError` at the end of such a file if a segment
+    belongs to no message. Other text between messages, as in a log, is ignored.
     """
-    count, stray_after = 0, None
+    count, stray_after, has_header = 0, None, False
     for part, is_message in _parts(chunks):
         message = _strip_framing(part) if is_message else b""
         count += is_message
+        has_header |= part.startswith((b"FHS", b"BHS"))
         if stray_after is None and any(map(_SEGMENT.search, segment_blocks(part[len(message) :], b"\r"))):
             stray_after = count
         if is_message:
             yield message
-    if count > 1 and stray_after is not None:  # a file with one message is stored whole
+    is_split = count > 1 or (has_header and count == 1)
+    if is_split and stray_after is not None:
         raise ValueError(
             f"found a segment outside the messages, before message {stray_after + 1}, expected none before "
             "MSH, after a batch segment or after the end of an MLLP frame (0x1C)"
         )
+    return is_split
 
 
 def _parts(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:

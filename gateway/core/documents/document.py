@@ -90,9 +90,10 @@ class StreamingKind(Protocol):
     """A `DocumentKind` that can split a file without holding all of it in memory."""
 
     def split_chunks(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
-        """Yield the documents that `DocumentKind.split` would return, if there are several.
+        """Yield the documents that `DocumentKind.split` would return.
 
-        For other files, yield at most one or raise `SingleDocumentError`. May raise `DocumentTooLargeError`.
+        For a file that is to be stored unchanged, yield nothing or all of it, or raise `SingleDocumentError`.
+        May raise `DocumentTooLargeError`.
         """
         ...
 

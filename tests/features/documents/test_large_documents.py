@@ -135,6 +135,8 @@ def test_json_lines_are_split_across_chunks(type_: str) -> None:
     assert list(split([b'{"a"', b": 1}\r", b'\n\n{"a": 2}'])) == [b'{"a": 1}', b'{"a": 2}']
     with pytest.raises(SingleDocumentError):
         list(split([b'{"a":\n', b"1}"]))
+    with pytest.raises(SingleDocumentError):  # it keeps its line end
+        list(split([b'{"a": 1}\n']))
 
 
 @pytest.mark.parametrize("type_", ["json", "hl7v2"])

@@ -91,11 +91,11 @@ class FileSplitter:
             raise DocumentTooLargeError(f"found {file.size_bytes} bytes, expected {expected}")
 
     def _check(self, file: Document, kind: DocumentKind) -> bool:
-        """Return whether the file contains several documents.
+        """Return whether the file contains anything else than one whole document.
 
         Raises `ValueError` if one of them is rejected.
         """
-        count, rejection = 0, ""
+        count, rejection, content = 0, "", b""
         try:
             for count, content in enumerate(self._split(file, kind), 1):
                 try:
@@ -105,9 +105,10 @@ class FileSplitter:
                     rejection = f"document {count} of the file: {error}"
         except SingleDocumentError:
             return False
-        if rejection and count > 1:
+        is_split = count > 1 or 0 < len(content) < file.size_bytes
+        if rejection and is_split:
             raise ValueError(rejection)
-        return count > 1
+        return is_split
 
     def _batch(self, type_: str, contents: Iterable[bytes]) -> list[_Part]:
         batch, size_bytes = [], 0

@@ -81,11 +81,15 @@ class JsonDocuments:
 
     def split_chunks(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         """As `StreamingKind.split_chunks`."""
+        count = 0
         for line in _lines(chunks):
             if line.strip():
                 if not _is_object(line):
                     raise SingleDocumentError
+                count += 1
                 yield line
+        if count == 1:
+            raise SingleDocumentError
 
     def look(self, data: bytes) -> Part:
         """Parse the whole document as one part."""

@@ -89,3 +89,26 @@ def test_retrying_the_rest_of_a_file_does_not_repeat_its_rejected_part(tmp_path:
         source.close()
 
     run(tmp_path, work, max_bytes=len(ONE))
+
+
+@pytest.mark.parametrize(
+    ("data", "stored"),
+    [
+        (b"FHS|^~\\&|A\rBHS|^~\\&|A\r" + ONE + b"BTS|1\rFTS|1\r", ONE),
+        (b"BHS|^~\\&|A\r" + ONE, ONE),
+        (b"\xef\xbb\xbf" + ONE, b"\xef\xbb\xbf" + ONE),
+    ],
+    ids=["file", "batch", "no batch"],
+)
+def test_the_only_message_of_a_batch_is_stored_without_its_envelope(
+    tmp_path: Path, data: bytes, stored: bytes
+) -> None:
+    async def work(service: DocumentService) -> None:
+        source, store = source_of(service, "MSH-9.2"), service.require_open()[0]
+        with pytest.raises(ValueError, match="outside the messages"):
+            await source.accept([b"BHS|^~\\&|A\r" + TWO + b"BTS|1\rOBX|1\r"], may_be_several=True)
+        await source.accept([data], may_be_several=True)
+        assert [store.spool.read(item.document) for item in store.documents()] == [stored]
+        source.close()
+
+    run(tmp_path, work)
