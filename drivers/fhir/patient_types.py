@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from drivers.fhir.results.identity import reference_target
+from drivers.fhir.results.identity import objects, reference_target
 
 
 class PatientType(NamedTuple):
@@ -14,8 +14,7 @@ class PatientType(NamedTuple):
 
     patient: str  # the path of the reference
     visit: str = ""  # the same; empty if the resource stays with its patient when a visit moves
-    # Whether a merge gives it to the surviving patient. Readers of the others follow the patient's link.
-    is_chart_entry: bool = False
+    is_chart_entry: bool = False  # unlike visits, orders and results; see `updates/chart_matching.py`
 
 
 PATIENT_TYPES: Final[Mapping[str, PatientType]] = MappingProxyType(
@@ -36,12 +35,21 @@ PATIENT_TYPES: Final[Mapping[str, PatientType]] = MappingProxyType(
     }
 )
 CHART_TYPES: Final = tuple(name for name, type_ in PATIENT_TYPES.items() if type_.is_chart_entry)
+FORMER_PATIENT: Final = "urn:edge-gateway:former-patient"
+"""The system of the tag of a moved resource. Its code is the `Patient/id` that the resource has left."""
 _OTHER: Final = PatientType("subject", "encounter")
 
 
 def patient_references(resource: Mapping[str, Any]) -> list[str]:
     """Return the references of the element that names the patient. An appointment's include other actors."""
     return _references(resource, _type_of(resource).patient.split("."))
+
+
+def filed_under(resource: Mapping[str, Any]) -> frozenset[str]:
+    """Return the present and former patients of a resource. They tell the copies of merged records apart."""
+    tags = [tag for meta in objects(resource.get("meta")) for tag in objects(meta.get("tag"))]
+    former = [str(tag.get("code")) for tag in tags if tag.get("system") == FORMER_PATIENT]
+    return frozenset([*patient_references(resource), *former])
 
 
 def visit_references(resource: Mapping[str, Any]) -> list[str]:

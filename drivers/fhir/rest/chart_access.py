@@ -30,3 +30,11 @@ class ChartAccess:
                         denial,
                     )
                 self.counters[text] += 1
+
+    def record_unfinished_merge(self) -> None:
+        """Count and log a delivered merge that has left resources with the retired record."""
+        _log.warning(
+            "a merged patient has more resources than one message moves, so a search for the survivor misses "
+            "some: send the merge again to move more"
+        )
+        self.counters["merges that have moved only a part of a large record"] += 1

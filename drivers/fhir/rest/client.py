@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterator, Mapping
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
@@ -94,7 +94,7 @@ class FhirClient:
             raise LinkError(f"{self.base} redirects to {target}: set `url` to the correct address")
         return response
 
-    async def search(self, query: str) -> AsyncIterator[Mapping[str, Any]]:
+    async def search(self, query: str) -> AsyncGenerator[Mapping[str, Any], None]:
         """Yield the resources from all result pages of a search such as `Patient?name=x`."""
         path, type_ = query, query.partition("?")[0].partition("/")[0]
         seen: set[str] = set()

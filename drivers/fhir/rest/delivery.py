@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from drivers.fhir.definitions.resource import ID, Resource, UnreadableResourceError, read_json, write_json
+from drivers.fhir.patient_types import CHART_TYPES
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.chart_access import ChartAccess
 from drivers.fhir.rest.client import FhirClient
@@ -45,6 +46,7 @@ from drivers.fhir.studies import (
     subject_at_server,
 )
 from drivers.fhir.updates.completion import Completed, complete, has_update_instructions
+from drivers.fhir.updates.instructions import BundleEntry
 from drivers.fhir.updates.server_state import RequestDeniedError, UnknownPathError, UpdateRejectedError
 from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.http.client_session import HttpResponse
@@ -56,6 +58,9 @@ from gateway.core.errors import LinkError
 RESEND_DELAY_S: Final = 1.0
 INLINE_PARSE_BYTES_MAX: Final = 100_000  # larger resources are parsed in a worker thread
 CONFLICT_ATTEMPTS_MAX: Final = 5  # attempts while another client keeps changing the same resource
+# Limit (FHIR): Transactions with which one message moves a merged patient's resources.
+# Beyond: The next message is delivered, and the status has a warning. Sending the merge again moves more.
+MERGE_TRANSACTIONS_MAX: Final = 25
 CONFLICTS: Final = frozenset({409, 412})
 
 
@@ -66,6 +71,11 @@ class Item(NamedTuple):
     data: bytes  # the serialised resource as received
     mark: uuid.UUID  # ID derived from the document, the same for every attempt
     may_be_there: bool  # a response was lost, so the server may already have it
+
+
+class _Outcome(NamedTuple):
+    rejection: str | None
+    continuation: list[BundleEntry]  # see `Completed`
 
 
 class _OptionalEntriesRejectedError(Exception):
@@ -237,9 +247,24 @@ class ResourceDelivery:
         )
 
     async def _send_updates(self, item: Item) -> str | None:
-        """Send a transaction with update instructions, if need be without chart entries of other systems.
+        """Send a transaction with update instructions, and those that move the rest of a merged record."""
+        for number in range(MERGE_TRANSACTIONS_MAX):
+            rejection, continuation = await self._send_permitted(item)
+            if rejection and number:
+                return f"the message is stored, but a part of the merged record has not moved: {rejection}"
+            if rejection or not continuation:
+                return rejection
+            item = item._replace(
+                resource={"resourceType": "Bundle", "type": "transaction", "entry": continuation}
+            )
+        self._charts.record_unfinished_merge()
+        return None
 
-        A server does not say reliably which entry it rejects. So each type is left out in turn, and then all.
+    async def _send_permitted(self, item: Item) -> _Outcome:
+        """Send a transaction with update instructions, if need be without resources of other systems.
+
+        A server does not say reliably which entry it rejects. So each type is left out in turn, then all
+        chart entries, and then all types.
         """
         omissions: list[set[str]] = [set()]
         while True:
@@ -247,10 +272,12 @@ class ResourceDelivery:
                 return await self._send_completed(item, omissions.pop(0))
             except _OptionalEntriesRejectedError as error:
                 if not omissions:
-                    omissions = [error.skipped | {type_} for type_ in sorted(error.types)]
-                    omissions += [error.skipped | error.types] if len(error.types) > 1 else []
+                    groups = [{type_} for type_ in sorted(error.types)]
+                    for group in (error.types.intersection(CHART_TYPES), error.types):
+                        groups += [group] if group and group not in groups else []
+                    omissions = [error.skipped | group for group in groups]
 
-    async def _send_completed(self, item: Item, skipped: Collection[str]) -> str | None:
+    async def _send_completed(self, item: Item, skipped: Collection[str]) -> _Outcome:
         """Complete a transaction from the server's state and send it; start again after a conflict."""
         previous: bytes | None = None
         rejection: str | None = None
@@ -260,8 +287,8 @@ class ResourceDelivery:
                     item.resource, skipped, is_retry=previous is not None
                 )
             except UpdateRejectedError as error:
-                return str(error)
-            bundle, created, labels, denied, optional = completed
+                return _Outcome(str(error), [])
+            bundle, created, labels, denied, optional, continuation = completed
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
                 reason = (
@@ -270,7 +297,7 @@ class ResourceDelivery:
                 )
                 if not await has_ambiguous_condition(bundle["entry"], server):
                     self._conflicts.retry_or_expire(item.mark, reason)
-                return reason
+                return _Outcome(reason, [])
             previous, self.rejection_body = data, b""
             statuses: list[int] = []
             try:
@@ -289,7 +316,8 @@ class ResourceDelivery:
                 if rejection is None:
                     self._batches.has_delivered = True
                     self._charts.record_denied(searches=denied, updates=skipped)
-                return rejection or await remove_labels(labels, self._client, self._clock)
+                rejection = rejection or await remove_labels(labels, self._client, self._clock)
+                return _Outcome(rejection, continuation)
         raise LinkError("repeated version conflicts: another client keeps changing the same resource")
 
     async def _complete(

@@ -11,7 +11,7 @@ from drivers.fhir.rest.client import NO_CACHE, FhirClient
 from drivers.fhir.rest.recent_writes import RecentWrites, search_tokens
 from drivers.fhir.rest.resources import matches_query, version_of
 from drivers.fhir.rest.responses import rejection_reason
-from drivers.fhir.rest.search_batches import Searches
+from drivers.fhir.rest.search_batches import Searches, is_full
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
@@ -75,7 +75,7 @@ class RemoteState:
                 results.append(current)
                 if current == hit:  # the index has caught up
                     self._recent.discard(path)
-        for path in missing:
+        for path in () if is_full(query, hits) else missing:
             current = await self._read_once(path)
             if current is not None and not (tokens and search_tokens(current).isdisjoint(tokens)):
                 results.append(current)

@@ -8,6 +8,7 @@ result differs from its guess, the transaction is completed again. Nothing is wr
 from __future__ import annotations
 
 import logging
+from contextlib import aclosing
 from typing import Final
 
 from drivers.fhir.definitions.resource import (
@@ -83,7 +84,13 @@ class Searches:
             guess = [] if type_ in _USUALLY_NEW else self._batches.latest.get(path)
             if guess is not None:
                 return self._guessed.setdefault(path, guess)
-        self._record(path, [dict(hit) async for hit in self._client.search(path)])
+        hits: list[Resource] = []
+        async with aclosing(self._client.search(path)) as results:
+            async for hit in results:
+                hits.append(dict(hit))
+                if is_full(path, hits):
+                    break
+        self._record(path, hits)
         return self._known[path]
 
     async def confirm(self) -> bool:
@@ -122,6 +129,11 @@ class Searches:
             )
             return []
         return entries
+
+
+def is_full(query: str, hits: list[Resource]) -> bool:
+    """Return whether a search has as many results as the `_count` at its end asks for."""
+    return query.endswith(f"&_count={len(hits)}")
 
 
 def _offers_batches(statement: Resource) -> bool:

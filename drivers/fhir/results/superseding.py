@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.patient_types import filed_under
 from drivers.fhir.rest.resources import token_query
 from drivers.fhir.results.authorities import require_same_authorities, with_authorities
 from drivers.fhir.results.conclusions import with_conclusion
@@ -134,9 +135,9 @@ class _Rewriter:
         elif group.type_ == ORDER:
             self._share_status(group, [stored for stored in surplus if stored in group.siblings])
         elif group.type_ == REPORT:  # the same report, filed under both of two merged patients
-            subjects = [targets(stored, "subject") for _, stored in pairs if stored]
+            subjects = [filed_under(stored) for _, stored in pairs if stored]
             for report in surplus:
-                if targets(report, "subject") not in subjects:
+                if filed_under(report) not in subjects:
                     self._withdraw(group, report)
         for line in group.cancelled:
             if line.get("status") not in {WITHDRAWN, CANCELLED} and not is_overtaken_by(group, line):

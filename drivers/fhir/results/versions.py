@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.patient_types import filed_under
 from drivers.fhir.results.evidence import UNFINISHED, has_value, result_paths
 from drivers.fhir.results.groups import CANCELLED, OBSERVATION, Effect, Group, Revision
 from drivers.fhir.results.identity import (
@@ -24,7 +25,6 @@ from drivers.fhir.results.identity import (
     is_legacy,
     observed_value,
     path_of,
-    targets,
 )
 from drivers.fhir.results.lateness import (
     is_before_whole_version,
@@ -195,7 +195,7 @@ def require_all_values(group: Group) -> None:
         if observed_value(line) and not _is_text(line)
     ]
     # Each of two merged records can have a copy of one result.
-    copies = Counter(subject for line in values for subject in targets(line, "subject") or [""])
+    copies = Counter(map(filed_under, values))
     is_equal = all(observed_value(line) == observed_value(values[0]) for line in values)
     if max(copies.values(), default=0) > len(group.entries) and not is_equal:
         hint = ". If some belong to another organism, number the organisms in OBX-4 and OBR-26.2"

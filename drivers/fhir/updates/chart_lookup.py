@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.patient_types import CHART_TYPES, patient_references, visit_references
+from drivers.fhir.patient_types import patient_references, visit_references
 from drivers.fhir.results.identity import objects, path_of
 from drivers.fhir.updates.instructions import BundleEntry, condition_of
 from drivers.fhir.updates.server_state import (
@@ -18,16 +18,16 @@ from drivers.fhir.updates.server_state import (
 
 
 class LenientState:
-    """A `ServerState` that has no entries of a chart type whose search is denied, unless it is written.
+    """A `ServerState` that has no resources of an optional type whose search is denied.
 
     A site that sends no allergies needs no permission to read them, and its merges must still succeed.
     """
 
-    def __init__(self, server: ServerState, written_types: Collection[str], skipped: Collection[str]) -> None:
-        """`skipped` has the chart types that are not searched at all."""
+    def __init__(self, server: ServerState, *, optional: set[str], skipped: Collection[str]) -> None:
+        """Those of the `optional` types that are `skipped` are not searched at all."""
         self._server: Final = server
-        self._written_types: Final = written_types
-        self._skipped: Final = skipped
+        self._optional: Final = optional
+        self._skipped: Final = optional.intersection(skipped)
         self.denied: Final[set[str]] = set()
 
     async def search(self, type_: str, query: str) -> list[Resource]:
@@ -38,7 +38,7 @@ class LenientState:
             return await self._server.search(type_, query)
         # With an invalid login the transaction fails too, and is retried with these searches.
         except (RequestDeniedError, UnauthorisedError, UnknownPathError):
-            if type_ not in CHART_TYPES or type_ in self._written_types:
+            if type_ not in self._optional:
                 raise
             self.denied.add(type_)
             return []

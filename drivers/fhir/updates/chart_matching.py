@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.patient_types import CHART_TYPES, patient_references, visit_references, with_patients
+from drivers.fhir.patient_types import CHART_TYPES, patient_references, visit_references
 from drivers.fhir.results.identity import (
     UNIQUE,
     WITHDRAWN,
@@ -25,7 +25,7 @@ from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.orders import MOVED
 from drivers.fhir.updates.appointments import with_other_resources
 from drivers.fhir.updates.chart_lookup import chart_entries, visit_addresses
-from drivers.fhir.updates.chart_merges import LIST, MERGED, surviving_record
+from drivers.fhir.updates.chart_merges import LIST, MERGED, merged_records, successors
 from drivers.fhir.updates.former_lists import former_list_keys
 from drivers.fhir.updates.instructions import (
     BundleEntry,
@@ -167,7 +167,7 @@ async def _incoming(
 ) -> _Incoming:
     resource, type_ = entry["resource"], entry["resource"]["resourceType"]
     patients = [url for url in patient_references(resource) if lookup.patient_condition(url)]
-    records = frozenset[str]().union(*[await lookup.patient_records(url) for url in patients])
+    records = frozenset[str]().union(*[await merged_records(url, entries, lookup) for url in patients])
     stored = {path_of(item): item for item in await chart_entries(type_, records, server)}
     stored |= {
         path: item
@@ -185,10 +185,9 @@ async def _incoming(
     if type_ in _OF_ONE_VISIT:
         visit = await visit_addresses(resource, entries, server) or {""}
         candidates = [item for item in candidates if not visit.isdisjoint(visit_references(item) or [""])]
-    survivors = {url: (await surviving_record(url, lookup, server))[0] for url in patients}
-    if retired := {url: survivor for url, survivor in survivors.items() if url != survivor}:
-        entry = {**entry, "resource": with_patients(resource, retired)}
-    return _Incoming(entry, candidates, records, bool(retired), any(map(lookup.has_taken_number, patients)))
+    own = [await server.matching("Patient", lookup.patient_condition(url)) for url in patients]
+    is_retired = any(successors(record) for matches in own for record in matches)
+    return _Incoming(entry, candidates, records, is_retired, any(map(lookup.has_taken_number, patients)))
 
 
 def _in_list(stored: Resource, key: str) -> Resource:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from drivers.fhir.definitions.resource import ID, Resource
-from drivers.fhir.patient_types import CHART_TYPES
+from drivers.fhir.patient_types import CHART_TYPES, PATIENT_TYPES
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.identity import objects
@@ -39,11 +39,11 @@ from drivers.fhir.updates.patient_details import with_former_names
 from drivers.fhir.updates.patient_links import link_patients
 from drivers.fhir.updates.patients import identify_patients
 from drivers.fhir.updates.pending import PendingState
-from drivers.fhir.updates.retired_deaths import pass_on_deaths
+from drivers.fhir.updates.retired_details import pass_on_details
 from drivers.fhir.updates.separation import require_separate_patients
 from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 from drivers.fhir.updates.sets import as_member, end_omitted, find_sets
-from drivers.fhir.updates.survivors import file_on_survivors
+from drivers.fhir.updates.survivors import move_records
 from drivers.fhir.updates.visit_changes import change_visits
 from drivers.fhir.updates.visits import identify_visits
 from gateway.core.documents.clinical_identity import DoubtfulMatchError
@@ -66,7 +66,6 @@ RULES: Final[Sequence[Callable[[PendingState], Awaitable[None]]]] = (
     present_reports,
     reconcile_diagnoses,
     end_mentions,
-    file_on_survivors,
 )
 """The rules that run after entries are merged, because they depend on the result."""
 
@@ -78,8 +77,9 @@ class Completed(NamedTuple):
     # indexes of conditional creates; their data is lost if another system creates the resource first
     created: list[int]
     removed_labels: dict[str, list[Resource]]  # security labels, by `Type/id`
-    denied_types: set[str]  # chart entries that could not follow a merge or move, because they cannot be read
-    optional_types: set[str]  # chart entries that only follow one, and that the destination does not write
+    denied_types: set[str]  # those that could not follow a merge or move, because they cannot be read
+    optional_types: set[str]  # those that only follow one, and that the destination does not write
+    continuation: list[BundleEntry]  # the entries of a further transaction that moves more of a merged record
 
 
 def has_update_instructions(bundle: Mapping[str, Any]) -> bool:
@@ -111,7 +111,8 @@ async def complete(
     """
     entries: list[BundleEntry] = bundle["entry"]
     written = _types_in(entries).union(written_types)
-    server = lenient = LenientState(server, written, skipped_types)
+    records = LenientState(server, optional=PATIENT_TYPES.keys() - written, skipped=skipped_types)
+    server = lenient = LenientState(server, optional=set(CHART_TYPES) - written, skipped=skipped_types)
     try:
         for step in STEPS:
             entries = await step(entries, server)
@@ -169,9 +170,11 @@ async def complete(
     pending = PendingState(ready, entries, server)
     for rule in RULES:
         await rule(pending)
-    await pass_on_deaths(pending, now_s=now_s)
-    optional = _types_in(ready).intersection(CHART_TYPES) - written
-    return Completed({**bundle, "entry": ready}, created, labels, lenient.denied, optional)
+    move = await move_records(pending, records, is_limited=not is_exclusive)
+    await pass_on_details(pending, now_s=now_s)
+    optional = (_types_in(ready).intersection(CHART_TYPES) | move.types) - written
+    denied = lenient.denied | records.denied
+    return Completed({**bundle, "entry": ready}, created, labels, denied, optional, move.continuation)
 
 
 def _types_in(entries: Sequence[BundleEntry]) -> set[str]:

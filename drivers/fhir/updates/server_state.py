@@ -28,7 +28,10 @@ class ServerState(Protocol):
     """Read access for one attempt at one transaction. Callers must not modify the results."""
 
     async def search(self, type_: str, query: str) -> list[Resource]:
-        """Return the results of a search. A server may ignore parameters, so callers check them."""
+        """Return the results of a search. A server may ignore parameters, so callers check them.
+
+        If the query ends with `_count`, the results beyond that number may be left out.
+        """
         ...
 
     async def matching(self, type_: str, condition: str) -> list[Resource]:

@@ -1,84 +1,132 @@
-"""Files the visits, orders and results that a message writes on the patient who has survived a merge.
+"""Gives everything that belongs to a retired patient record to the record that has replaced it.
 
 Senders go on using a retired number, so the number in a message must not decide where a resource is.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
 
-from drivers.fhir.definitions.resource import Resource, objects_in
-from drivers.fhir.patient_types import with_patients
-from drivers.fhir.results.groups import OBSERVATION, ORDER, REPORT, SPECIMEN
-from drivers.fhir.results.identity import targets
-from drivers.fhir.studies import TYPE as STUDY
-from drivers.fhir.updates.chart_merges import successors
-from drivers.fhir.updates.metadata import has_same_content
+from drivers.fhir.definitions.resource import Resource, objects_in, write_json
+from drivers.fhir.patient_types import FORMER_PATIENT, PATIENT_TYPES, patient_references, with_patients
+from drivers.fhir.results.identity import identifier_value, path_of, targets
+from drivers.fhir.studies import is_study_with_series, merge_studies
+from drivers.fhir.updates.chart_merges import LIST, MERGED, successors
+from drivers.fhir.updates.instructions import BundleEntry, with_instructions
+from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.pending import PendingState
-from drivers.fhir.updates.visit_lookup import VISIT
+from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
+from drivers.fhir.updates.sets import with_part_time
+from drivers.fhir.updates.visit_lookup import part_time
 
-_TYPES: Final = (VISIT, ORDER, REPORT, OBSERVATION, SPECIMEN, STUDY)
-
-
-async def file_on_survivors(pending: PendingState) -> None:
-    """Give the transaction's resources to the surviving patient. A report takes its results with it."""
-    written = list(pending.written(*_TYPES))
-    subjects = dict.fromkeys(subject for _, resource in written for subject in targets(resource, "subject"))
-    if not any([await _is_merged(subject, pending) for subject in subjects]):
-        return
-    if all([await _is_repeated(address, resource, pending) for address, resource in written]):
-        return
-    for address, resource in list(pending.written(*_TYPES)):  # without those that were found
-        if _may_move(address, resource, pending):
-            await _move(address, pending)
-    for address, report in list(pending.written(REPORT)):
-        members = [pending.address(path) for name in ("result", "specimen") for path in targets(report, name)]
-        has_others = not all(map(pending.is_written, members))
-        if not has_others or await _changes_patient(address, report, pending):
-            for member in members:
-                await _move(member, pending)
+# Limit (FHIR): Resources of a merged patient that one transaction moves to the survivor.
+# Beyond: Further transactions move the rest.
+MOVED_RESOURCES_MAX: Final = 400
+_FULL_BYTES: Final = 2 << 20  # a transaction that has moved this much takes no further resource
+_CONTINUES: Final = "continues-merge"
+# If a record needs several transactions, its allergies must not wait for its readings.
+_ORDER: Final = sorted(
+    PATIENT_TYPES, key=lambda name: (not PATIENT_TYPES[name].is_chart_entry, name == "Observation")
+)
 
 
-async def _is_merged(subject: str, pending: PendingState) -> bool:
-    """Return whether a patient of the transaction has a link of a merge. That needs no further request."""
-    if not pending.is_written(pending.address(subject)):
-        return False
-    patient = await pending.get(await pending.resolve(subject)) or {}
-    return any(link.get("type") in {"replaces", "replaced-by"} for link in objects_in(patient, "link"))
+class RecordMove(NamedTuple):
+    """What a transaction moves beyond the resources of its message."""
+
+    types: set[str]
+    continuation: list[BundleEntry]  # the entries of a transaction that moves more; empty if nothing is left
 
 
-async def _is_repeated(address: str, resource: Resource, pending: PendingState) -> bool:
-    """Return whether the server has a resource as it is, as when a message is sent again after the merge."""
-    if await pending.resolve(address) != address:  # a conditional create has found it
-        return True
-    stored = await pending.lookup.read(address) if "id" in resource else None
-    if stored is None or not has_same_content(stored, resource):
-        return False
-    return targets(stored, "subject") == [
-        await pending.resolve(item) for item in targets(resource, "subject")
-    ]
+async def move_records(pending: PendingState, server: ServerState, *, is_limited: bool) -> RecordMove:
+    """Give the transaction's resources to the surviving patient. Raises `UpdateRejectedError`.
+
+    The rest of the retired records moves too if this is a merge, or if it finds a resource that was left.
+    """
+    survivors = await _survivors(pending)
+    if not survivors:
+        return RecordMove(set(), [])
+    is_due = any(
+        successors(pending.stated(address)) or _CONTINUES in pending.instructions(address)
+        for address, _ in pending.written("Patient")
+    )
+    for address, resource in list(pending.written(*PATIENT_TYPES)):
+        pending.put(address, resource, _for_survivor(resource, survivors, pending))
+        path = await pending.resolve(address)
+        stored = await (pending.lookup.read(path) if path == address else pending.get(path))
+        if stored is not None and not survivors.keys().isdisjoint(patient_references(stored)):
+            is_due = True
+            await _move(stored, survivors, pending)
+            if path != address and is_study_with_series(resource) and (study := await pending.get(path)):
+                pending.put(path, study, merge_studies(study, resource))  # its entry is now an update
+    try:
+        return await _move_rest(survivors if is_due else {}, pending, server, is_limited=is_limited)
+    except RequestDeniedError as error:  # waiting for the permission would block all other patients
+        raise UpdateRejectedError(f"cannot find the resources of the merged patient: {error}") from None
 
 
-def _may_move(address: str, resource: Resource, pending: PendingState) -> bool:
-    if resource["resourceType"] == STUDY:  # further images are compared with the patient of a stored study
-        return "id" in resource
-    if resource["resourceType"] in {OBSERVATION, SPECIMEN} and not pending.instructions(address):
-        # One that only gains a link, such as an organism, stays with its report.
-        return not any(subject.startswith("Patient/") for subject in targets(resource, "subject"))
-    return True
+async def _survivors(pending: PendingState) -> dict[str, str]:
+    """Return the surviving record for each retired one of the transaction's patients, both by address."""
+    references = [address for address, _ in pending.written("Patient")]
+    references += [url for _, item in pending.written(*PATIENT_TYPES) for url in patient_references(item)]
+    own = [url for url in dict.fromkeys(references) if pending.is_written(pending.address(url))]
+    records = list(dict.fromkeys([await pending.resolve(url) for url in own]))
+    for record in records:  # it grows
+        for link in objects_in(await pending.get(record) or {}, "link"):
+            others = targets(link, "other") if link.get("type") in {"replaces", "replaced-by"} else []
+            records += [other for other in map(pending.address, others) if other not in records]
+    survivors = {record: await survivor_of(record, pending) for record in records}
+    return {record: survivor for record, survivor in survivors.items() if record != survivor}
 
 
-async def _changes_patient(address: str, report: Resource, pending: PendingState) -> bool:
-    stored = await pending.lookup.read(address) or {}
-    return targets(stored, "subject") != [pending.address(subject) for subject in targets(report, "subject")]
+async def _move_rest(
+    survivors: Mapping[str, str], pending: PendingState, server: ServerState, *, is_limited: bool
+) -> RecordMove:
+    retired = sorted(record for record in survivors if record.startswith("Patient/"))
+    query = f"patient={','.join(retired)}" + f"&_count={MOVED_RESOURCES_MAX}" * is_limited
+    types, count, size_bytes, has_more = set[str](), 0, 0, False
+    for type_ in _ORDER if retired else ():
+        results = await server.search(type_, query)
+        has_more |= is_limited and len(results) >= MOVED_RESOURCES_MAX
+        for stored in results:
+            if survivors.keys().isdisjoint(patient_references(stored)):
+                continue
+            if is_limited and (count >= MOVED_RESOURCES_MAX or size_bytes >= _FULL_BYTES):
+                return RecordMove(types, list(map(_continuation, retired)))
+            await _move(stored, survivors, pending)
+            types.add(type_)
+            count, size_bytes = count + 1, size_bytes + len(write_json(stored))
+    return RecordMove(types, list(map(_continuation, retired)) if has_more else [])
 
 
-async def _move(address: str, pending: PendingState) -> None:
-    resource = await pending.get(address) or {}
-    for subject in targets(resource, "subject"):
-        record = pending.address(subject)
-        if (survivor := await survivor_of(record, pending)) != record:
-            pending.put(address, resource, with_patients(resource, {subject: survivor}))
+def _continuation(record: str) -> BundleEntry:
+    entry = {"resource": {"resourceType": "Patient"}, "request": {"method": "PUT", "url": record}}
+    return with_instructions(entry, {"merge": ["true"], _CONTINUES: ["true"]})
+
+
+async def _move(stored: Resource, survivors: Mapping[str, str], pending: PendingState) -> None:
+    """Move a stored resource, with the changes that the transaction has for it."""
+    path, former = path_of(stored), [record for record in patient_references(stored) if record in survivors]
+    current = (await pending.get(path) if pending.is_written(path) else None) or stored
+    moved = with_former_patients(_for_survivor(current, survivors, pending), former)
+    if identifier_value(moved, LIST) and (time := part_time(await pending.get(former[0]) or {}, "active")):
+        moved = with_part_time(moved, MERGED, time)
+    pending.put(path, current, moved)
+
+
+def _for_survivor(resource: Resource, survivors: Mapping[str, str], pending: PendingState) -> Resource:
+    records = {url: pending.address(url) for url in patient_references(resource)}
+    new = {url: survivors[record] for url, record in records.items() if record in survivors}
+    return with_former_patients(with_patients(resource, new), map(pending.address, new)) if new else resource
+
+
+def with_former_patients(resource: Resource, records: Iterable[str]) -> Resource:
+    """Return a resource with a tag for each of these records that is stored.
+
+    Unlike an identifier, a tag is never taken for a visit or order number.
+    """
+    tags = [{"system": FORMER_PATIENT, "code": record} for record in records if record.startswith("Patient/")]
+    return merge_resource(resource, {"meta": {"tag": tags}}, {}, now_s=0)
 
 
 async def survivor_of(record: str, pending: PendingState) -> str:

@@ -20,12 +20,12 @@ from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import FILLER, numbers_of
 from drivers.fhir.results.orders import OPEN
 from drivers.fhir.updates.chart_lookup import chart_entries
-from drivers.fhir.updates.chart_merges import surviving_record
 from drivers.fhir.updates.event_times import parse_event_time
 from drivers.fhir.updates.instructions import BundleEntry
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
 from drivers.fhir.updates.sets import update_entry
+from drivers.fhir.updates.survivors import with_former_patients
 from drivers.fhir.updates.visit_lookup import period_bound
 
 # Limit (FHIR): Resources that follow a visit when it is moved, merged or renumbered.
@@ -85,11 +85,10 @@ class VisitData:
         return resources
 
     async def _changed(self, resource: Resource) -> Resource:
-        patient = self._patient
-        if resource.get("resourceType") in CHART_TYPES:
-            patient, *_ = await surviving_record(patient, self._lookup, self._server)
-        change = with_patients(resource, dict.fromkeys(patient_references(resource), patient))
-        return merge_resource(resource, with_visits(change, self._addresses), {}, now_s=0)
+        patients, own = patient_references(resource), await self._lookup.patient_records(self._patient)
+        change = with_visits(with_patients(resource, dict.fromkeys(patients, self._patient)), self._addresses)
+        moved = merge_resource(resource, change, {}, now_s=0)
+        return with_former_patients(moved, (patient for patient in patients if patient not in own))
 
     async def _remaining(
         self, data: dict[str, Resource], visit: Resource, *more_types: str

@@ -60,13 +60,8 @@ class Chart:
         return self.resources[links[0]] if links else None
 
     def _subject(self, resource: Resource) -> str:
-        """Return the patient's current number. R4 lets references to a merged patient stay."""
-        patient = self.resources[resource["subject"]["reference"]]
-        for _ in self.resources:  # bounded, in case the links form a cycle
-            if (successor := self._successor(patient)) is None:
-                break
-            patient = successor
-        return self._number(patient)
+        """Return the number under which a search finds a resource."""
+        return self._number(self.resources[resource["subject"]["reference"]])
 
     def _patient(self, patient: Resource) -> Iterator[Fact]:
         number, successor = self._number(patient), self._successor(patient)

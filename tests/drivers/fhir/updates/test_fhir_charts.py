@@ -271,12 +271,12 @@ def test_a_placeholder_code_is_told_apart_by_its_description() -> None:
     assert first["request"] != second["request"], "for a receiver without lookups"
 
 
-def test_a_merge_gives_the_chart_to_the_survivor_and_only_links_the_rest() -> None:
+def test_a_merge_gives_the_whole_chart_to_the_survivor() -> None:
     history = History(*whole_chart(), feed("R01", "OBR|1|7||K", "OBX|1|NM|K||4"))
     history.accept(feed("A40", f"MRG|{A}", patient=B, at=1, name="adt-to-fhir"))
     history.accept(*whole_chart(), *whole_chart(B)[1:])
     assert owners(history) == {type_: ["B"] for type_ in CHART_TYPES}
-    assert history.types_of("A") == ["DiagnosticReport", "Encounter", "Observation", "ServiceRequest"]
+    assert history.types_of("A") == []
 
 
 def test_a_repeated_admission_does_not_change_a_retired_record() -> None:
@@ -377,14 +377,16 @@ def test_a_denied_update_only_warns_unless_the_type_is_written(
 
 def test_the_own_server_stores_and_merges_every_type(tmp_path: Path) -> None:
     assert PATIENT_TYPES.keys() <= PARAMETERS.keys()
-    rejections, store = store_documents(tmp_path, *whole_chart(), feed("A40", f"MRG|{A}", patient=B, at=1))
+    result, types = feed("R01", "OBR|1|7||K", "OBX|1|NM|K||4", "SPM|1|||BLD"), list(PATIENT_TYPES)
+    merge = feed("A40", f"MRG|{A}", patient=B, at=1)
+    rejections, store = store_documents(tmp_path, *whole_chart(), result, image("HOSP", []), merge)
     (survivor,) = [patient for patient in search_resources(store, "Patient") if patient.get("active", True)]
-    queries = [read_query(type_, f"patient={survivor['id']}", is_lenient=False) for type_ in CHART_TYPES]
+    queries = [read_query(type_, f"patient={survivor['id']}", is_lenient=False) for type_ in types]
     stored = [
         read_json(item.content)["resourceType"] for query in queries for item in store.search(query).resources
     ]
     store.close()
-    assert (set(rejections), stored) == ({None}, list(CHART_TYPES))
+    assert (set(rejections), stored) == ({None}, types)
 
 
 def test_an_appointment_is_moved_and_cancelled() -> None:
@@ -593,3 +595,19 @@ def test_an_image_that_contradicts_the_stored_patient_is_rejected() -> None:
     history.accept(image("HOSP", [], {"PatientName": "OTHER^B"}))
     stranger = image("HOSP", [], {"PatientName": "OTHER^B", "PatientBirthDate": "19800101"})
     assert "PatientBirthDate" in history.rejection(stranger)
+
+
+@pytest.mark.parametrize("is_left", [False, True], ids=["moved", "left with the retired record"])
+def test_further_images_under_a_retired_number_join_their_study(is_left: bool) -> None:
+    def study(instance: str) -> Any:
+        uids = {"SeriesInstanceUID": "1.2.3.1", "SOPInstanceUID": instance, "SOPClassUID": "1.2.840.1"}
+        return image("HOSP", [], uids)
+
+    history = History(study("1.1"))
+    (before,) = history.resources_of_type("ImagingStudy")
+    history.accept(feed("A40", f"MRG|{A}", patient=B, at=1))
+    if is_left:
+        history.store(before, f"ImagingStudy/{before['id']}")
+    history.accept(study("1.2"))
+    (stored,) = history.resources_of_type("ImagingStudy")
+    assert (history.number_at(stored, "subject"), stored["numberOfInstances"]) == ("B", 2)
