@@ -52,7 +52,7 @@ class WindowState:
     def commit_with_results(self, compiled: CompiledSite) -> frozenset[Layout]:
         """Select and return the layouts whose state goes into the journal. Call it before `resume`."""
         self._layouts = frozenset()
-        if compiled.windows is not None and compiled.site.pair is None:  # a partner has the state
+        if compiled.windows is not None:
             from gateway.pipeline.windows.committed import committed_layouts
 
             self._layouts = committed_layouts(compiled.windows)

@@ -131,6 +131,7 @@ class Continuation:
         saved: SavedSpans,
         stored: StoredSnapshots,
         at: Resumption,
+        committed: Container[Group],
         on_crash: Callable[[Group, Mapping[int, SavedTag], Resumption], None],
     ) -> Iterator[Batch]:
         """Resume the groups after a restart, and yield their last results.
@@ -160,8 +161,8 @@ class Continuation:
             returned = self._take_kept(group, start_ns, saved_by_column)
             saved_by_column = _for_current_inputs(plan, saved_by_column) | returned
             recorded = []
-            # after a crash
-            if at.stopped_ns > max([tag.until_ns for tag in saved_by_column.values()], default=0):
+            has_crashed = at.stopped_ns > max([tag.until_ns for tag in saved_by_column.values()], default=0)
+            if has_crashed:
                 recorded = [
                     column
                     for column, tag in enumerate(plan.tags)
@@ -169,7 +170,10 @@ class Continuation:
                 ]
             if recorded:
                 on_crash(group, saved_by_column, at)
-            group.resume(stored.of_group(plan, saved_by_column), at._replace(from_history=recorded))
+            group.resume(
+                stored.of_group(plan, saved_by_column),
+                at._replace(from_history=recorded, is_behind=has_crashed and group not in committed),
+            )
             # After the clock was set back, a backfill finds no gap.
             is_set_back = at.stopped_ns > at.wall_ns and isinstance(group, SpanGroup)
             for column in range(len(plan.tags)) if is_set_back else returned:

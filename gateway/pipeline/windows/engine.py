@@ -114,6 +114,10 @@ class TimeWindows:
         self._finished_ns = 0  # for `pop_finished_ns`
         self._epoch: Final = epoch
         self._committed: Final = OrderedSet(group for group in self._groups if group.plan.layout in committed)
+        self._outer: Final[dict[Layout, list[Group]]] = {}  # the committed groups that take a layout's spans
+        for outer in self._committed:
+            for layout in plan.of_spans.keys() & outer.plan.sources:
+                self._outer.setdefault(layout, []).append(outer)
         self._unsaved: dict[Group, Count] = {}
         self._aggregated_ns = monotonic_ns  # how far results and saves have aggregated the sources
         counts, moments = with_committed(tuple(counts))
@@ -125,7 +129,9 @@ class TimeWindows:
         self._saved_at = saved.moment if saved.moment is not None and saved.moment.epoch < epoch else None
         at = Resumption(Cause.RESTART, wall_ns, monotonic_ns, is_synchronised, stopped_ns)
         stored = StoredSnapshots(plan, counts, wall_ns)
-        self._ready.extend(self._continuation.restore(saved, stored, at, self._queue_interrupted_span))
+        self._ready.extend(
+            self._continuation.restore(saved, stored, at, self._committed, self._queue_interrupted_span)
+        )
         self._schedule_next(wall_ns, monotonic_ns)
 
     def _create_group(self, plan: WindowGroup, wall_ns: int, monotonic_ns: int) -> Group:
@@ -230,8 +236,11 @@ class TimeWindows:
         """Keep a committed group's state for `take_unsaved`, as of the time that its sources have reached."""
         if group not in self._committed:
             return
-        until_ns = max(self._aggregate(group, monotonic_ns - LATE_NS), self._aggregated_ns)
-        group.aggregate_until(until_ns)
+        if isinstance(group, LateGroup):  # it buffers nothing
+            until_ns = min(monotonic_ns, group.end_ns - group.clock_offset_ns)
+        else:
+            until_ns = max(self._aggregate(group, monotonic_ns - LATE_NS), self._aggregated_ns)
+            group.aggregate_until(until_ns)
         until_ns = max(until_ns, min(group.start_ns - group.clock_offset_ns, monotonic_ns))
         plan, tags = group.plan, group.snapshot(until_ns)
         group.pack()
@@ -277,6 +286,7 @@ class TimeWindows:
             batch.cause = BatchCause.EVENT if group.end_ns == next_end_ns else BatchCause.HISTORY
             if batch.cause is BatchCause.EVENT:
                 group.results.correct(results)
+                self._capture(group, monotonic_ns)
                 self._record_finished(group)
             yield self._with_time_quality(batch)
 
@@ -360,7 +370,10 @@ class TimeWindows:
         for late in self._late.get(batch.layout, ()):
             late.add_batch(batch, proven)
         if source is not None and source.is_of_spans:
-            self._add_span_results(source, batch, proven)
+            source.add_span_results(batch, proven)
+        if batch.layout in self._outer:
+            for outer in self._outer[batch.layout]:
+                self._capture(outer, batch.monotonic_ns)
         if batch.cause is BatchCause.HISTORY:  # historical values do not change the current state
             if source is not None and not source.is_of_spans:
                 source.add_stored_events(batch)
@@ -377,12 +390,6 @@ class TimeWindows:
             self._has_openings = False
             yield from self._openings([group for group in self._so_far if group.plan.condition is not None])
 
-    def _add_span_results(self, source: Source, batch: Batch, proven: Mapping[int, Value]) -> None:
-        source.add_span_results(batch, proven)
-        for group in self._committed:
-            if batch.layout in group.plan.sources:
-                self._capture(group, batch.monotonic_ns)
-
     def _process_condition(self, group: ConditionGroup, batch: Batch) -> Iterator[Batch]:
         if group in self._gaps.batches:
             self._gaps.mark(group)
@@ -390,6 +397,7 @@ class TimeWindows:
         start_ns = group.start_ns
         for result_batch in group.process_condition(batch):
             self._capture(group, batch.monotonic_ns)  # first, so that it shares the result's commit
+            start_ns = group.start_ns
             yield self._with_time_quality(result_batch)
         if group.start_ns != start_ns:
             self._capture(group, batch.monotonic_ns)
@@ -434,6 +442,8 @@ class TimeWindows:
         self._clock_offset_ns, self._is_synchronised = wall_ns - monotonic_ns, is_synchronised
         for source in self._sources.values():
             source.clock_offset_ns = self._clock_offset_ns
+        for group in self._committed if is_stepped else ():
+            self._capture(group, monotonic_ns)
         yield from self._openings(self._so_far)
         while self._groups and (at_ns := min(map(_next, self._groups))) <= wall_ns:
             self._apply_corrections(monotonic_ns)
@@ -458,7 +468,8 @@ class TimeWindows:
             self._gaps.mark(group)
             self._sums.mark(group)
             batch = group.due(wall_ns, monotonic_ns)
-            self._capture(group, monotonic_ns)
+            if batch is not None and not group.plan.over_ns:  # a step changes nothing that is saved
+                self._capture(group, monotonic_ns)
             group.pack()
             if batch is not None:
                 yield self._with_time_quality(batch, is_final=is_ahead)

@@ -80,7 +80,8 @@ class Group(ABC):
         """Continue from a snapshot: each tag's state replaces what it has counted so far.
 
         A takeover continues the current span. Otherwise the saved span is opened again unless it is known to
-        have been published, and is due at once if it has ended in the meantime.
+        have been published, and is due at once if it has ended in the meantime. The last result is shown
+        again unless the previous run may have published a later one.
         """
         if not tags:
             return
@@ -89,7 +90,8 @@ class Group(ABC):
         else:
             saved = {column: tag.saved for column, tag in tags.items()}
             first = next(iter(saved.values()))
-            if not has_ended(first, self.plan.every, self._zone, min(at.stopped_ns, at.wall_ns)):
+            is_superseded = has_ended(first, self.plan.every, self._zone, min(at.stopped_ns, at.wall_ns))
+            if not (is_superseded or (at.is_behind and self.plan.has_unscheduled_results)):
                 self.results.correct(
                     {column: tag.told for column, tag in saved.items() if tag.told is not None}
                 )

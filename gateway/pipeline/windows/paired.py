@@ -187,6 +187,7 @@ class PairedWindows(TimeWindows):
                 if plan.layout not in self.held.batches:
                     group.results.correct(self.held.current(plan.layout))
                 if copy is not None:
+                    self._capture(group, monotonic_ns)
                     yield copy
 
     def _input_of(self, key: StateKey) -> str:

@@ -140,6 +140,11 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
         return not (self.over_ns or self.so_far)
 
     @property
+    def has_unscheduled_results(self) -> bool:
+        """Whether the result of a finished span can appear at any time, because of `while` or `late`."""
+        return self.is_of_spans and (self.condition is not None or self.late_ns > 0)
+
+    @property
     def step_ns(self) -> int:
         """The step by which an `over` window advances."""
         return max(NS_PER_S, self.over_ns // STEPS_PER_WINDOW // NS_PER_S * NS_PER_S)

@@ -52,6 +52,7 @@ class Resumption(NamedTuple):
     is_synchronised: bool = True
     stopped_ns: int = 0  # the last time at which the previous run is known to have been alive
     from_history: Collection[int] = ()  # the columns for which the history has more than was saved
+    is_behind: bool = False  # the previous run may have published results after it saved the snapshot
 
 
 def saved_tags(plan: WindowGroup, tags: Mapping[int, SharedTag]) -> dict[int, SavedTag]:

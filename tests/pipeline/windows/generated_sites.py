@@ -63,6 +63,7 @@ class Plant:
 
     def __init__(self, seed):
         self.random = rng = random.Random(seed)
+        self.commits = seed // 4 % 2 == 1  # the state of windows with their results
         self.interrupted_s = rng.randrange(28, 50)
         self.off_s, self.unsaved_s = rng.choice([0, 0, 3, 14]), rng.choice([2, 8, 23])
         self.standby_s = self.interrupted_s - rng.choice([2, 12, 25])
@@ -164,15 +165,20 @@ class Gateway(PairMember):
             )
 
 
+class CommittingGateway(Gateway):
+    commits = True
+
+
 def play(directory, plant, packing, interruption=None):
     """Return the published results, by tag."""
-    site, by_second = Gateway(directory, plant.tags), defaultdict(list)
+    gateway = CommittingGateway if plant.commits else Gateway
+    site, by_second = gateway(directory, plant.tags), defaultdict(list)
     for message in plant.messages:
         by_second[message.arrived // S].append(message)
     sites, published, saved, off_until_s = [site], [], (), 0
     for second in range(SECONDS):
         if interruption == "takeover" and second == plant.standby_s:
-            sites.append(Gateway(directory, plant.tags))
+            sites.append(gateway(directory, plant.tags))
             sites[1].is_standby = True
             sites[1].start(second)
         if second < off_until_s:
@@ -183,6 +189,7 @@ def play(directory, plant, packing, interruption=None):
             each.wait_until(second + INTERRUPTED / S)
         if interruption == "kill" and second == plant.interrupted_s - plant.unsaved_s:
             saved = site.saved()
+            site.windows.take_unsaved()
         if second != plant.interrupted_s:
             continue
         if interruption == "reload":
@@ -194,7 +201,9 @@ def play(directory, plant, packing, interruption=None):
             site.take_over()
         elif interruption is not None:
             off_until_s, site.stopped_ns = second + 1 + plant.off_s, site.clock.wall_ns()
-            site.start(site.now_s + plant.off_s, saved or site.saved())
+            site.start(
+                site.now_s + plant.off_s, [*saved, *site.windows.take_unsaved()] if saved else site.saved()
+            )
     site.wait_until(SECONDS + 1)
     published.append(site.results())
     return {name: [result for each in published for result in each[name]] for name in plant.windows}

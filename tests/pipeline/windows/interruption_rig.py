@@ -13,7 +13,7 @@ from gateway.pipeline.windows.paired import PairedWindows
 from gateway.pipeline.windows.partner_state import Provenance
 from gateway.pipeline.windows.past_state import Past
 from gateway.pipeline.windows.snapshot import SharedTag
-from tests.pipeline.windows.span_rig import METERS, SpanSite
+from tests.pipeline.windows.span_rig import METERS, CommittingSite, SpanSite
 
 SECONDS = 100
 
@@ -97,3 +97,29 @@ class Run:
                     standby.take_over()
                     self.site, sites = standby, [standby]
             self.shown.append({name: self.site.current(name) for name in tags})
+
+
+class Kill:
+    """The results before and after a kill, which comes 0.75 s after scan `at` and 14 s after a save.
+
+    A peak of the previous span arrives 3 s into each span of 20 s.
+    """
+
+    def __init__(self, directory, tags, at, *, commits, off_s=1):
+        site = (CommittingSite if commits else SpanSite)(directory, tags)
+        for second, scan in enumerate(readings(0)[: at + off_s + 15]):
+            if at < second <= at + off_s:
+                continue
+            site.wait_until(second + 0.25)
+            site.read(METERS[0], scan)
+            if second % 20 == 3:
+                site.late_peak(METERS[0], second - 5, 100 + second)
+            site.wait_until(second + 0.75)
+            if second == at - 14:
+                file = site.saved()
+                site.windows.take_unsaved()
+            if second == at:
+                self.before, site.stopped_ns = site.results(), site.clock.wall_ns()
+                site.forget_results()
+                site.start(site.now_s + off_s, [*file, *site.windows.take_unsaved()])
+        self.after = site.results()

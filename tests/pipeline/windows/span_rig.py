@@ -211,5 +211,9 @@ class SpanSite:
         return reading.value, reading.quality
 
 
+class CommittingSite(SpanSite):
+    commits = True
+
+
 def _ns(seconds: float) -> int:
     return ORIGIN_S * S + round(seconds * S)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gateway.core.quality import PARTIAL, UNCERTAIN
-from tests.pipeline.windows.interruption_rig import Run, readings
+from tests.pipeline.windows.interruption_rig import Kill, Run, readings
 from tests.pipeline.windows.span_rig import SpanSite
 
 EVENTS = ["reload", "restart", "takeover", "cold takeover"]
@@ -93,6 +93,42 @@ def test_the_same_with_other_readings_and_moments(tmp_path, event):
 )
 def test_the_same_for_totals_that_span_two_scans(tmp_path, event, name):
     check_law(tmp_path, {name: CALCULATED[name], "used": CALCULATED["used"]}, event, MOMENTS)
+
+
+FINISHED = {
+    "a/plain": "expr: max(load), every: 10s",
+    "a/corrected": "expr: max(peak), every: 20s, late: 20s",
+    "a/batch": "expr: delta(energy), while: running",
+}
+RISING = {  # within the first two minutes
+    "a/today": "expr: delta(energy), every: day, so_far: true",
+    "a/batches": "expr: count(batch), every: day, so_far: true",
+    "a/short": "expr: delta(energy), every: 2s",
+    "b/of-short": "expr: sum(a/short), every: 10m, so_far: true",
+    "b/sliding": "expr: sum(a/plain), over: 2m",
+    "c/of-late": "expr: sum(a/corrected), every: day, so_far: true",
+}
+
+
+@pytest.mark.parametrize("name", FINISHED)
+@pytest.mark.parametrize("commits", [False, True])
+def test_a_kill_takes_back_no_finished_span(tmp_path, name, commits):
+    """Without its commit, a window may repeat a span as partial, and need not show its last result."""
+    for at in MOMENTS:
+        run = Kill(tmp_path, {name: FINISHED[name]}, at, commits=commits)
+        last = max(reversed(run.before[name]), key=lambda result: result.time_s)
+        repeated = [result for result in run.after[name] if result.time_s <= last.time_s]
+        assert all(result[:3] == last[:3] or result.quality for result in repeated), f"second {at}"
+        if commits and name != "a/plain":
+            assert [result[:3] for result in repeated] == [last[:3]], f"second {at}"
+
+
+def test_a_kill_takes_back_no_delivered_count(tmp_path):
+    for at in MOMENTS:
+        run = Kill(tmp_path, FINISHED | RISING, at, commits=True)
+        for name in RISING.keys() - {"a/short"}:
+            values = [result.value for result in run.after[name] if result.value is not None]
+            assert min(values) >= run.before[name][-1].value, f"{name}, after a kill in second {at}"
 
 
 def alarm_after_an_outage(directory, event, *, later_load, keys="every: 40s", at=55):
