@@ -54,6 +54,30 @@ def test_spans_have_one_result_and_add_up_across_takeovers(tmp_path, monkeypatch
     run(main())
 
 
+def test_a_delivered_count_survives_the_crash_of_all_gateways(tmp_path):
+    config = site()
+    config["devices"]["plant"]["tags"]["starts"] = {
+        "expr": "starts(plc/running > 0)",
+        "every": "year",
+        "so_far": True,
+    }
+
+    async def main():
+        async with PairRig(tmp_path, config) as rig:
+            for running in (0, 1, 0, 1, 0):
+                rig.registers[RUNNING] = running
+                await asyncio.sleep(3)
+            await asyncio.sleep(8)
+            assert received(rig, "plant/starts")[-1]["v"] == 2
+            await asyncio.gather(*[rig[member].kill() for member in (1, 2, 3)])
+            rig.messages.clear()
+            await asyncio.gather(*[rig[member].start() for member in (1, 2, 3)])
+            await asyncio.sleep(21)
+            assert {body["v"] for body in received(rig, "plant/starts")} - {None} == {2}
+
+    run(main())
+
+
 def test_state_is_uncertain_until_a_gateway_that_was_off_has_caught_up(tmp_path):
     async def main():
         async with PairRig(tmp_path, site()) as rig:

@@ -11,11 +11,18 @@ import pytest
 from gateway.core.aggregates.time_functions import FUNCTIONS, Times
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
+from gateway.pipeline.windows.committed import committed_layouts
+from gateway.pipeline.windows.engine import TimeWindows
 from gateway.pipeline.windows.missing import TagHistory
 from tests.pipeline.windows.windows_rig import SECOND, START, WindowsRig
 
 PARTIAL_QUALITY = UNCERTAIN | PARTIAL
 LATE = pytest.mark.parametrize("late", ["", ", late: 1h"])
+
+
+class CommittingRig(WindowsRig):
+    def create_windows(self, **more: Any) -> TimeWindows:
+        return super().create_windows(committed=committed_layouts(self.compiled.windows), **more)
 
 
 def run(site: WindowsRig, seconds: int, value: int) -> None:
@@ -52,7 +59,9 @@ def test_an_outer_span_gets_the_inner_one_that_ended_with_it(tmp_path: Path) -> 
 def crash_and_restart(site: WindowsRig, *, unsaved_s: int, value: int, off_s: int) -> None:
     """Save, run for `unsaved_s` more seconds, lose power, and restart with history enabled."""
     saved = tuple(site.windows.states_to_save(lambda: site.now_ns - site.wall_offset_ns))
+    site.windows.take_unsaved()
     run(site, unsaved_s, value)
+    saved += tuple(site.windows.take_unsaved())
     plan = site.windows.plan
     recorded = {source: range(len(source)) for source in plan.groups[0].sources}
     site.compiled = msgspec.structs.replace(
@@ -82,7 +91,7 @@ def test_a_superseded_result_is_not_published_again(tmp_path: Path, late: str) -
 
 @LATE
 def test_a_span_that_ends_during_a_restart_requests_a_save(tmp_path: Path, late: str) -> None:
-    site = WindowsRig(tmp_path, f"peak: {{expr: max(pump-1/u), every: day{late}}}")
+    site = CommittingRig(tmp_path, f"peak: {{expr: max(pump-1/u), every: day{late}}}")
     run(site, 5, 90)
     assert site.windows.pop_finished_ns() == 0
     site.restart(86_400)
