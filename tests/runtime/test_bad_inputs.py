@@ -252,3 +252,36 @@ def test_rules_see_the_scan_class_of_a_tag_that_omits_bad_inputs(tmp_path):
         point.name: attributes_of(layout, point)["scan"] for layout in layouts for point in layout.points
     }
     assert scans["plant/power"] == scans["plant/strict"] != ""
+
+
+def test_a_bound_raises_only_the_alarms_that_it_justifies_and_no_bridge_writes_it(tmp_path):
+    tags = """\
+      most: {expr: max(inverter-*/power), alarm: {high: 50, high_high: 80, rate: {limit: 35, over: 1m}}}
+      over: {expr: max(inverter-*/power) > 50, alarm: {when: true}}
+      mild: {expr: most < 70, alarm: {when: true}}
+"""
+    site = SITE.replace("      strict: {expr", tags + "      strict: {expr").partition("bridge:")[0]
+    site += "bridge:\n  - {from: plant/most, to: panel/lenient, accept: uncertain}\n"
+    site += "  - {from: plant/over, to: panel/lost, accept: uncertain}\n"
+
+    async def story(plant):
+        async def active():
+            names = {"plant/most", "plant/over", "plant/mild"}
+            return {
+                f"{source[6:]} {condition}" for source, condition in await plant.alarms() if source in names
+            }
+
+        await plant.produce(None, 20)
+        await plant.produce(None, 60)
+        assert (plant.read("most"), plant.read("mild")[0]) == ((60, REPLACED), None)
+        assert await active() == {"most high", "over state", "mild state"}  # the last one from before
+        await plant.produce(None, 99)
+        assert await active() == {"most high", "most high_high", "over state", "mild state"}
+        for power in (60, 10):
+            await plant.produce(None, power)
+            assert await active() == {"most high", "most high_high", "over state", "mild state"}
+        assert (plant.read("lenient", "panel")[0], plant.read("lost", "panel")[0]) == (20, False)
+        await plant.produce(10, 10, wait_s=70)
+        assert await active() == {"mild state"}
+
+    play(tmp_path, story, site=site)

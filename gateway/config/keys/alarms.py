@@ -18,7 +18,7 @@ from gateway.config.values import Deadband, Duration, Text, fault
 from gateway.core.alarms import SILENT
 from gateway.core.errors import Problem
 from gateway.core.formatting import exact
-from gateway.core.point import NUMBER_TYPES, ValueType
+from gateway.core.point import NUMBER_TYPES, Point, ValueType
 
 Priority: TypeAlias = Literal["low", "medium", "high", "urgent"]
 LIMITS: Final = ("low_low", "low", "high", "high_high")
@@ -202,6 +202,21 @@ class TagAlarm(_Alarm):
             limit: AlarmLimit | None = getattr(self, name)
             if limit is not None:
                 yield name, limit
+
+    def states(self, point: Point) -> tuple[tuple[bool | int | str, ...], int]:
+        """Return the values and the bits of `when`, with `enum` and `flags` names as their numbers."""
+        labels = {text: value for value, text in point.labels} or BOOL_NAMES
+        flags = {text: 1 << bit for bit, text in point.flags}
+        values: list[bool | int | str] = []
+        bits = 0
+        for item in self.when or ():
+            if isinstance(item, str) and item in flags:
+                bits |= flags[item]
+            elif isinstance(item, str) and point.type is not ValueType.STRING and item in labels:
+                values.append(bool(labels[item]) if point.type is ValueType.BOOL else labels[item])
+            else:
+                values.append(item)
+        return tuple(values), bits
 
     def conditions(self) -> Iterator[tuple[str, Priority]]:
         """Yield the name and priority of each configured alarm condition."""

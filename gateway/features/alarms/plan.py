@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.keys.alarms import BOOL_NAMES, AlarmCondition, DeviceAlarm, TagAlarm, absolute_deadband
+from gateway.config.keys.alarms import AlarmCondition, DeviceAlarm, TagAlarm, absolute_deadband
 from gateway.config.model import uid_of
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.resolve.outlines import outline_of
@@ -18,7 +18,7 @@ from gateway.config.values import duration_text
 from gateway.core.aggregates.time_spans import GapEffect
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmValue, link_source, uplink_source
 from gateway.core.formatting import exact
-from gateway.core.point import Layout, Point, ValueType
+from gateway.core.point import Layout, Point
 from gateway.features.alarms.config import ActiveListSpec, alarms_section
 from gateway.features.alarms.evaluation.alarm import AlarmSpec, Limit, NoData, Rate, State
 from gateway.features.alarms.evaluation.no_data import Source
@@ -207,7 +207,8 @@ def _tag_specs(tag: TagSpec, alarm: TagAlarm) -> Iterator[AlarmSpec]:
         description = f"changes by more than {amount} in {duration_text(rate.over_ns)}"
         yield _spec(point, "rate", alarm, alarm.rate, rate, f"{about} {description}")
     if alarm.when is not None:
-        state = _state(tag, alarm.when)
+        values, bits = alarm.states(point)
+        state = State(values=values, bits=bits)
         # a description such as "Door open" needs no suffix
         is_self_explanatory = alarm.when == (True,) and tag.model.description
         description = "" if is_self_explanatory else f" is {' or '.join(map(_format_value, alarm.when))}"
@@ -262,23 +263,6 @@ def _no_data_spec(source: str, about: str, alarm: DeviceAlarm | TagAlarm) -> Ala
         group=f"{device}/{alarm.group}" if alarm.group else "",
         latch=alarm.latch,
     )
-
-
-def _state(tag: TagSpec, when_values: Iterable[AlarmValue]) -> State:
-    """Build a state condition, converting `enum` and `flags` names to their numeric values."""
-    kind = tag.point.type
-    labels = {text: value for value, text in tag.point.labels} or BOOL_NAMES
-    flags = {text: 1 << bit for bit, text in tag.point.flags}
-    values: list[AlarmValue] = []
-    bits = 0
-    for item in when_values:
-        if isinstance(item, str) and item in flags:
-            bits |= flags[item]
-        elif isinstance(item, str) and kind is not ValueType.STRING:
-            values.append(bool(labels[item]) if kind is ValueType.BOOL else labels[item])
-        else:
-            values.append(item)
-    return State(values=tuple(values), bits=bits)
 
 
 def _format_value(value: AlarmValue) -> str:

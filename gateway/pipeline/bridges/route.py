@@ -55,7 +55,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     conversion: Conversion | None = None
     problem: str = ""  # why nothing is written: there is no right conversion, or the target is disabled
     takes_uncertain: bool = False
-    is_quality_aware: bool = False  # the source is in `VirtualPlan.quality_aware`
+    may_be_replaced: bool = False  # the source is in `VirtualPlan.replacing`
     substitute: Value = None  # written in place of an unusable value; None writes nothing
     quality: Route | None = None  # the route to the `quality` tag
     within_ns: int | None = None  # maximum time for which a value may be queued
@@ -97,7 +97,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
         if self.problem:
             return None, BAD_CODE
         code = (of_value(quality) & LEVEL_MASK) >> 16  # a bridge carries no timestamps, so no time quality
-        if self.is_quality_aware and quality & REPLACED == REPLACED and self.takes_uncertain:
+        if self.may_be_replaced and quality & REPLACED == REPLACED and self.takes_uncertain:
             code = BAD_CODE  # an expression's replacement is never written
         if value is None or not self.accepts(code):
             return self.substitute, code

@@ -127,7 +127,7 @@ def route_of(
         conversion=state_conversion(*traits) if model.expr is None else None,
         problem=problem,
         takes_uncertain=model.accept == "uncertain",
-        is_quality_aware=point.source.name in virtual.quality_aware,
+        may_be_replaced=point.source.name in virtual.replacing,
         substitute=model.substitute,
         quality=quality,
         within_ns=model.within_ns,

@@ -203,6 +203,10 @@ class LayoutAlarms:
             check = alarm.spec.check
             if isinstance(check, Rate) and isinstance(value, int | float):
                 proven = self._proven(alarm.spec.source, value) if reading.quality & PARTIAL else None
+                if proven in (-math.inf, math.inf):  # a bound says nothing about a change
+                    change.reset()
+                    self._register.mark_bad_value(alarm, replace(reading, is_undecided=True), now)
+                    continue
                 least, most = change.add(
                     value, proven if isinstance(proven, int | float) else value, now.monotonic_ns
                 )

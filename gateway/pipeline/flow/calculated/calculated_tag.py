@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeGuard
 import msgspec
 
 from gateway.core.batch import BatchCause
-from gateway.core.point import Layout, Value, ValueType
+from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, CONFIG_FAULT, INVALID, Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
 from gateway.pipeline.flow.calculated.instants import Instant
@@ -43,7 +43,7 @@ class CalculatedTag:
     __slots__ = (
         "_adds_each_value", "_is_arithmetic", "_is_rate", "_scanned_ns", "block", "detector", "edges",
         "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input", "has_own_scan",
-        "has_scanned_dt", "index", "is_discrete", "is_logic", "is_only_scanned", "is_outdated", "is_simple",
+        "has_scanned_dt", "index", "is_discrete", "is_only_scanned", "is_outdated", "is_simple",
         "is_stateless", "is_unsettled", "joint", "memory", "order", "pick", "point", "saved", "slots",
         "tallied", "unseen",
     )  # fmt: skip
@@ -65,13 +65,7 @@ class CalculatedTag:
         self.has_own_scan = all(with_class)  # only scan classes trigger it
         # Whether the result depends only on the current inputs, and is recalculated on each change.
         self.is_stateless = not (any(with_class) or point.is_stateful)
-        # A test of quality or a vote has its own rule for bad inputs.
-        is_plain = point.rule is None and point.shown.point.type is ValueType.BOOL
-        self.is_logic: Final = is_plain and self.is_stateless
-        is_latch = point.names == ("prev",) and not point.needs_previous_sample
-        self.has_alarm: Final = (
-            is_plain and point.alarm_state is not None and (is_latch or not point.is_stateful)
-        )
+        self.has_alarm: Final = point.alarm is not None
         self.tallied: TalliedExpression | None = None
         expression = point.shown.expression
         if self.is_stateless and expression.reduced and point.rule is expression.quality_rule:

@@ -5,7 +5,7 @@ Such a tag has no result while any input is bad, but the events of its other inp
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, GOOD, Quality
@@ -15,8 +15,8 @@ from gateway.pipeline.flow.calculated.memory import Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 
 
-def find_edges(plan: VirtualPlan, tags: Sequence[CalculatedTag]) -> None:
-    """Set `CalculatedTag.edges` and `unseen`."""
+def find_edges(plan: VirtualPlan, tags: Sequence[CalculatedTag], names: Sequence[str]) -> None:
+    """Set `CalculatedTag.edges` and `unseen`. `names` is by slot."""
     totals = [
         tag
         for tag in tags
@@ -37,7 +37,7 @@ def find_edges(plan: VirtualPlan, tags: Sequence[CalculatedTag]) -> None:
         if devices.keys() >= set(before.values()):
             tag.edges = {slot: devices[name] for slot, name in before.items()}
             tag.is_discrete = True
-            behind = {slot: name for slot, name in _inputs_behind(before, stateless).items() if name in read}
+            behind = {slot: names[slot] for slot in inputs_behind(before, stateless) if names[slot] in read}
             states = [
                 slot
                 for slot, name in behind.items()
@@ -47,15 +47,15 @@ def find_edges(plan: VirtualPlan, tags: Sequence[CalculatedTag]) -> None:
                 tag.unseen = UnseenChanges({slot: read[name] for slot, name in behind.items()}, states)
 
 
-def _inputs_behind(names: Mapping[int, str], tags: Mapping[int, CalculatedTag]) -> dict[int, str]:
-    """Return some tags and those from which they are calculated, by slot."""
-    found, pending = dict(names), list(names)
+def inputs_behind(slots: Iterable[int], tags: Mapping[int, CalculatedTag]) -> set[int]:
+    """Return some slots, and those from which the `tags` among them are calculated, directly or not."""
+    behind = set(slots)
+    pending = list(behind)
     while pending:
         if (tag := tags.get(pending.pop())) is not None:
-            inputs = {slot: source.tag for slot, source in zip(tag.slots, tag.point.inputs, strict=True)}
-            pending += inputs.keys() - found.keys()
-            found |= inputs
-    return found
+            pending += set(tag.slots) - behind
+            behind.update(tag.slots)
+    return behind
 
 
 def note_unseen_changes(

@@ -7,15 +7,15 @@ from typing import Final
 
 from gateway.core.batch import BatchCause
 from gateway.core.point import Layout, Value
-from gateway.core.quality import BAD, GOOD, REPLACED, STALE, UNCERTAIN, Quality, worst
+from gateway.core.quality import BAD, GOOD, STALE, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.edges import count_despite_bad_input, note_unseen_changes
-from gateway.pipeline.flow.calculated.formulas import Formula, Known
 from gateway.pipeline.flow.calculated.instants import Instant
+from gateway.pipeline.flow.calculated.justified_alarms import JustifiedAlarms
 from gateway.pipeline.flow.calculated.memory import Sample
 from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots, worst_of
-from gateway.pipeline.flow.calculated.triggers import ORDER, JointTags
+from gateway.pipeline.flow.calculated.triggers import JointTags
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
@@ -32,8 +32,7 @@ class Evaluator:
         self.replays: Callable[[Layout], bool] = lambda _: False  # its device sends the events of an outage
         self.awaited_ns: Final[dict[int, int]] = {}  # by slot: when it is overdue if unread; monotonic
         self.showing_gaps: Final[set[CalculatedTag]] = set()  # totals whose mark no scan will end
-        self.logic: Final[dict[int, CalculatedTag]] = {}  # the tags with `is_logic`, by slot
-        self._formulas: Final[dict[CalculatedTag, Formula]] = {}
+        self.alarms: Final = JustifiedAlarms(plan, slots)
         # the tags with `prev` whose state may have changed since it was last taken for the journal
         self._unsaved_totals: Final[dict[CalculatedTag, None]] = {}
         self._unsaved_edges: Final[dict[CalculatedTag, None]] = {}  # those that are discrete
@@ -60,30 +59,13 @@ class Evaluator:
                     result = self._result(tag, tag.pick(slots.values), tag.pick(slots.qualities), instant)
                 else:
                     result = self._coerce(tag, *tag.tallied.result())
-                if tag.has_alarm and result[1] & BAD and self._settle(tag) == (tag.point.alarm_state, GOOD):
-                    result = tag.point.alarm_state, REPLACED
-                    tag.latch(state=bool(tag.point.alarm_state))
-                slots.set_result(tag.index, *result)
+                if tag.has_alarm and result[1] & BAD:
+                    self.alarms.set_result(tag, result, joint.before if joint and is_waiting else {})
+                else:
+                    slots.set_result(tag.index, *result)
             if slots.has_times:
                 is_ours = slots.source_ns[tag.index] is None and not slots.qualities[tag.index] & BAD
                 tag.gateway_time_ns = instant.received_ns if is_ours else 0
-
-    def _settle(self, tag: CalculatedTag) -> Known:
-        """Return the result that the good inputs of a tag decide alone, also those behind its bad ones."""
-        slots, behind = self._slots, [tag]
-        states: dict[int, Known] = {}
-        for user in behind:  # it grows, because a chain may be too long for recursion
-            for slot in user.slots:
-                if slot not in states:
-                    states[slot] = slots.values[slot], slots.qualities[slot]
-                    if slots.qualities[slot] and slot in self.logic and slot not in slots.hidden:
-                        behind.append(self.logic[slot])
-        for user in sorted(behind, key=ORDER):
-            if user not in self._formulas:
-                self._formulas[user] = Formula(user.point)
-            earlier: list[Known] = [(user.prev, GOOD)] if user.point.names else []
-            states[user.index] = self._formulas[user].result(earlier + [states[slot] for slot in user.slots])
-        return states[tag.index]
 
     def requalify(self, tag: CalculatedTag, instant: Instant, *, ended: Quality = STALE) -> None:
         """Follow the quality of inputs that were not read again: `prev + x` must not count a value twice.

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-import ast
-from collections.abc import Callable, Sequence
+import math
+from collections.abc import Sequence
 from typing import Final, TypeAlias
 
-from gateway.core.point import Value
-from gateway.core.quality import BAD, COMM_LOST, GOOD, worst
+from gateway.core.quality import BAD, COMM_LOST, GOOD, Quality, worst
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
-from gateway.pipeline.translate.expressions.expression import compile_part
+from gateway.pipeline.translate.expressions.expression_bounds import (
+    ANY,
+    Bounds,
+    BoundsFunction,
+    compile_bounds,
+)
 
 Known: TypeAlias = ValueAndQuality | None
 """A state, or None if it is unknown."""
 UNKNOWN: Final[ValueAndQuality] = (None, BAD | COMM_LOST)  # how an unknown state is published
-_Partial: TypeAlias = Callable[[Sequence[Value]], Value]
-"""Takes the good inputs, with None for the others. Returns None if they do not settle the result."""
 
 
 class Formula:
@@ -24,7 +26,7 @@ class Formula:
 
     def __init__(self, point: VirtualPoint) -> None:
         self._point: Final = point
-        self._settle: _Partial | None = None  # compiled when it is first needed
+        self._bounds: BoundsFunction | None = None  # compiled when it is first needed
 
     def result(self, inputs: Sequence[Known]) -> Known:
         """Return the result for the states of the inputs."""
@@ -43,59 +45,23 @@ class Formula:
             quality = worst(quality, each)
         if not quality & BAD:
             return point.shown.evaluate(values, quality)
-        if self._settle is None:
-            names = point.shown.expression.names
-            self._settle = _partial(point.shown.expression.tree, {name: n for n, name in enumerate(names)})
-        settled = self._settle(
-            [None if flaw else value for value, flaw in zip(values, qualities, strict=True)]
+        low, high = self.bounds(
+            [bounds_of(state, unless=~0) for state in zip(values, qualities, strict=True)]
         )
-        if settled is not None:
-            return point.shown.coerce(settled, GOOD)
+        if low == high:
+            return point.shown.coerce(low, GOOD)
         return (None, quality) if is_complete else None
 
-
-def _partial(node: ast.expr, indexes: dict[str, int]) -> _Partial:
-    match node:
-        case ast.Name(id=name):
-            index = indexes[name]
-            return lambda values: values[index]
-        case ast.BoolOp(op=ast.Or(), values=operands) | ast.Call(func=ast.Name(id="any"), args=operands):
-            return _settled_by([_partial(operand, indexes) for operand in operands], decisive=True)
-        case ast.BoolOp(op=ast.And(), values=operands) | ast.Call(func=ast.Name(id="all"), args=operands):
-            return _settled_by([_partial(operand, indexes) for operand in operands], decisive=False)
-        case ast.UnaryOp(op=ast.Not(), operand=operand):
-            inner = _partial(operand, indexes)
-            return lambda values: None if (value := inner(values)) is None else not value
-        case ast.IfExp():
-            test, body, other = (_partial(part, indexes) for part in (node.test, node.body, node.orelse))
-            return lambda values: (
-                None if (is_true := test(values)) is None else (body if is_true else other)(values)
-            )
-    return _of_good_inputs(node, indexes)
+    def bounds(self, inputs: Sequence[Bounds]) -> Bounds:
+        """Return the lowest and highest result of a tag without a `rule`, before it gets the tag's type."""
+        if self._bounds is None:
+            expression = self._point.shown.expression
+            self._bounds = compile_bounds(expression.tree, expression.names)
+        return self._bounds(inputs)
 
 
-def _settled_by(operands: Sequence[_Partial], *, decisive: bool) -> _Partial:
-    def settle(values: Sequence[Value]) -> Value:
-        results = [operand(values) for operand in operands]
-        if any(result is not None and bool(result) is decisive for result in results):
-            return decisive
-        return None if None in results else not decisive
-
-    return settle
-
-
-def _of_good_inputs(node: ast.expr, indexes: dict[str, int]) -> _Partial:
-    names = tuple(indexes.keys() & {part.id for part in ast.walk(node) if isinstance(part, ast.Name)})
-    function = compile_part(node, names)
-
-    def evaluate(values: Sequence[Value]) -> Value:
-        used = [values[indexes[name]] for name in names]
-        if function is None or None in used:
-            return None
-        try:
-            result: Value = function(*used)
-        except (ArithmeticError, ValueError):  # an undefined operand settles nothing
-            return None
-        return result
-
-    return evaluate
+def bounds_of(state: ValueAndQuality, *, unless: Quality) -> Bounds:
+    """Return a value as its own bounds, unless its quality has one of some bits."""
+    value, quality = state
+    is_number = not isinstance(value, float) or math.isfinite(value)
+    return (value, value) if is_number and not quality & unless else ANY

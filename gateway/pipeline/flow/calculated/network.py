@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
-from gateway.pipeline.flow.calculated.edges import find_edges
+from gateway.pipeline.flow.calculated.edges import find_edges, inputs_behind
 from gateway.pipeline.flow.calculated.evaluator import Evaluator
 from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.results import ResultBlock
@@ -36,8 +36,10 @@ class Network:
         }
         self.scan_classes: Final[dict[str, Dependants]] = {}
         self.joints: Final[dict[frozenset[Layout], JointTags]] = {}
-        self.evaluator.logic.update({tag.index: tag for tag in self.tags if tag.is_logic})
-        find_edges(plan, self.tags)
+        self.evaluator.alarms.plain.update(
+            {t.index: t for t in self.tags if t.is_stateless and not t.point.rule}
+        )
+        find_edges(plan, self.tags, slots.names)
         self._connect(*self._find_triggers(grid))
 
     def _find_triggers(self, grid: ScanGrid) -> tuple[_ByTrigger, _ByTrigger]:
@@ -49,7 +51,7 @@ class Network:
         stateless = {tag.index: tag for tag in self.tags if tag.is_stateless}
 
         def watch(tag: CalculatedTag, joint: JointTags) -> None:
-            for slot in tag.slots:
+            for slot in inputs_behind(tag.slots, stateless) if tag.has_alarm else tag.slots:
                 if polled.issuperset(sources[slot]):
                     joint.before[slot] = None, NEVER_READ
                 elif slot in stateless and slot not in joint.mixed and not polled.isdisjoint(sources[slot]):

@@ -43,8 +43,8 @@ class ResultBlock:
                 return None
             columns = tuple(sorted(map(self._columns.__getitem__, changed)))
             pick = picker(places := tuple([places[column] for column in columns]))
-        if slots.hidden:
-            values, quality = zip(*map(slots.result, places), strict=True)
+        if slots.hidden or slots.bounds:
+            values, quality = zip(*map(slots.shown, places), strict=True)
         elif columns is None:  # the same object, so that the next comparison is one of identity
             values = self._latest = self._latest or pick(slots.values)
             quality = pick(slots.qualities)

@@ -29,7 +29,10 @@ def take_snapshot(network: Network, cause: Cause, now_ns: int) -> StateSnapshot:
         return StateSnapshot(totals)
     running = {
         tag.point.reload_key: RunningTag(
-            tag, (slots.values[tag.index], slots.qualities[tag.index]), slots.hidden.get(tag.index)
+            tag,
+            (slots.values[tag.index], slots.qualities[tag.index]),
+            slots.hidden.get(tag.index),
+            slots.bounds.get(tag.index),
         )
         for tag in network.tags
     }
@@ -104,6 +107,8 @@ def _continue_tag(calculator: Calculator, tag: CalculatedTag, before: RunningTag
     network.slots.set(tag.index, *before.shown)
     if before.hidden is not None:
         network.slots.hidden[tag.index] = before.hidden
+    if before.bound is not None:
+        network.slots.bounds[tag.index], tag.is_outdated = before.bound, True
     if old.joint and old.joint.scan.instant and tag.joint and not tag.joint.is_open:
         tag.joint.continue_from(old.joint, old.joint.scan.instant)
         calculator.wait_for(tag.joint)

@@ -7,7 +7,17 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch
 from gateway.core.point import Value
-from gateway.core.quality import BAD, INVALID, NOT_YET_READ, Quality, of_value, worst
+from gateway.core.quality import (
+    BAD,
+    INVALID,
+    NOT_YET_READ,
+    PARTIAL,
+    REPLACED,
+    STALE,
+    Quality,
+    of_value,
+    worst,
+)
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.conversion.expressions import CLASSES, ValueAndQuality
@@ -17,6 +27,7 @@ if TYPE_CHECKING:
     from gateway.pipeline.flow.calculated.tallies import Tally
 
 NEVER_READ: Final = BAD | NOT_YET_READ
+UNKNOWN_BITS: Final = BAD | PARTIAL | STALE  # such a value justifies no alarm beside a bad one
 
 
 class Slots:
@@ -37,6 +48,8 @@ class Slots:
         self.tallies: Final[dict[int, list[Tally]]] = {}
         self.unreported: Final[set[int]] = set()  # results that have changed since their last batch
         self.hidden: Final[dict[int, ValueAndQuality]] = {}  # the own results of overridden tags
+        # Of bad tags that show a bound to raise their alarm: that bound, and the infinity on its open side.
+        self.bounds: Final[dict[int, tuple[float, float]]] = {}
         self.classes: Final = {  # the Python types that the inputs must have
             self.of[point.name]: CLASSES.get(point.type, list)
             for layout in plan.read
@@ -58,12 +71,29 @@ class Slots:
 
     def set_result(self, slot: int, value: Value, quality: Quality) -> None:
         """Set the result of a calculated tag, which an override may hide from its users."""
+        if self.bounds and self.bounds.pop(slot, None):
+            self.unreported.add(slot)
         if slot not in self.hidden:
             if self.set(slot, value, quality):
                 self.unreported.add(slot)
         elif self.hidden[slot] != (value, quality):
             self.hidden[slot] = value, quality
             self.unreported.add(slot)
+
+    def set_bound(self, slot: int, bound: tuple[float, float] | None, bad: ValueAndQuality) -> None:
+        """Set a bad result, and the bound that batches carry in its place."""
+        before, was_unreported = self.shown(slot), slot in self.unreported
+        self.set_result(slot, *bad)
+        if bound is not None:
+            self.bounds[slot] = bound
+        if self.shown(slot) != before:
+            self.unreported.add(slot)
+        elif not was_unreported:
+            self.unreported.discard(slot)
+
+    def shown(self, slot: int) -> ValueAndQuality:
+        """Return what batches carry for a calculated tag."""
+        return (self.bounds[slot][0], REPLACED) if slot in self.bounds else self.result(slot)
 
     def result(self, slot: int) -> ValueAndQuality:
         """Return the result of a calculated tag, even if it is overridden."""

@@ -46,6 +46,7 @@ class RunningTag(msgspec.Struct, frozen=True):
     tag: CalculatedTag
     shown: ValueAndQuality
     hidden: ValueAndQuality | None  # its own result, while it is overridden
+    bound: tuple[float, float] | None  # as in `Slots.bounds`
 
 
 class RunningSpans(msgspec.Struct, frozen=True):

@@ -60,6 +60,8 @@ class CombinedTags:
         values, qualities, users, unreported = slots.values, slots.qualities, slots.users, slots.unreported
         if outdated * TOGETHER_SHARE < len(self.tags) or slots.hidden or any(self._pick(qualities)):
             return not outdated
+        if slots.bounds and any(tag.index in slots.bounds for tag in self.tags):
+            return False
         if (results := self._all.results(values)) is None:
             return False
         for tag, value in zip(self.tags, results, strict=True):

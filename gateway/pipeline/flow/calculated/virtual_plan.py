@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -67,6 +68,21 @@ class StateKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return _WORD.findall(signature) == _WORD.findall(self.signature)
 
 
+class AlarmValues(msgspec.Struct, frozen=True, kw_only=True):
+    """The values that raise any of a tag's limit or state alarms."""
+
+    above: float = math.inf
+    below: float = -math.inf
+    states: tuple[Value, ...] = ()
+    bits: int = 0
+
+    def holds(self, value: Value) -> bool:
+        """Return whether a value is one of them."""
+        if value in self.states or (isinstance(value, int) and value & self.bits):
+            return True
+        return isinstance(value, int | float) and not self.below <= value <= self.above
+
+
 class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     """One calculated tag. `sources` are its triggers, direct or through other calculated tags."""
 
@@ -75,7 +91,7 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     inputs: tuple[Input, ...]
     rule: RedundancyRule | QualityRule | None = None  # set if it can have a result despite bad inputs
     detector: DetectorSettings | None = None  # detector that is applied to the expression's result
-    alarm_state: bool | None = None  # the value of a boolean that raises its alarm
+    alarm: AlarmValues | None = None  # set if it can raise its alarm despite a bad input
     start: Value = None  # initial value of `prev`
     unit_correction: tuple[str, str] | None = None  # the tag's own `corrected_unit`
     sources: frozenset[Source]
@@ -129,5 +145,6 @@ class VirtualPlan(msgspec.Struct, frozen=True):
     every_ns: Mapping[str, int] = {}  # period of each scan class
     # tags that test quality or replace inputs, and the tags that are calculated from them
     quality_aware: frozenset[str] = frozenset()
+    replacing: frozenset[str] = frozenset()  # those, and the tags with an `alarm` or calculated from one
     # tests of quality whose drivers decide when the first value is overdue
     awaiting_drivers: frozenset[str] = frozenset()

@@ -348,7 +348,13 @@ class DerivedTags:
     # State
 
     def proven_value(self, name: str, value: Value) -> Value:
-        """Return what the readings prove if a partial value of a tag is an estimate, or else None."""
+        """Return what the readings prove if a partial value of a tag is an estimate, or else None.
+
+        For the bound of a calculated tag, that is the infinity on its open side.
+        """
+        slots = None if self.calculated is None else self.calculated.network.slots
+        if slots and (slot := slots.of.get(name)) in slots.bounds and slot not in slots.hidden:
+            return slots.bounds[slot][1]
         return None if self.windows is None else self.windows.proven(name, value)
 
     def snapshot(self, cause: Cause) -> StateSnapshot:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ast
+import math
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from gateway.config.keys.alarms import TagAlarm
 from gateway.config.keys.zones import load_zone
 from gateway.config.resolve.calculated import CalculatedTag, InstantaneousTag
 from gateway.config.resolve.field_points import FieldPoints
@@ -20,7 +22,13 @@ from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.flow.calculated.redundant import RedundancyRule, redundancy_rule
-from gateway.pipeline.flow.calculated.virtual_plan import Source, StateKey, VirtualPlan, VirtualPoint
+from gateway.pipeline.flow.calculated.virtual_plan import (
+    AlarmValues,
+    Source,
+    StateKey,
+    VirtualPlan,
+    VirtualPoint,
+)
 from gateway.pipeline.flow.conversion.expressions import TagExpression
 from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.calculated.signatures import Signatures, digest
@@ -95,9 +103,10 @@ def compile_virtual(
         source for tag_sources in sources.values() for source in tag_sources if isinstance(source, Layout)
     }
     used |= set(layout_of.values())
-    quality_aware = _quality_aware(points)
+    quality_aware = _with_dependants(points, lambda point: point.shown.expression.quality_rule)
     plan = VirtualPlan(
         quality_aware=quality_aware,
+        replacing=quality_aware | _with_dependants(points, lambda point: point.alarm),
         awaiting_drivers=_awaiting_drivers(site, points) if quality_aware else frozenset(),
         points=tuple(points),
         layouts=tuple(
@@ -110,10 +119,12 @@ def compile_virtual(
     return plan, problems
 
 
-def _quality_aware(points: Iterable[VirtualPoint]) -> frozenset[str]:
+def _with_dependants(
+    points: Iterable[VirtualPoint], test: Callable[[VirtualPoint], object]
+) -> frozenset[str]:
     names: set[str] = set()
     for point in points:
-        if point.shown.expression.quality_rule or (names and any(i.tag in names for i in point.inputs)):
+        if test(point) or (names and any(i.tag in names for i in point.inputs)):
             names.add(point.shown.point.name)
     return frozenset(names)
 
@@ -337,23 +348,38 @@ def _point(
         point, point.type, compiled_tag.calculation.expression, beyond.below, beyond.above
     )
     start = float(model.start) if point.type is ValueType.FLOAT and model.start is not None else model.start
-    return VirtualPoint(
+    virtual = VirtualPoint(
         shown=tag_expression,
         names=compiled_tag.calculation.names,
         inputs=compiled_tag.calculation.inputs,
         rule=compiled_tag.calculation.expression.quality_rule
         or _redundancy_rule(compiled_tag.calculation, model),
         detector=_detector(compiled_tag, model, time_zone),
-        alarm_state=_alarm_state(model) if point.type is ValueType.BOOL else None,
         start=start,
         unit_correction=model.unit_correction(),
         sources=sources,
     )
+    return (
+        virtual
+        if model.alarm is None
+        else msgspec.structs.replace(virtual, alarm=_alarm(virtual, model.alarm))
+    )
 
 
-def _alarm_state(model: VirtualTag) -> bool | None:
-    states = () if model.alarm is None else model.alarm.when or ()
-    return next((bool(state) for state in states if isinstance(state, int)), None)
+def _alarm(point: VirtualPoint, alarm: TagAlarm) -> AlarmValues | None:
+    """Return the values that raise the alarm of a tag that is a plain function of its inputs, or a latch."""
+    is_latch = point.names == ("prev",) and isinstance(point.start, bool) and not point.needs_previous_sample
+    if point.rule is not None or (point.is_stateful and not is_latch):
+        return None  # a test of quality or a vote has its own rule for bad inputs
+    limits = dict(alarm.limits())
+    states, bits = alarm.states(point.shown.point)
+    values = AlarmValues(
+        above=min((limits[name].limit for name in limits if name.startswith("high")), default=math.inf),
+        below=max((limits[name].limit for name in limits if name.startswith("low")), default=-math.inf),
+        states=states,
+        bits=bits,
+    )
+    return None if values == AlarmValues() else values
 
 
 def _with_key(point: VirtualPoint, signatures: Signatures, origins: InputOrigins) -> VirtualPoint:

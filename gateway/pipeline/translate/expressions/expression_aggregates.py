@@ -30,6 +30,8 @@ class ReducedExpression(msgspec.Struct, frozen=True):
     others: tuple[int, ...]
     rule: QualityRule
     tests_quality: bool  # otherwise any bad input makes it bad, even one that a condition skips
+    tree: ast.expr
+    names: tuple[str, ...]  # of its inputs in `tree`
 
 
 def reduce_aggregates(
@@ -49,10 +51,13 @@ def reduce_aggregates(
         return None
     left = {node.id for node in ast.walk(reduced) if isinstance(node, ast.Name)}
     others = tuple([index for index, name in enumerate(names) if name in left])
-    rule = compile_rule(reduced, [*reducer.aggregates, *(names[index] for index in others)])
+    inputs = (*reducer.aggregates, *(names[index] for index in others))
+    rule = compile_rule(reduced, inputs)
     if only_tests:
         rule = msgspec.structs.replace(rule, operands=frozenset())
-    return ReducedExpression(tuple(reducer.aggregates.values()), others, rule, whole is not None)
+    return ReducedExpression(
+        tuple(reducer.aggregates.values()), others, rule, whole is not None, reduced, inputs
+    )
 
 
 class _Reducer(ast.NodeTransformer):

@@ -4,8 +4,11 @@ A state is a value, or None if it is bad. A formula is a function of the states 
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
+from itertools import product
+
+HUGE = 1e12
 
 
 @dataclass(frozen=True)
@@ -25,7 +28,10 @@ class Formula:
     text: str
     inputs: frozenset
     state: Callable
+    extremes: Callable | None = None  # its lowest and highest value, whatever the bad inputs are
     is_total: bool = False  # the tag adds up the formula's states
+    bound: Callable = lambda _: None  # what the tag shows in place of a bad state
+    alarm: str = ""
 
 
 def decimal_sum(values):
@@ -33,11 +39,15 @@ def decimal_sum(values):
 
 
 def tag(name):
-    return Formula(name, frozenset([name]), lambda states: states.get(name))
+    def extremes(states):
+        unknown = {-HUGE, HUGE} if name.endswith("/u") else {False, True}
+        return unknown if states.get(name) is None else {states[name]}
+
+    return Formula(name, frozenset([name]), lambda states: states.get(name), extremes)
 
 
 def named(name, formula):
-    return Formula(name, formula.inputs, formula.state)
+    return Formula(name, formula.inputs, formula.state, formula.extremes)
 
 
 def combined(text, function, *parts):
@@ -47,8 +57,27 @@ def combined(text, function, *parts):
         values = [part.state(states) for part in parts]
         return None if None in values else function(*values)
 
+    def extremes(states):
+        first, *rest = [part.extremes(states) for part in parts]  # a function treats the rest alike
+        results = [function(value, *map(end, rest)) for value, end in product(first, (min, max))]
+        return {min(results), max(results)}
+
     inputs = frozenset().union(*[part.inputs for part in parts])
-    return Formula(text.format(*[part.text for part in parts]), inputs, state)
+    return Formula(text.format(*[part.text for part in parts]), inputs, state, extremes)
+
+
+def with_alarm(formula, alarm, holds):
+    """If each possible value raises the alarm, the tag shows the mildest. Others see only a settled one."""
+
+    def bound(states):
+        values = formula.extremes(states)
+        return (max if "low" in alarm else min)(values) if all(map(holds, values)) else None
+
+    def state(states):
+        is_settled = formula.state(states) is None and len(formula.extremes(states)) == 1
+        return bound(states) if is_settled else formula.state(states)
+
+    return replace(formula, state=state, bound=bound, alarm=alarm)
 
 
 def of_usable(text, function, names):
@@ -91,13 +120,13 @@ def instants(inputs, readings):
 
 def shown(formula, readings):
     """Return each state that a calculated tag must show, from its first value on."""
-    states, total, results = {}, 0, []
+    states, total, results = {}, 0, [formula.bound({})]
     for instant in instants(formula.inputs, readings):
         states |= instant
         result = formula.state(states)
         if formula.is_total and result is not None:
             result = total = decimal_sum([total, result])
-        results.append(result)
+        results.append(formula.bound(states) if result is None else result)
     return changes(results)
 
 

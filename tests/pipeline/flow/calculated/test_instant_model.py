@@ -53,13 +53,40 @@ def generated_site(chance):
         pool, formula = chance.choice(kinds)
         formulas[f"t{number}"] = formula
         pool.append(model.named(f"t{number}", formula))
+    formulas |= alarmed_tags(random.Random(repr(chance.getstate())), numbers, states, all_u, all_on)
     text = SITE + "".join(
         f"  {name}: {{link: plc, unit: {n + 1}, use: plc}}\n" for n, name in enumerate(devices)
     )
     text += "  bay:\n    tags:\n"
     for name, formula in formulas.items():
-        text += f'      {name}: {{expr: "{formula.text}"{", start: 0" * formula.is_total}}}\n'
+        keys = ", start: 0" * formula.is_total + f", alarm: {{{formula.alarm}}}" * bool(formula.alarm)
+        text += f'      {name}: {{expr: "{formula.text}"{keys}}}\n'
     return text, devices, formulas
+
+
+def alarmed_tags(chance, numbers, states, all_u, all_on):
+    high, low = ("high: 9", lambda value: value > 9), ("low: 6", lambda value: value < 6)
+    some, on, off = ("high: 0", bool), ("when: true", bool), ("when: false", lambda state: not state)
+    formulas = {}
+    for number in range(8):
+        (n, m), (s, t) = chance.sample(numbers, 2), chance.sample(states, 2)
+        kinds = [
+            (numbers, combined("max(plc-*/u)", max, *map(tag, all_u)), high),
+            (numbers, combined("sum(plc-*/u)", lambda *each: decimal_sum(each), *map(tag, all_u)), high),
+            (states, combined("all(plc-*/on)", lambda *each: all(each), *map(tag, all_on)), off),
+            (numbers, combined("min({}, {})", min, n, m), low),
+            (numbers, combined("20 - {}", lambda value: decimal_sum([20, -value]), n), low),
+            (numbers, combined("max({}, {}) / 2", lambda *both: max(both) / 2, n, m), high),
+            (numbers, combined("{} if {} else 10", lambda value, test: value if test else 10, n, s), high),
+            (numbers, combined("count(plc-*/on)", lambda *each: sum(each), *map(tag, all_on)), some),
+            (states, combined("max({}, {}) > 9", lambda *both: max(both) > 9, n, m), on),
+            (states, combined("{} <= {}", lambda first, second: first <= second, n, m), off),
+            (states, combined("{} or not {}", lambda first, second: first or not second, s, t), on),
+        ]
+        pool, formula, alarm = chance.choice(kinds)
+        formulas[f"a{number}"] = formula = model.with_alarm(formula, *alarm)
+        pool.append(model.named(f"a{number}", formula))
+    return formulas
 
 
 class Plant:

@@ -65,8 +65,8 @@ class Result(Node):
         """Whether its live result is bad, or shows only the alarm that the good inputs justify."""
         if self.track.live is None:
             return False
-        state = self.track.live.state
-        return bool(state[1] & BAD) or state == (self.point.alarm_state, REPLACED)
+        quality = self.track.live.state[1]
+        return bool(quality & BAD) or (quality == REPLACED and self.point.alarm is not None)
 
 
 class Graph:
