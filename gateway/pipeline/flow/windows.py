@@ -15,6 +15,7 @@ class Windows(Protocol):
 
     update_inputs: Callable[[Sequence[Layout]], None]  # called with a window's inputs before it is reported
     meter_layouts: Collection[Layout]  # their batches go to `before`
+    counted_inputs: Collection[str]  # the tags of which a repeated reading would count twice
 
     def connect(self, image: Callable[[], Image]) -> None:
         """Set the function that returns the current image."""

@@ -98,6 +98,12 @@ class TimeWindows:
         self._gaps: Final = HiddenGaps(plan, self._groups)
         self._sums: Final = SumCorrections(plan, self._groups)
         self.meter_layouts: Collection[Layout] = self._sums.meters.layouts
+        self.counted_inputs: Collection[str] = {
+            group.input_of(column).name
+            for group in plan.groups
+            for column, tag in enumerate(group.tags)
+            if tag.function in {"count", "starts"}
+        }
         self._proven: Final = ProvenValues(self._groups, plan.points)
         self._so_far: Final = [
             group for group in self._groups if isinstance(group, SpanGroup) and group.plan.so_far

@@ -41,7 +41,7 @@ class CalculatedTag:
     """The triggers and the state of one calculated tag."""
 
     __slots__ = (
-        "_adds_each_value", "_is_arithmetic", "_is_rate", "_scanned_ns", "block", "detector", "edges",
+        "_is_arithmetic", "_is_rate", "_scanned_ns", "adds_each_value", "block", "detector", "edges",
         "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input", "has_own_scan",
         "has_scanned_dt", "index", "is_discrete", "is_only_scanned", "is_outdated", "is_simple",
         "is_stateless", "is_unsettled", "joint", "memory", "order", "pick", "point", "saved", "slots",
@@ -87,7 +87,7 @@ class CalculatedTag:
         self.edges: Mapping[int, str | None] = {}
         self.is_discrete = "prev" in point.names and not point.is_total  # a latch, or a counter of edges
         # as in `prev + weight`
-        self._adds_each_value: Final = (
+        self.adds_each_value: Final = (
             point.is_total and not point.needs_previous_sample and "dt" not in point.names
         )
         self._is_arithmetic: Final = "prev" in point.names and is_arithmetic(expression.tree)
@@ -130,7 +130,7 @@ class CalculatedTag:
         # A partial count gets no readings, because it may already include the edge that is still open.
         if self.is_partial or (self.is_unsettled and is_for_restart):
             return msgspec.structs.replace(count, is_partial=True)
-        if self._adds_each_value:
+        if self.adds_each_value:
             return msgspec.structs.replace(count, span_ns=self._counted_ns)
         if not is_for_restart or memory is None or "dt" in point.names:  # `dt` omits the time in between
             return count
@@ -151,7 +151,7 @@ class CalculatedTag:
 
     def is_repeated(self, sample: Sample, instant: Instant) -> bool:
         """Return whether a device or a broker only shows a value again that a total may have added."""
-        if not (instant.is_retained or instant.cause in _RESPONSES) or not self._adds_each_value:
+        if not (instant.is_retained or instant.cause in _RESPONSES) or not self.adds_each_value:
             return False
         return instant.is_retained if sample.source_ns is None else sample.source_ns == self._counted_ns
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
 from gateway.core.batch import BatchCause
@@ -10,14 +10,14 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, GOOD, STALE, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.counters import Count
-from gateway.pipeline.flow.calculated.edges import count_despite_bad_input, note_unseen_changes
+from gateway.pipeline.flow.calculated.edges import count_despite_bad_input, inputs_behind, note_unseen_changes
 from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.justified_alarms import JustifiedAlarms
 from gateway.pipeline.flow.calculated.memory import Sample
 from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots, worst_of
 from gateway.pipeline.flow.calculated.triggers import JointTags
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
+from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
 
 IN_TRANSIT_NS: Final = 1_000_000_000  # an event delayed by up to this long does not count as late
 
@@ -32,7 +32,9 @@ class Evaluator:
         self.replays: Callable[[Layout], bool] = lambda _: False  # its device sends the events of an outage
         self.awaited_ns: Final[dict[int, int]] = {}  # by slot: when it is overdue if unread; monotonic
         self.showing_gaps: Final[set[CalculatedTag]] = set()  # totals whose mark no scan will end
-        self.alarms: Final = JustifiedAlarms(plan, slots)
+        self.older: Collection[str] = ()  # as in `Repeats`
+        self.stateless: Final[dict[int, CalculatedTag]] = {}  # by slot
+        self._alarms: Final = JustifiedAlarms(plan, slots, self.stateless)
         # the tags with `prev` whose state may have changed since it was last taken for the journal
         self._unsaved_totals: Final[dict[CalculatedTag, None]] = {}
         self._unsaved_edges: Final[dict[CalculatedTag, None]] = {}  # those that are discrete
@@ -60,7 +62,7 @@ class Evaluator:
                 else:
                     result = self._coerce(tag, *tag.tallied.result())
                 if tag.has_alarm and result[1] & BAD:
-                    self.alarms.set_result(tag, result, joint.before if joint and is_waiting else {})
+                    self._alarms.set_result(tag, result, joint.before if joint and is_waiting else {})
                 else:
                     slots.set_result(tag.index, *result)
             if slots.has_times:
@@ -129,6 +131,11 @@ class Evaluator:
             return tag.point.shown.evaluate(values, quality)
         if tag.detector is not None:
             return tag.detect(values, quality, instant)
+        if self.older and self._would_count_older(tag):
+            tag.interrupt(instant)
+            if "prev" not in tag.point.names:
+                return None, worst(quality, BAD | STALE)
+            return tag.point.shown.coerce(tag.prev, worst(quality, UNCERTAIN | STALE))
         sample = Sample(
             values,
             self._slots.source_ns[tag.index],
@@ -143,6 +150,14 @@ class Evaluator:
         if sample.is_held and tag.memory is not None and tag.memory.shows_gap:
             self.showing_gaps.add(tag)
         return value, self._with_marks(tag, quality)
+
+    def _would_count_older(self, tag: CalculatedTag) -> bool:
+        """Return whether a tag must wait for a newer reading. Counters of edges and integrals need not."""
+        if tag.edges or not (tag.point.needs_previous_sample or tag.adds_each_value):
+            return False
+        if "prev" in tag.point.names and is_time_a_factor(tag.point.shown.expression.tree):
+            return False
+        return any(self._slots.names[slot] in self.older for slot in inputs_behind(tag.slots, self.stateless))
 
     def note_unsaved(self, tag: CalculatedTag) -> None:
         """Record that the state of a tag may have changed."""

@@ -25,8 +25,8 @@ from gateway.pipeline.translate.expressions.expression_bounds import ANY, ANY_BO
 class JustifiedAlarms:
     """Finds the bounds of a bad tag from its inputs, and from those behind its bad inputs."""
 
-    def __init__(self, plan: VirtualPlan, slots: Slots) -> None:
-        self.plain: Final[dict[int, CalculatedTag]] = {}  # the stateless tags without a `rule`, by slot
+    def __init__(self, plan: VirtualPlan, slots: Slots, stateless: Mapping[int, CalculatedTag]) -> None:
+        self._stateless: Final = stateless  # by slot
         self._plan: Final = plan
         self._slots: Final = slots
         self._formulas: Final[dict[CalculatedTag, Formula]] = {}
@@ -63,8 +63,9 @@ class JustifiedAlarms:
                 if slot not in known:
                     state = before.get(slot) or (slots.values[slot], slots.qualities[slot])
                     known[slot] = bounds = bounds_of(state, unless=UNKNOWN_BITS)
-                    if bounds is ANY and slot in self.plain and slot not in slots.hidden:
-                        behind.append(self.plain[slot])
+                    inner = self._stateless.get(slot) if bounds is ANY else None
+                    if inner is not None and inner.point.rule is None and slot not in slots.hidden:
+                        behind.append(inner)
                     elif bounds is ANY and slot in self._booleans:
                         known[slot] = ANY_BOOL
         if all(low == high for low, high in known.values()):  # it is bad by itself, as after a division by 0

@@ -36,9 +36,7 @@ class Network:
         }
         self.scan_classes: Final[dict[str, Dependants]] = {}
         self.joints: Final[dict[frozenset[Layout], JointTags]] = {}
-        self.evaluator.alarms.plain.update(
-            {t.index: t for t in self.tags if t.is_stateless and not t.point.rule}
-        )
+        self.evaluator.stateless.update({tag.index: tag for tag in self.tags if tag.is_stateless})
         find_edges(plan, self.tags, slots.names)
         self._connect(*self._find_triggers(grid))
 
@@ -48,7 +46,7 @@ class Network:
         sources: dict[int, Collection[Source]] = {tag.index: tag.point.sources for tag in self.tags}
         for layout, source in self.inputs.items():
             sources.update(dict.fromkeys(source.slot_of.values(), (layout,)))
-        stateless = {tag.index: tag for tag in self.tags if tag.is_stateless}
+        stateless = self.evaluator.stateless
 
         def watch(tag: CalculatedTag, joint: JointTags) -> None:
             for slot in inputs_behind(tag.slots, stateless) if tag.has_alarm else tag.slots:

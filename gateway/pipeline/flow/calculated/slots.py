@@ -71,7 +71,8 @@ class Slots:
 
     def set_result(self, slot: int, value: Value, quality: Quality) -> None:
         """Set the result of a calculated tag, which an override may hide from its users."""
-        if self.bounds and self.bounds.pop(slot, None):
+        if slot in self.bounds:
+            del self.bounds[slot]
             self.unreported.add(slot)
         if slot not in self.hidden:
             if self.set(slot, value, quality):

@@ -27,6 +27,7 @@ from gateway.pipeline.flow.stages.routes import Route, end_of_route
 from gateway.pipeline.flow.streams.last_values import LastValues
 from gateway.pipeline.flow.streams.messages import MessageObservers
 from gateway.pipeline.flow.streams.receipts import joint_receipt
+from gateway.pipeline.flow.times.repeats import Repeated, Repeats
 from gateway.pipeline.flow.times.source_times import SourceTimes
 from gateway.pipeline.flow.values.device_states import with_recurrence_of
 from gateway.pipeline.flow.values.overrides import OverrideValue
@@ -62,6 +63,7 @@ class DerivedTags:
         self.calculated: Calculator | None = None
         self._spans: WindowInputs | None = None  # only if tags have a span grid or combine windows
         self._replay: Replay | None = None  # only if inputs have device times
+        self._repeats: Final = Repeats()
         self._overridden: Collection[str] = ()
         self.windows: Windows | None = None
         self.counters = ResettableCounters()
@@ -74,7 +76,8 @@ class DerivedTags:
         """Set the calculated tags. Unchanged ones keep their state, and others begin from `counts`."""
         cause = Cause.RESTART if self.calculated is None else Cause.RELOAD
         before, now_ns = self.snapshot(cause), self._clock.monotonic_ns()
-        counts = [*counts, *self.last_events()]
+        counts = list(counts)
+        self._repeats.restore(counts, self._clock.wall_ns())
         replay, self._replay = self._replay, None
         self.calculated = self._spans = None
         if plan.points:
@@ -88,7 +91,8 @@ class DerivedTags:
             else:
                 self.calculated = Calculator(plan, now_ns=now_ns, grid=self.scan_grid)
             self.calculated.on_earlier_deadline = self._hub.arm
-            self._follow_buffering_devices(plan, counts)
+            self.calculated.network.evaluator.older = self._repeats.older
+            self._follow_buffering_devices(plan)
             if replay is not None:
                 self._start_replay().adopt(replay)
         self._hub.reroute()
@@ -96,7 +100,7 @@ class DerivedTags:
         if self.calculated is not None and replay is not None:
             self._start_replay().withhold_again()
 
-    def _follow_buffering_devices(self, plan: VirtualPlan, counts: Iterable[Count]) -> None:
+    def _follow_buffering_devices(self, plan: VirtualPlan) -> None:
         policies = {
             layout: policy
             for layout in plan.read
@@ -105,8 +109,6 @@ class DerivedTags:
         }
         if policies:
             self._start_replay().follow(policies, replays=True)
-            stations = [layout for layout, policy in policies.items() if not policy.is_always_current]
-            self._start_replay().expect_repeats(stations, counts)
         for layout, policy in policies.items():
             if policy.sends_backlog_first:
                 self._start_replay().expect_backlog_first(layout)
@@ -149,11 +151,16 @@ class DerivedTags:
             self._put(self.calculated.set_unsaved(*self._now(), is_unsaved=is_unsaved))
 
     def replace_windows(self, windows: Windows | None) -> None:
-        """Set the engine of the windows."""
+        """Set the engine of the windows, and watch the inputs of both engines for repeats."""
         self.windows = windows
         if windows is not None:
             windows.update_inputs = self._update_window_inputs
             windows.connect(lambda: self._hub.image)
+        names = set() if windows is None else set(windows.counted_inputs)
+        for point in reversed(self.calculated.plan.points) if self.calculated else ():
+            if "prev" in point.names or point.shown.point.name in names:
+                names.update(source.tag for source in point.inputs)
+        self._repeats.watch(names, self._times.policies if names else {})
         self._hub.reroute()
         self._hub.arm()
 
@@ -180,13 +187,15 @@ class DerivedTags:
         return lambda batch: joint_receipt([self._derive(batch), later(batch)])
 
     def _derive(self, batch: Batch) -> Receipt:
+        repeated = self._repeats.check(batch) if batch.layout in self._repeats.watched else None
         if batch.cause is _HISTORY:
-            return joint_receipt(self._derive_past(batch))
+            past = batch if repeated is None else repeated.without(batch)
+            return joint_receipt([] if past is None else self._derive_past(past))
         put, receipts = self._hub.put, list[Receipt]()
         if self.calculated is not None:
             if batch.source_time_ns is not None and batch.cause is _EVENT:
                 self._follow(batch)
-            results: Iterable[Batch] = self._calculate(self.calculated, batch)
+            results: Iterable[Batch] = self._calculate(self.calculated, batch, repeated)
             if batch.last_values:
                 results = self._last_values.convert(batch, results)
             if batch.recurrence:
@@ -196,7 +205,8 @@ class DerivedTags:
         if self.counters.blocks:
             receipts += map(put, self.counters.after(batch))
         if self.windows is not None:
-            receipts += map(self._put_window_result, self.windows.after(batch))
+            for part in (batch,) if repeated is None else repeated.for_windows(batch):
+                receipts += map(self._put_window_result, self.windows.after(part))
             spans = self._spans
             if spans and spans.held and not (self._is_putting_windows or batch.layout in spans.calculated):
                 receipts += map(put, spans.release())
@@ -206,12 +216,15 @@ class DerivedTags:
         if self.on_edges is not None and not self._hub.is_gathering:  # otherwise they go with its reports
             self.on_edges()
 
-    def _calculate(self, calculated: Calculator, batch: Batch) -> Iterator[Batch]:
+    def _calculate(self, calculated: Calculator, batch: Batch, repeated: Repeated | None) -> Iterator[Batch]:
         has_meters = self.windows is not None and batch.layout in self.windows.meter_layouts
-        if self._replay is not None and batch.cause is _EVENT:
-            if (new := self._replay.without_repeats(batch)) is None:
+        if repeated is not None and repeated.are_of_station and self._replay is not None:
+            self._replay.add_repeats(batch, repeated.rows)
+            if (new := repeated.without(batch)) is None:
                 return
             batch = new
+        elif repeated is not None and len(repeated.rows) == len(batch.values):
+            batch = replace(batch, is_retained=True)  # tags follow its values, but add none
         for instant in calculated.instants(
             batch if self._replay is None else self._replay.date_backlog(batch)
         ):
@@ -375,13 +388,13 @@ class DerivedTags:
         if self._replay is not None:
             self._replay.mark_unsettled()
         counts = self.calculated.network.evaluator.take_unsaved(only_edges=only_edges)
-        if self._replay is not None and (counts or not only_edges):
-            counts += self._replay.last_events.take_unsaved()
+        if counts or not only_edges:
+            counts += self._repeats.take_unsaved()
         return counts if only_edges or self._spans is None else counts + self._spans.join.take_unsaved()
 
     def last_events(self) -> Iterable[Count]:
         """Return the records by which the next run recognises the events that this one has counted."""
-        return () if self._replay is None else self._replay.last_events.counts.values()
+        return self._repeats.counts()
 
     def resume(self, snapshot: StateSnapshot, cause: Cause) -> None:
         """Let the calculated tags continue from a snapshot."""

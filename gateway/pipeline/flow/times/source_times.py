@@ -68,6 +68,11 @@ class SourceTimes:
         self._inherited = {layout: last for layout, last in self._inherited.items() if layout in policies}
         self._policies, self._image = policies, image
 
+    @property
+    def policies(self) -> Mapping[Layout, TimePolicy]:
+        """The policy of each layout that a driver reads."""
+        return self._policies
+
     def policy_of(self, layout: Layout) -> TimePolicy | None:
         """Return the policy of a layout, or None if no driver reads it."""
         return self._policies.get(layout)

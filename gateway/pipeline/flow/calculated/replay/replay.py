@@ -17,7 +17,6 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence, columns_of
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
-from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.engine import Calculator
 from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
 from gateway.pipeline.flow.calculated.formulas import Known
@@ -28,7 +27,6 @@ from gateway.pipeline.flow.calculated.replay.dating import date_results
 from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result, users_of
 from gateway.pipeline.flow.calculated.replay.memories import for_memories, past_states
 from gateway.pipeline.flow.calculated.replay.recall import PastStates, expect_rise, recall
-from gateway.pipeline.flow.calculated.replay.repeats import LastEvents
 from gateway.pipeline.flow.calculated.replay.review import Moment, Review
 from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, OUTAGE, Change, change_at
 from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
@@ -53,8 +51,6 @@ class Replay:
         self._replayed: Final[set[int]] = set()  # the times of the new events
         self._withheld: Final[set[Leaf]] = set()  # the live calculation lacks their current values
         self._uncounted: Final[set[Result]] = set()  # group signals whose counters may lack late results
-        self.last_events: Final = LastEvents()
-        self._repeating: Final[set[Leaf]] = set()  # the inputs of stations whose repeats would be counted
         self._unsettled: set[str] = set()  # the totals that may lack events which wait here
         self._totals: Final = {
             tag.point.shown.point.name: tag for tag in calculated.network.tags if tag.point.is_total
@@ -83,12 +79,6 @@ class Replay:
     def expect_backlog_first(self, layout: Layout) -> None:
         """Take the events that precede the current values of a followed layout for past ones."""
         self.graph.origins[layout].sends_backlog_first = True
-
-    def expect_repeats(self, stations: Iterable[Layout], counts: Iterable[Count]) -> None:
-        """Remember the events of followed layouts that tags with `prev` use, beginning with `counts`."""
-        leaves = [leaf for layout in stations for leaf in self.graph.leaves.get(layout, {}).values()]
-        self._repeating.update(leaf for leaf in leaves if any("prev" in u.point.names for u in leaf.users))
-        self.last_events.restore(counts, [leaf.name for leaf in self._repeating])
 
     def adopt(self, before: Replay) -> None:
         """Keep the tracks of unchanged tags over a reload, and the events that wait to be combined."""
@@ -146,21 +136,13 @@ class Replay:
 
     # Current values
 
-    def without_repeats(self, events: Batch) -> Batch | None:
-        """Leave out the events that were counted before. A tag that lacks its current value is withheld."""
-        repeats = set()
-        for row, leaf in self._leaves_of(events) if self._repeating and events.part is None else ():
-            event = change_at(events, row, leaf.column) if leaf in self._repeating else None
-            if event is not None and event.is_event and not self.last_events.add(leaf.name, event):
-                repeats.add(row)
-                if not events.is_late and self._lacks_current_value(leaf):
-                    leaf.track.add_repeat(event, events.received_ns)
-                    self._on_return(leaf, events.monotonic_ns)
-                    self._withheld.add(leaf)
-        if not repeats:
-            return events
-        rows = [row for row in range(len(events.values)) if row not in repeats]
-        return select_rows(events, rows) if rows else None
+    def add_repeats(self, events: Batch, rows: Collection[int]) -> None:
+        """Record events that a station has sent before. A tag without its current value is withheld."""
+        for row, leaf in self._leaves_of(events):
+            if row in rows and self._lacks_current_value(leaf):
+                leaf.track.add_repeat(change_at(events, row, leaf.column), events.received_ns)
+                self._on_return(leaf, events.monotonic_ns)
+                self._withheld.add(leaf)
 
     def after(self, batch: Batch, calculate: Callable[[Batch], Iterable[Batch]]) -> Iterator[Batch]:
         """Pass the live readings of an instant to `calculate`, and give each result its event's time."""
@@ -289,11 +271,9 @@ class Replay:
 
         With `is_message`, that includes the tags whose inputs are all in the batch, for the message's record.
         """
-        if (new := self.without_repeats(late)) is None:
-            return
         events = []
-        for row, leaf in self._leaves_of(new):
-            event = change_at(new, row, leaf.column)
+        for row, leaf in self._leaves_of(late):
+            event = change_at(late, row, leaf.column)
             if event.is_event:
                 leaf.track.origin.replays = True
                 leaf.track.add_event(event, late.received_ns)
