@@ -10,7 +10,7 @@ from gateway.core.clock import Clock
 from gateway.core.pair.duty import OutputGate
 from gateway.core.service import MonitoredPart, ServiceHealth
 from gateway.pipeline.delivery.counters import CounterStore
-from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.counters import Count, with_gap_of_restore
 from gateway.pipeline.flow.calculated.kept_counts import KeptCounts
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.hub_plan import EarlierState
@@ -47,7 +47,7 @@ class CalculatedState(MonitoredPart):
         self._has_prev = False  # a total or a latch
         self._may_count_unsaved = False
         records = counters.read()
-        saved_counts = continued(records, store.journal.positions)
+        saved_counts = with_gap_of_restore(continued(records, store.journal.positions))
         self._has_disk_failed = store.is_live_only
         if has_checkpoint(records):  # before this run replaces the positions of the previous one
             counters.check_disk((*saved_counts, self._committed.checkpoint(saved_counts)))

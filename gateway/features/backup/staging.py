@@ -20,7 +20,7 @@ from gateway.disk.skipped_epochs import SkippedEpochs
 from gateway.disk.state_directory import DOCUMENTS, JOURNAL, SKIPPED_EPOCHS, storage_dir
 from gateway.features.backup.archive import ArchiveReader, BackupError, BackupMetadata, Manifest, Member
 from gateway.features.backup.hashing import write_all
-from gateway.features.backup.layout import CONFIG, CONSOLE, Layout
+from gateway.features.backup.layout import CONFIG, CONSOLE, STATE, Layout
 from gateway.features.backup.machine import owner_ids
 from gateway.features.backup.objects import is_object, restore_object, sync_objects
 from gateway.features.backup.root_writes import (
@@ -33,6 +33,8 @@ from gateway.features.backup.root_writes import (
     status_and_target,
 )
 from gateway.features.backup.swap import remove_tree, staged_path
+from gateway.pipeline.flow.calculated.counters import FILE as COUNTERS
+from gateway.pipeline.flow.calculated.counters import RESTORED, CounterFile
 
 # larger preserved files are hard-linked instead of copied, to save disk space
 LINK_FROM_BYTES: Final = 1 << 20
@@ -89,6 +91,8 @@ class Staging:
                 self._write_epoch(f"{log}/epoch", epoch - 1)
         if JOURNAL in layout.targets and layout.staging_path(JOURNAL).is_dir():
             self._skip_epochs(range(self._head.epoch + 1, epoch))
+        if (counters := f"{STATE}/{COUNTERS}") in layout.files:
+            self._mark_totals(counters)
 
     def read(self, name: str) -> bytes:
         """Return the content of a staged file."""
@@ -188,6 +192,18 @@ class Staging:
             if draft.exists():
                 remove_tree(self._layout.staging_path(name))
                 self._write(name, (draft.read_bytes(),), stat.S_IMODE(draft.stat().st_mode))
+
+    def _mark_totals(self, name: str) -> None:
+        """Record that the totals lack what the original has counted since the backup."""
+        with tempfile.TemporaryDirectory() as private:
+            draft, file = Path(private, COUNTERS), CounterFile(_files, Path(private))
+            draft.write_bytes(self.read(name))
+            try:
+                counts = file.read()
+            except StorageError:  # the start reports the damage, and marks the totals for it
+                return
+            file.write([*counts, RESTORED])
+            self.rewrite(name, draft.read_bytes())
 
     def _owner(self, name: str) -> tuple[int, int]:
         """Return the owner for `name`. Only the configuration has files of several users."""

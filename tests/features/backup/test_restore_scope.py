@@ -17,6 +17,7 @@ from gateway.disk.state_directory import FIRST_EPOCH, HISTORY_LIMITS
 from gateway.features.backup.cli import restore_command
 from gateway.features.backup.restore import restore
 from gateway.features.backup.scope import Scope
+from gateway.pipeline.flow.calculated.counters import Count, CounterFile, with_gap_of_restore
 from gateway.pipeline.journal.parts import downtime_gaps
 from tests.features.backup.backup_rig import Box, batch, open_journal, seqs, tree
 
@@ -122,3 +123,14 @@ def test_the_history_names_a_restore_as_the_reason_for_its_gap(used, file, tmp_p
     epoch = (Box(tmp_path / "spare") if is_restored else used).restore(file, force=True).epoch
     runs = {number: SimpleNamespace(epoch=number, first_ns=0, last_ns=0) for number in (1000, epoch)}
     assert [gap.why for gap in downtime_gaps(runs)] == [reason]
+
+
+def test_totals_are_marked_only_if_they_come_from_the_backup(tmp_path, file):
+    used, empty, total = Box(tmp_path / "used"), Box(tmp_path / "empty"), Count("bay/trips", "prev + 1", 7.0)
+    used.fill(batches=6)
+    CounterFile(RealFileSystem(), used.state).write([total])
+    used.save(file)
+    for box, is_partial in [(used, False), (empty, True)]:
+        box.restore(file, force=True)
+        [count] = with_gap_of_restore(CounterFile(RealFileSystem(), box.state).read())
+        assert (count.value, count.is_partial) == (7, is_partial)

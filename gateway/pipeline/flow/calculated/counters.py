@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -33,6 +33,24 @@ class Count(msgspec.Struct, frozen=True, omit_defaults=True):
     # each `prev(tag)`, by `VirtualPoint.input_keys`, so that the step across a restart counts
     readings: tuple[tuple[tuple[str, str, str], bool | int | float | str], ...] = ()
     is_partial: bool = False  # it may lack edges, or have too many
+
+
+RESTORED: Final = Count("run", "restored", value=True)  # a restore adds it; no tag has this identity
+
+
+def with_gap_of_restore(counts: Collection[Count]) -> tuple[Count, ...]:
+    """Mark the totals if the records come from a backup, because they lack what was counted since."""
+    if RESTORED not in counts:
+        return tuple(counts)
+    return tuple(
+        [
+            msgspec.structs.replace(count, is_partial=True)
+            if "/" in count.tag and type(count.value) in {int, float}
+            else count
+            for count in counts
+            if count != RESTORED
+        ]
+    )
 
 
 class CounterFile:

@@ -188,6 +188,7 @@ def _memory_of_readings(tag: CalculatedTag, readings: Mapping[tuple[str, str, st
     ):
         return None
     memory = Memory(point, tag.prev, Sample(values, None, 0, 0, is_held=False))
+    memory.is_partial = tag.is_partial
     memory.interrupt(0, 0)
     return memory
 

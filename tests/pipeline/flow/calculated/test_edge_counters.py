@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from gateway.core.batch import BatchCause
 from gateway.core.quality import BAD, NOT_YET_READ
+from gateway.pipeline.flow.calculated.counters import RESTORED, with_gap_of_restore
 from tests.pipeline.flow.calculated.replay_rig import (
     LOST,
     PARTIAL,
@@ -314,3 +315,16 @@ def test_a_total_of_a_calculated_tag_adds_nothing_when_a_reload_makes_its_input_
     rig.put([("x/u", None, None)], quality=BAD | NOT_YET_READ)
     happen(rig, "x/u", [5.0])
     assert rig.current("sum")[0] == 12
+
+
+@pytest.mark.parametrize("restarts", [0, 1])
+def test_a_restored_count_is_marked_until_its_next_trip(restarts):
+    rig = started(TEXT)
+    happen(rig, "x/a", PULSES)
+    rig = ReplayRig(TEXT, now_ns=rig.now + S, counts=with_gap_of_restore([*rig.hub.counts(), RESTORED]))
+    for _ in range(restarts):
+        rig = rig.restarted()
+    read_all(rig)
+    assert {rig.current(tag) for tag in ("one", "stages", "n")} == {(2, PARTIAL)}
+    happen(rig, "x/a", [True])
+    assert {rig.current(tag) for tag in ("one", "stages", "n")} == {(3, 0)}
