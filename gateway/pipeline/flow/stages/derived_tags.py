@@ -27,7 +27,7 @@ from gateway.pipeline.flow.stages.routes import Route, end_of_route
 from gateway.pipeline.flow.streams.last_values import LastValues
 from gateway.pipeline.flow.streams.messages import MessageObservers
 from gateway.pipeline.flow.streams.receipts import joint_receipt
-from gateway.pipeline.flow.times.repeats import Repeated, Repeats
+from gateway.pipeline.flow.times.repeats import Repeated, Repeats, without_rows
 from gateway.pipeline.flow.times.source_times import SourceTimes
 from gateway.pipeline.flow.values.device_states import with_recurrence_of
 from gateway.pipeline.flow.values.overrides import OverrideValue
@@ -189,7 +189,7 @@ class DerivedTags:
     def _derive(self, batch: Batch) -> Receipt:
         repeated = self._repeats.check(batch) if batch.layout in self._repeats.watched else None
         if batch.cause is _HISTORY:
-            past = batch if repeated is None else repeated.without(batch)
+            past = batch if repeated is None else without_rows(batch, repeated.rows)
             return joint_receipt([] if past is None else self._derive_past(past))
         put, receipts = self._hub.put, list[Receipt]()
         if self.calculated is not None:
@@ -218,13 +218,14 @@ class DerivedTags:
 
     def _calculate(self, calculated: Calculator, batch: Batch, repeated: Repeated | None) -> Iterator[Batch]:
         has_meters = self.windows is not None and batch.layout in self.windows.meter_layouts
-        if repeated is not None and repeated.are_of_station and self._replay is not None:
-            self._replay.add_repeats(batch, repeated.rows)
-            if (new := repeated.without(batch)) is None:
-                return
-            batch = new
-        elif repeated is not None and len(repeated.rows) == len(batch.values):
-            batch = replace(batch, is_retained=True)  # tags follow its values, but add none
+        if repeated is not None:
+            if len(repeated.current) == len(batch.values):
+                batch = replace(batch, is_retained=True)  # tags follow its values, but add none
+            if repeated.skipped and self._replay is not None:
+                self._replay.add_repeats(batch, repeated.skipped)
+                if (new := without_rows(batch, repeated.skipped)) is None:
+                    return
+                batch = new
         for instant in calculated.instants(
             batch if self._replay is None else self._replay.date_backlog(batch)
         ):

@@ -18,7 +18,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, STALE, Quality, of_value
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.instants import is_state
-from gateway.pipeline.flow.reporting.batch_rows import select_rows
+from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
 from gateway.pipeline.flow.times.device_clock import OFFSET_MAX_NS
 from gateway.pipeline.flow.times.source_times import TimePolicy
 
@@ -38,7 +38,7 @@ class Repeated(NamedTuple):
 
     rows: Collection[int]
     current: Collection[int]  # those that repeat their tag's newest reading, and so end its outage
-    are_of_station: bool
+    skipped: Collection[int]  # by calculated tags: all of a station, and otherwise those not in `current`
 
     def for_windows(self, batch: Batch) -> Iterator[Batch]:
         """Yield the new rows, and the current repeats as values that are no readings."""
@@ -46,13 +46,14 @@ class Repeated(NamedTuple):
             again = select_rows(batch, sorted(self.current))
             again.is_repeated = True
             yield again
-        if (new := self.without(batch)) is not None:
+        if (new := without_rows(batch, self.rows)) is not None:
             yield new
 
-    def without(self, batch: Batch) -> Batch | None:
-        """Return the new rows, if there are any."""
-        rows = sorted(set(range(len(batch.values))).difference(self.rows))
-        return select_rows(batch, rows) if rows else None
+
+def without_rows(batch: Batch, rows: Collection[int]) -> Batch | None:
+    """Return the other rows of a batch, if there are any."""
+    others = sorted(set(range(len(batch.values))).difference(rows))
+    return select_rows(batch, others) if others else None
 
 
 class _LastEvents:
@@ -66,6 +67,7 @@ class _LastEvents:
         "newest",
         "newest_ns",
         "pending",
+        "returned",
         "returning_ns",
         "top_ns",
     )
@@ -77,6 +79,7 @@ class _LastEvents:
         self.pending: Final[deque[_Event]] = deque(maxlen=EVENTS_KEPT)
         self.last_ns = self.newest_ns = 0  # of the last event, and of the current reading
         self.newest: Value = None  # the value at `newest_ns`
+        self.returned: Value = None  # the last one since the outage that was no newer
         self.top_ns = 0  # no event was later
         self.returning_ns = _OUT  # monotonic: until when it may send older readings
 
@@ -84,6 +87,12 @@ class _LastEvents:
         digests, digest = self._all_digests(), _digest(event)
         # With a coarse clock, an earlier event of the same time can be the start of another pulse.
         return digests.endswith(digest) or (digest in digests and event[0] != self.last_ns)
+
+    def has_lost_its_time(self, batch: Batch, value: Value) -> bool:
+        """Return whether a value from before the outage has returned, and `Timeline` has dated it anew."""
+        if batch.monotonic_ns >= self.returning_ns or self.is_station or batch.kind is _SCAN:
+            return False
+        return value is not None and value in (self.newest, self.returned)
 
     def _all_digests(self) -> str:
         self.digests = "".join([self.digests, *map(_digest, self.pending)])[-EVENTS_KEPT * _DIGEST_LENGTH :]
@@ -140,28 +149,25 @@ class Repeats:
             value, time_ns = batch.values[row], times[row] if isinstance(times, tuple) else times
             if time_ns is None and not (events.last_ns or batch.is_retained):  # its device dates nothing
                 continue
-            quality = qualities and of_value(qualities[row] if isinstance(qualities, tuple) else qualities)
+            quality = of_value(item_at(qualities, row)) if qualities else 0
             if time_ns is not None:
                 is_repeat = self._is_repeat(events, batch, (time_ns, (value, quality)))
             else:
-                is_repeat = batch.is_retained or self._has_lost_its_time(events, batch, column, value)
+                is_repeat = batch.is_retained or events.has_lost_its_time(batch, value)
             if is_repeat:
                 repeats.append(row)
-                current += [row] if time_ns in {None, events.newest_ns} and not is_past else []
+                is_newest = (
+                    time_ns == events.newest_ns if time_ns else batch.is_retained or value == events.newest
+                )
+                current += [row] if is_newest and not is_past else []
             if not is_past and (quality or events.returning_ns or self.older):
                 self._order(events, batch, column, value, quality, time_ns)
             elif not is_past and time_ns is not None:
                 events.newest_ns, events.newest = time_ns, value
-        return Repeated(repeats, current, next(iter(watched.values())).is_station) if repeats else None
-
-    def _has_lost_its_time(self, events: _LastEvents, batch: Batch, column: int, value: Value) -> bool:
-        """Return whether a value from before the outage has returned, and `Timeline` has dated it anew."""
-        if batch.monotonic_ns >= events.returning_ns or events.is_station or batch.kind is _SCAN:
-            return False
-        return value is not None and value in (
-            events.newest,
-            self.older.get(batch.layout.points[column].name),
-        )
+        if not repeats:
+            return None
+        is_station = next(iter(watched.values())).is_station
+        return Repeated(repeats, current, repeats if is_station else set(repeats).difference(current))
 
     def _is_repeat(self, events: _LastEvents, batch: Batch, event: _Event) -> bool:
         """Return whether a reading is a repeat, and remember it otherwise."""
@@ -191,14 +197,14 @@ class Repeats:
         """Record a tag's new current value during or after an outage."""
         point, now_ns = batch.layout.points[column], batch.monotonic_ns
         if quality & BAD:
-            events.returning_ns = _OUT
+            events.returning_ns, events.returned = _OUT, None
         elif time_ns is None:
             if self.older.get(point.name) != value:  # or the gateway has repeated it
                 self.older.pop(point.name, None)
                 is_back = events.is_station or now_ns >= events.returning_ns
                 events.returning_ns = 0 if is_back else min(events.returning_ns, now_ns + RETURN_NS)
         elif time_ns <= events.newest_ns and now_ns < events.returning_ns:
-            events.returning_ns = min(events.returning_ns, now_ns + RETURN_NS)
+            events.returning_ns, events.returned = min(events.returning_ns, now_ns + RETURN_NS), value
             if time_ns < events.newest_ns and not is_state(point):
                 self.older[point.name] = value
             else:

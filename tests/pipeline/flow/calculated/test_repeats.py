@@ -12,11 +12,12 @@ from tests.pipeline.flow.hub_rig import S
 
 RESET = "prev + ({0} - prev({0}) if {0} >= prev({0}) else {0})".format
 TOTALS = {"reset": RESET("x/u"), "rises": "prev + max(x/u - prev(x/u), 0)", "behind": RESET("double")}
+COUNTERS = {"trips": "prev + (1 if x/a and not prev(x/a) else 0)"}
 WINDOWS = {"starts": "starts(x/a)", "grouped": "starts(x/b or y/a)", "readings": "count(x/u)"}
 TEXT = (
     SITE.partition("      own:")[0]
     + "      double: {expr: 2 * x/u}\n"
-    + "".join(f'      {name}: {{expr: "{expr}", start: 0}}\n' for name, expr in TOTALS.items())
+    + "".join(f'      {name}: {{expr: "{expr}", start: 0}}\n' for name, expr in (TOTALS | COUNTERS).items())
     + "".join(f'      {name}: {{expr: "{expr}", every: 5m}}\n' for name, expr in WINDOWS.items())
 )
 SENDERS = {
@@ -36,7 +37,7 @@ def with_windows(sender):
 
 def results(sender, seed, *, repeats):
     chance, rig, state, sent = random.Random(seed), with_windows(sender), dict(X), []
-    names = ["x/u", "x/a", "x/b"] if sender == "station" else ["x/u"]
+    names = ["x/u", "x/a", "x/b"] if sender == "station" or seed % 2 else ["x/u"]
 
     def happen(name):
         rig.wait(2000)
@@ -53,15 +54,20 @@ def results(sender, seed, *, repeats):
         is_answered, is_late = chance.random() < 0.5, sender == "station" and chance.random() < 0.5
         if is_late:
             rig.respond(state)
-        for event in again[: chance.randrange(1, 9)] * repeats:
+        if sender == "station" or len(names) == 1:  # otherwise an older state would stay the current one
+            again = again[: chance.randrange(1, 9)]
+        for event in again * repeats:
             rig.put([event], is_retained=is_retained)
         if sender == "station" and not is_late:
             rig.respond(state)
+        elif sender != "station" and len(names) > 1:
+            for event in {event[0]: event for event in sent}.values():
+                rig.put([event], is_retained=sender == "broker")
         rig.wait(4000 * is_answered)
         happen("x/u")
     rig.wait(300_000)
     counted = {name: sum(record.value or 0 for record in rig.records(name)) for name in WINDOWS}
-    return {name: rig.current(name)[0] for name in TOTALS} | counted
+    return {name: rig.current(name)[0] for name in TOTALS | COUNTERS} | counted
 
 
 @pytest.mark.parametrize("seed", range(6))

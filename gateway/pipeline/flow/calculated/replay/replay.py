@@ -137,7 +137,7 @@ class Replay:
     # Current values
 
     def add_repeats(self, events: Batch, rows: Collection[int]) -> None:
-        """Record events that a station has sent before. A tag without its current value is withheld."""
+        """Record events that a device has sent before. A tag without its current value is withheld."""
         for row, leaf in self._leaves_of(events):
             if row in rows and self._lacks_current_value(leaf):
                 leaf.track.add_repeat(change_at(events, row, leaf.column), events.received_ns)
