@@ -228,8 +228,7 @@ client: # destinations and `gateway probe fhir`
     risk: wrong
     when: "Two reports of one patient and service whose numbers differ only by an authority in `ORC` count as one if they go through a directory or a broker, or if an earlier release stored the first."
     remedy: "Copy `ORC-2` and `ORC-3` to `OBR` with an [edit](../hospitals/editing.md) before the first message."
-  "a final result with one order number, another value, and OBR-7 at least 30 minutes from the preliminary one": {status: done, how: "dead-lettered within 7 days, unless its sample was taken after the preliminary result was sent", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
-  such a final report that lacks some of the preliminary results: {status: done, how: "dead-lettered, because it may also be a reused sample number", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
+  "versions, series and cancellations in any order of arrival, also with verification times in OBX-14": {status: done, proof: [tests/system/hospital/test_result_contract.py]}
   duplicate orders and invented visits from earlier releases are removed: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0 or earlier; see docs/operate/upgrading-earlier.md"}
   linking and unlinking patients (A24, A37): {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   undoing a merge:
@@ -238,7 +237,6 @@ client: # destinations and `gateway probe fhir`
     when: "Undoing a merge is dead-lettered and the records stay joined, because no message says to whom the data since the merge belong."
     remedy: "Separate the records on the server, and then retry."
   "results replace only their own earlier version: reused numbers, corrections, merges, older identifiers": {status: done, proof: [tests/drivers/fhir/results/test_fhir_result_identity.py]}
-  "a correction with a new time whose original never arrived": {status: done, how: "it replaces the result with its patient, number and code if OBR-7 is within 30 minutes, or if all values or both order numbers agree, because HL7 v2 requires order numbers to stay unique", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   panels with several isolates, monitor readings, preliminary and retried results: {status: done, proof: [tests/drivers/fhir/results/test_fhir_result_versions.py]}
   separate findings in TX or FT that only OBX-4 distinguishes: {status: done, how: "a correction that omits some is dead-lettered, unless the site declares that its texts are whole", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   "a version replaces its values, flags, notes and conclusion; addenda; whole reports and texts": {status: done, proof: [tests/system/hospital/test_report_versions.py, tests/system/documents/test_whole_reports.py]}
@@ -250,7 +248,7 @@ client: # destinations and `gateway probe fhir`
   an older version with a new MSH-7 that OBR-22 does not reveal:
     status: exempt
     risk: wrong
-    when: "An older version of a report that is sent again with a new `MSH-7` undoes a correction, unless both have an `OBR-22` with a time of day and that of the correction is later."
+    when: "An older correction or whole report that is sent again with a new `MSH-7` undoes a later correction, unless both have an `OBR-22` with a time of day and that of the later one is later."
     remedy: "Have the sender set `OBR-22` in each version, or keep `MSH-7` when it resends a message."
     proof:
       - tests/drivers/fhir/results/test_fhir_resent_versions.py::test_a_resent_version_without_its_time_changes_nothing
@@ -265,13 +263,7 @@ client: # destinations and `gateway probe fhir`
   "visits, orders and results under a retired patient number": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py, tests/system/hospital/test_histories.py]}
   a pending result after the final one: {status: done, proof: [tests/drivers/fhir/results/test_fhir_pending_results.py]}
   a death under a retired patient number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
-  a cancellation with only the placer's number and no time:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A cancelled report without `OBR-3` and `OBR-7` does not cancel a report that has a filler number. It is stored beside it, and the results stay valid."
-    remedy: "Have the sender repeat the filler number or the time in a cancellation."
-    why: "it can also mean a further sample of that order, which never got a number"
+  a cancellation with only the placer's number and no time: {status: done, how: "dead-lettered, because it can also mean a further sample of that order", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   other details under a retired patient number:
     status: todo
     kind: defect
@@ -312,11 +304,10 @@ client: # destinations and `gateway probe fhir`
     when: "A corrected text without `OBX-4` counts as the whole text of its code, even if its sender is not declared to send whole texts. Lines or findings that it omits are withdrawn."
     remedy: "Have the sender number separate findings in `OBX-4`, as HL7 v2 requires, or repeat them all."
   "several or late preliminary versions; corrections without the filler number, or with another OBR-26": {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
-  a final report that contradicts a final result of a nearby sample: {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
-  two samples with one order number, less than 30 minutes apart:
+  two samples with one order number, of which the first is unfinished:
     status: exempt
-    risk: wrong
-    when: "A sender reuses an order number for one patient and service within 30 minutes. If the first report is preliminary and was sent after both samples were taken, a final report of the second looks like its final version with an adjusted time. Unless it contradicts a final result, it joins that report and replaces preliminary results with the same code."
+    risk: lost
+    when: "If a sender reuses an order number for one patient and service while the first report is unfinished, the second report counts as its next version. It replaces the preliminary results. Final ones stay."
     remedy: "Have the sender give each sample its own number in `OBR-3`, as HL7 v2 requires."
   a result that is retried after a cancellation without OBR-7: {status: done, proof: [tests/drivers/fhir/results/test_fhir_cancelled_reports.py]}
   message order across the numbers of a merged patient after a restart:
@@ -338,7 +329,7 @@ client: # destinations and `gateway probe fhir`
   a correction whose original never arrived, with a reused order number:
     status: exempt
     risk: wrong
-    when: "If a sender reuses order numbers for one patient and service, a correction whose original never arrived can replace another sample's result. This needs both numbers or all values to agree, or an `OBR-7` within 30 minutes."
+    when: "If one order number has several values of a code, a correction that overtakes its own original can take the place of another value."
     remedy: "Have the sender use unique order numbers, as HL7 v2 requires, or deliver each original before its correction."
   a second service that only adds OBR-18:
     status: exempt

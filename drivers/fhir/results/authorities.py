@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.groups import REPORT, Group
 from drivers.fhir.results.identity import objects
-from drivers.fhir.results.numbers import AUTHORITY_SYSTEMS, contradicting_numbers
+from drivers.fhir.results.numbers import AUTHORITY_SYSTEMS, contradicting_numbers, numbers_of
 from drivers.fhir.updates.instructions import BundleEntry, update_instructions
 from drivers.fhir.updates.server_state import UpdateRejectedError
 
@@ -38,3 +39,17 @@ def require_same_authorities(groups: Sequence[Group]) -> None:
                     "found a stored report with this number from another authority (ORC-2, ORC-3): copy the "
                     "whole number to OBR if this is another report, or else remove the authority from ORC"
                 )
+
+
+def require_same_specimen(specimen: Resource, stored: Resource) -> None:
+    """Reject a specimen whose number differs from the stored one after the `&`, which its key omits."""
+    for kind in ("PLAC", "FILL"):
+        ours, theirs = (
+            [number["assigner"] for number in numbers_of(resource, kind) if "assigner" in number]
+            for resource in (specimen, stored)
+        )
+        if ours and theirs and ours[0] not in theirs:
+            raise UpdateRejectedError(
+                "found a specimen number (SPM-2) that differs from a stored one only after the &: escape "
+                "the & as \\T\\ if it is part of the number, otherwise give both the same authority"
+            )

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final
 
-from drivers.fhir.results.evidence import has_value, result_paths
-from drivers.fhir.results.groups import CANCELLED, Group
-from drivers.fhir.results.identity import WITHDRAWN, observed_value, path_of
+from drivers.fhir.results.groups import CANCELLED, VOID, Group
+from drivers.fhir.results.identity import WITHDRAWN, observed_value, path_of, result_paths
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.readings import is_in_other_report
 from drivers.fhir.updates.server_state import UpdateRejectedError
-
-_VOID: Final = frozenset({CANCELLED, WITHDRAWN})
 
 
 async def cancel_results(report: Group, lookup: ResultLookup, claimed: Collection[str]) -> None:
@@ -39,11 +35,11 @@ async def cancel_results(report: Group, lookup: ResultLookup, claimed: Collectio
 
 
 def _repeats_all_results(report: Group) -> bool:
-    if all(stored.get("status") in {"registered", *_VOID} for stored in report.stored):
+    if all(stored.get("status") in {"registered", *VOID} for stored in report.stored):
         return False  # it has no results to cancel, at most the answers that came with its order
-    if any((group.later_status or group.resource.get("status")) in _VOID for group in report.observations):
+    if any((group.later_status or group.resource.get("status")) in VOID for group in report.observations):
         return False
     repeated = {
-        path_of(line) for group in report.observations for line in group.stored if has_value(group, line)
+        path_of(line) for group in report.observations for line in group.stored if group.has_value(line)
     }
-    return bool(repeated) and all(line.get("status") in _VOID for line in report.cancelled)
+    return bool(repeated) and all(line.get("status") in VOID for line in report.cancelled)

@@ -11,8 +11,12 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.identity import (
     KEY,
     KEY_AND_TIME,
+    READING,
+    WITHDRAWN,
+    comparable_value,
     identifier_value,
     is_legacy,
+    observed_value,
     order_numbers,
     section_of,
     targets,
@@ -30,7 +34,7 @@ SPECIMEN: Final = "Specimen"
 class Revision(Enum):
     """How the sender relates a result to an earlier one: the map's instruction `revision`."""
 
-    NONE = ""  # a result with a different time is a different result
+    NONE = ""
     STATUS = "status"  # withdraws or finalises a result, and does not change its time
     REPORT = "report"  # only its report is marked as corrected, so it may also be an additional result
     CORRECTION = "correction"  # may also change the time
@@ -46,6 +50,8 @@ class Effect(Enum):
 
 CORRECTIONS: Final = frozenset({Revision.CORRECTION, Revision.REPORT})
 CANCELLED: Final = "cancelled"
+VOID: Final = frozenset({CANCELLED, WITHDRAWN})
+UNFINISHED: Final = frozenset({"registered", "partial", "preliminary"})
 ENDED: Final = frozenset({"revoked", "completed", "entered-in-error"})  # the final statuses of an order
 
 
@@ -57,7 +63,7 @@ class Group:
     subject: str  # fullUrl of the Patient entry; empty without one
     entries: list[BundleEntry] = field(default_factory=list)
     stored: list[Resource] = field(default_factory=list)
-    obsolete: list[Resource] = field(default_factory=list)  # omitted results and preliminary versions
+    obsolete: list[Resource] = field(default_factory=list)  # omitted results
     # for a report: the stored results that are cancelled with it
     cancelled: list[Resource] = field(default_factory=list)
     # for a report: paths of the readings that it omits, which stay valid because another report lists them
@@ -98,6 +104,38 @@ class Group:
         return next((kind for kind in kinds if kind.value in named), Revision.NONE)
 
     @property
+    def revises(self) -> bool:
+        """Whether it corrects, finalises, cancels or withdraws something that was sent before."""
+        is_revised = self.revision in {Revision.CORRECTION, Revision.STATUS} or (
+            self.revision is Revision.REPORT and self.time in {"", self.report.time if self.report else ""}
+        )
+        return (
+            is_revised
+            or self.resource.get("status") in VOID
+            or any(item.revises for item in self.observations)
+        )
+
+    @property
+    def is_unverified(self) -> bool:
+        """Whether it has values that are not final, but that no later version will replace (OBX-11 R)."""
+        if self.type_ == REPORT:
+            return any(item.is_unverified for item in self.observations)
+        is_preliminary = self.resource.get("status") == "preliminary"
+        return is_preliminary and bool(observed_value(self.resource)) and not self.instruction("provisional")
+
+    @property
+    def is_provisional(self) -> bool:
+        """Whether a later version is expected to replace it."""
+        status = self.resource.get("status")
+        is_implied = status == "unknown" and any(item.is_provisional for item in self.observations)
+        return (status in UNFINISHED or is_implied) and not self.is_unverified
+
+    @property
+    def is_reading(self) -> bool:
+        """Whether it is a device's value, or a report of such values."""
+        return any(identifier_value(item.resource, READING) for item in (self, *self.observations))
+
+    @property
     def observations(self) -> list[Group]:
         """The observations of a report."""
         return [member for member in self.members if member.type_ == OBSERVATION]
@@ -127,6 +165,11 @@ class Group:
             return True
         section = section_of(stored)
         return section == section_of(self.resource) or (not section and is_legacy(stored))
+
+    def has_value(self, stored: Resource) -> bool:
+        """Return whether a stored line has one of the group's values, however a map formatted it."""
+        value = comparable_value(stored)
+        return any(value == comparable_value(entry["resource"], like=value) for entry in self.entries)
 
     def is_at_time_of(self, stored: Resource) -> bool:
         """Return whether a stored resource has the group's key and time."""

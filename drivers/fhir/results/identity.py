@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, TypeAlias
 
@@ -16,6 +16,8 @@ KEY: Final = "urn:edge-gateway:result"
 """Identifier system shared by all uses of a sample number and code, at any time."""
 TEXT: Final = "urn:edge-gateway:result-text"
 """Identifier system shared by the lines of a text that are numbered in OBX-4 or OBX-21."""
+READING: Final = "urn:edge-gateway:reading"
+"""Identifier system shared by the repetitions of a device's value under several order numbers."""
 WITHDRAWN: Final = "entered-in-error"
 _DERIVED: Final = re.compile(r"urn:uuid:[0-9a-f]{8}-[0-9a-f]{4}-5[0-9a-f-]{21}")  # a version 5 UUID
 _ADDENDA: Final = frozenset({"55107-7", "35265-8"})  # in LOINC
@@ -71,6 +73,12 @@ def order_numbers(resource: Mapping[str, Any], *kinds: str) -> set[Token]:
         for type_ in objects(identifier.get("type"))
         if any(coding.get("code") in kinds for coding in objects(type_.get("coding")))
     }
+
+
+def has_same_numbers(stored: Mapping[str, Any], resource: Mapping[str, Any]) -> bool:
+    """Return False if both have a placer number, or both a filler number, and the numbers differ."""
+    pairs = [(order_numbers(stored, kind), order_numbers(resource, kind)) for kind in ("PLAC", "FILL")]
+    return not any(first and second and first.isdisjoint(second) for first, second in pairs)
 
 
 def is_derived(token: Token) -> bool:
@@ -133,6 +141,11 @@ def targets(resource: Mapping[str, Any], element: str) -> list[str]:
     return [target for reference in objects(resource.get(element)) if (target := reference_target(reference))]
 
 
+def result_paths(reports: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Return the paths of the results that reports list."""
+    return [path for report in reports for path in targets(report, "result")]
+
+
 def time_of(resource: Mapping[str, Any]) -> str:
     """Return the time of an observation, report or specimen as written, or an empty string."""
     for holder, name in (
@@ -167,6 +180,16 @@ def seconds_between(first: str, second: str) -> float | None:
     return abs(
         (start.replace(tzinfo=start.tzinfo or UTC) - end.replace(tzinfo=end.tzinfo or UTC)).total_seconds()
     )
+
+
+def is_same_time(first: str, second: str) -> bool:
+    """Return whether two FHIR dateTimes are the same instant, or the same day if one has no time of day."""
+    return seconds_between(first, second) == 0
+
+
+def is_same_day(first: str, second: str) -> bool:
+    """Return whether two FHIR dateTimes are written with the same date."""
+    return first[:_DATE_LENGTH] == second[:_DATE_LENGTH]
 
 
 def observed_value(observation: Mapping[str, Any]) -> dict[str, Any]:

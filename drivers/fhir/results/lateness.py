@@ -13,6 +13,8 @@ from drivers.fhir.results.groups import (
     OBSERVATION,
     ORDER,
     REPORT,
+    UNFINISHED,
+    Effect,
     Group,
     Revision,
 )
@@ -22,7 +24,11 @@ from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_t
 # Keys of the timestamps stored in `meta.source`
 _LAST: Final = "status"  # the message that last wrote the resource
 _CORRECTED: Final = "corrected"  # the last correction, which may have left the status `final`
-_NO_ORIGINAL: Final = "no original"  # the correction that created the resource
+_NO_ORIGINAL: Final = "no original"  # a correction that has found no finished version with its time
+_PROVISIONAL: Final = "provisional"  # the last message, if a later one is expected to replace it
+_UNVERIFIED: Final = "unverified"  # the last message, if its values stay although they are not final
+_COMPLETE: Final = "complete"  # the last final version of a report, which ended its unfinished results
+_OMITTED: Final = "omitted"  # that version, if it is what has withdrawn a result
 _FINALISED: Final = "finalised"  # the message that made it final without a value
 _WHOLE: Final = "whole"  # the last version of a report that replaced all its results or texts
 _CONCLUDED: Final = "concluded"  # the last version of a report that replaced its conclusion
@@ -101,6 +107,11 @@ def is_before_whole_version(report: Group) -> bool:
     return any(_is_before(report, stored, _WHOLE) for stored in report.stored)
 
 
+def is_before_completion(report: Group) -> bool:
+    """Return whether a newer final version has ended the unfinished results of the stored report."""
+    return any(_is_before(report, stored, _COMPLETE) for stored in report.stored)
+
+
 def is_before_conclusion(report: Group) -> bool:
     """Return whether a newer message has replaced the conclusion of the stored report."""
     return any(_is_before(report, stored, _CONCLUDED) for stored in report.stored)
@@ -160,8 +171,47 @@ def is_corrected(stored: Resource) -> bool:
     return stored.get("status") in _CORRECTED_STATUSES
 
 
+def is_provisional(stored: Resource) -> bool:
+    """Return whether a later version is expected to replace a result or report."""
+    times, status = _times(stored), stored.get("status")
+    if status == "unknown":
+        return times.get(_PROVISIONAL) is not None
+    return status in UNFINISHED and times.get(_UNVERIFIED) is None
+
+
+def has_known_stage(stored: Resource) -> bool:
+    """Return False if `is_provisional` has only the status, as for what 0.6.0 and earlier have written."""
+    return stored.get("status") == "registered" or _times(stored).get(_PROVISIONAL) is not None
+
+
+def completes(report: Group) -> bool:
+    """Return whether a group is a final version of a report with content."""
+    return report.effect is Effect.REPLACES and is_final(report.resource)
+
+
+def may_list_unfinished(stored: Resource) -> bool:
+    """Return whether no final version has ended the unfinished results of a report."""
+    return is_provisional(stored) or _times(stored).get(_COMPLETE) is None
+
+
+def was_only_omitted(stored: Resource) -> bool:
+    """Return whether a withdrawn result was unfinished and omitted, so that it can still be finalised."""
+    times = _times(stored)
+    return times.get(_OMITTED) is not None and times.get(_OMITTED) == times.get(_LAST)
+
+
+def stamp_completion(resource: Resource, report: Group) -> Resource:
+    """Return a report with the time of its last final version, which may have arrived late."""
+    time = sent_at(report)
+    if time is None or not completes(report) or is_before_completion(report):
+        return resource
+    times = _times(resource)
+    times.record(_COMPLETE, time)
+    return _with_times(resource, times)
+
+
 def lacks_original(stored: Resource) -> bool:
-    """Return whether the first version that the server received was already a correction or change."""
+    """Return whether an older message with another time can be what a correction or change refers to."""
     return _times(stored).get(_NO_ORIGINAL) is not None
 
 
@@ -181,7 +231,15 @@ def stamp_message_time(resource: Resource, group: Group, stored: Resource | None
             times.record(_WHOLE, time)
         if group.replaces_conclusion:
             times.record(_CONCLUDED, time)
-    if stored is None and (_is_correction(group) or "change" in group.instruction("action")):
+    elif group.type_ == REPORT and resource.get("status") == WITHDRAWN and is_provisional(stored or {}):
+        times.record(_OMITTED, time)
+    if group.type_ in {OBSERVATION, REPORT}:
+        times.forget(_PROVISIONAL, _UNVERIFIED)
+        if group.is_provisional or group.is_unverified:
+            times.record(_PROVISIONAL if group.is_provisional else _UNVERIFIED, time)
+        if group.revises and (stored is None or is_provisional(stored) or not group.is_at_time_of(stored)):
+            times.record(_NO_ORIGINAL, time)
+    elif stored is None and "change" in group.instruction("action"):
         times.record(_NO_ORIGINAL, time)
     return _with_times(resource, times)
 

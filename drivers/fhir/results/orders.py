@@ -21,9 +21,9 @@ from drivers.fhir.results.identity import (
     identifier_tokens,
     identifier_value,
     is_legacy,
+    is_same_time,
     objects,
     path_of,
-    seconds_between,
     targets,
     time_of,
     with_identifier_values,
@@ -315,7 +315,8 @@ def _require_same_start(order: Group, entry: BundleEntry, stored: Resource) -> N
     is_imaging = order.instruction("accession") or order.instruction("study")
     if adds_filler or (is_imaging and compare_procedure(entry, stored)):
         return
-    if seconds_between(_start_time(entry["resource"]), _start_time(stored)):
+    starts = _start_time(entry["resource"]), _start_time(stored)
+    if all(starts) and not is_same_time(*starts):
         raise DoubtfulMatchError(
             "found a new order with the numbers and service of a stored one, but another start time: "
             "give it its own order numbers, or reschedule the stored one with ORC-1 XO"

@@ -1,4 +1,4 @@
-"""Links each susceptibility to its organism: the organism's `hasMember` lists the results of its panels.
+"""Links each susceptibility to its organism through `hasMember`, and ends it with that organism.
 
 A panel is a report that names a parent result (OBR-26). It can arrive with its culture, before or after it.
 """
@@ -10,8 +10,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.evidence import FAR_S
-from drivers.fhir.results.groups import OBSERVATION, REPORT
+from drivers.fhir.results.groups import OBSERVATION, REPORT, VOID
 from drivers.fhir.results.identity import (
     KEY,
     WITHDRAWN,
@@ -19,13 +18,12 @@ from drivers.fhir.results.identity import (
     objects,
     path_of,
     reference_target,
-    seconds_between,
     targets,
     time_of,
 )
-from drivers.fhir.results.lateness import is_corrected
+from drivers.fhir.results.lateness import is_corrected, reported_at
 from drivers.fhir.results.numbers import FILLER, PLACER, numbers_of, value_tokens
-from drivers.fhir.results.originals import PANEL_RESULTS_MAX
+from drivers.fhir.results.readings import PANEL_RESULTS_MAX
 from drivers.fhir.updates.pending import PendingState, with_list
 from drivers.fhir.updates.server_state import UpdateRejectedError
 
@@ -52,10 +50,17 @@ async def link_organisms(state: PendingState) -> None:
     """Link the panels of a transaction, and the stored ones of its cultures. Raises `UpdateRejectedError`."""
     reports = {address: report for address, report in state.written(REPORT) if identifier_value(report, KEY)}
     panels = {address: report for address, report in reports.items() if identifier_value(report, _PARENT)}
-    if panels or any(_is_finding(result) for _, result in state.written(OBSERVATION)):
+    has_findings = any(_is_finding(result) for _, result in state.written(OBSERVATION))
+    if panels or has_findings or any(report.get("status") in VOID for report in reports.values()):
         panels = await _stored_panels(reports, state) | panels
-    candidates = {address: await _candidates(address, panel, state) for address, panel in panels.items()}
-    organisms = {address: _organism(panel, candidates[address]) for address, panel in panels.items()}
+    cultures = {address: await _cultures(address, panel, state) for address, panel in panels.items()}
+    candidates = {address: await _candidates(cultures[address], state) for address in panels}
+    organisms = {
+        address: _organism(
+            panel, [item for item in candidates[address] if item.result.get("status") != WITHDRAWN]
+        )
+        for address, panel in panels.items()
+    }
     for address, panel in panels.items():
         if state.is_written(address) and "id" in panel:
             organism = next(
@@ -77,6 +82,34 @@ async def link_organisms(state: PendingState) -> None:
                     _require_same_panel(panel, organisms[address])
                 linked = {key: item for key, item in linked.items() if key not in members}
             state.put(candidate.address, result, with_list(result, "hasMember", list(linked.values())))
+    for address, panel in panels.items():
+        if status := _inherited_status(panel, cultures[address], candidates[address], organisms[address]):
+            for target in (*map(state.address, targets(panel, "result")), address):
+                if (resource := await state.get(target)) and resource.get("status") not in VOID:
+                    state.put(target, resource, {**resource, "status": status})
+
+
+def _inherited_status(
+    panel: Resource, cultures: list[Resource], candidates: list[_Candidate], organism: str
+) -> str:
+    """Return the status with which a panel's culture or organism ends it, or an empty string.
+
+    That is a cancellation or withdrawal, or the correction to another organism. It ends no newer panel.
+    """
+    cultures = [culture for culture in cultures if time_of(culture) == time_of(panel)] or cultures
+    results = {item.address: item.result for item in candidates}
+    parent = results.get(organism or _organism(panel, candidates), {})
+    is_cancelled = all(culture.get("status") in VOID for culture in cultures)
+    for ended in (*(cultures if is_cancelled else ()), parent):
+        if ended.get("status") in VOID and not _is_older(ended, panel):
+            return str(ended["status"])
+    renamed = {} if parent else results.get(_organism(panel, candidates, ignores_text=True), {})
+    return WITHDRAWN if is_corrected(renamed) and _is_older(panel, renamed) else ""
+
+
+def _is_older(first: Resource, second: Resource) -> bool:
+    earlier, later = reported_at(first), reported_at(second)
+    return bool(earlier and later and earlier.is_before(later))
 
 
 def _require_same_panel(panel: Resource, organism: str) -> None:
@@ -121,8 +154,8 @@ async def _stored_panels(reports: Mapping[str, Resource], state: PendingState) -
     return panels
 
 
-async def _candidates(address: str, panel: Resource, state: PendingState) -> list[_Candidate]:
-    """Return the findings of the reports that a panel may belong to."""
+async def _cultures(address: str, panel: Resource, state: PendingState) -> list[Resource]:
+    """Return the reports that a panel may belong to."""
     lookup, subject = state.lookup, next(iter(targets(panel, "subject")), "")
     stated = {
         kind: value for kind, system in _PARENT_NUMBERS.items() if (value := identifier_value(panel, system))
@@ -145,38 +178,34 @@ async def _candidates(address: str, panel: Resource, state: PendingState) -> lis
         for key, report in reports.items()
         if key != address and not identifier_value(report, _PARENT)
     }
-    cultures = [
-        report for key, report in reports.items() if _is_parent(report, panel, numbers, is_sent=key in sent)
-    ]
+    cultures = [report for report in reports.values() if _is_parent(report, numbers)]
     if not cultures and not stated and state.is_written(address):
         cultures = [report for key, report in reports.items() if key in sent]
+    return cultures
+
+
+async def _candidates(cultures: list[Resource], state: PendingState) -> list[_Candidate]:
+    """Return the findings of these reports. One that has only been withdrawn has no value."""
     return [
         _Candidate(target, result, culture)
         for culture in cultures
         for target in map(state.address, targets(culture, "result")[:PANEL_RESULTS_MAX])
-        if (result := await state.get(target)) is not None and _is_finding(result)
+        if (result := await state.get(target)) is not None
+        if _is_finding(result) or result.get("status") in VOID
     ]
 
 
-def _is_parent(report: Resource, panel: Resource, numbers: Mapping[str, str], *, is_sent: bool) -> bool:
+def _is_parent(report: Resource, numbers: Mapping[str, str]) -> bool:
     own = _numbers(report)
     agreement = [own[kind] == numbers[kind] for kind in own.keys() & numbers.keys()]
-    is_near = (seconds_between(time_of(report), time_of(panel)) or 0) <= FAR_S  # sample numbers are reused
-    return (
-        bool(agreement)
-        and all(agreement)
-        and (is_near or len(agreement) > 1 or (is_sent and "id" not in panel))
-    )
+    return bool(agreement) and all(agreement)
 
 
-def _organism(panel: Resource, candidates: list[_Candidate]) -> str:
+def _organism(panel: Resource, candidates: list[_Candidate], *, ignores_text: bool = False) -> str:
     """Return the address of the one result that a panel names, or an empty string."""
     code, sub_id, text = _parent(panel)
-    fitting = [
-        item
-        for item in candidates
-        if item.result.get("status") != WITHDRAWN and (not code or code in _codes(item.result))
-    ]
+    text = "" if ignores_text else text
+    fitting = [item for item in candidates if not code or code in _codes(item.result)]
     fitting = [item for item in fitting if time_of(item.culture) == time_of(panel)] or fitting
     named = [item for item in fitting if _normalised(text) in _names(item.result)]
     if sub_id:

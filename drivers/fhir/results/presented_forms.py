@@ -1,14 +1,16 @@
-"""Gives a report the PDF files of its valid results as `presentedForm`, where applications look for them."""
+"""Gives a report the PDF files and the whole text of its valid results as `presentedForm`."""
 
 from __future__ import annotations
 
+from base64 import b64encode
 from contextlib import suppress
+from itertools import groupby
 from typing import Any, Final
 
 from drivers.fhir.conversions import PDF_START, joined_pdf
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.groups import CANCELLED, OBSERVATION, REPORT
-from drivers.fhir.results.identity import KEY, WITHDRAWN, identifier_value, objects, targets
+from drivers.fhir.results.groups import OBSERVATION, REPORT, VOID
+from drivers.fhir.results.identity import KEY, TEXT, first_coding, identifier_value, objects, targets
 from drivers.fhir.updates.pending import PendingState, with_list
 
 _PDF: Final = "application/pdf"
@@ -16,24 +18,51 @@ _ID_PREFIX: Final = "result-"  # tells these forms from those of other systems
 
 
 async def present_reports(state: PendingState) -> None:
-    """Update the reports whose results bring a PDF, or have brought one."""
-    with_pdf = {address for address, result in state.written(OBSERVATION) if _pdf_files(result)}
+    """Update the reports whose results bring a PDF or a text, or have brought one."""
+    presented = {
+        address
+        for address, result in state.written(OBSERVATION)
+        if _pdf_files(result) or identifier_value(result, TEXT)
+    }
     for address, report in state.written(REPORT):
         forms = objects(report.get("presentedForm"))
         others = [form for form in forms if not str(form.get("id")).startswith(_ID_PREFIX)]
-        if not (with_pdf or len(others) < len(forms)) or not identifier_value(report, KEY):
+        if not (presented or len(others) < len(forms)) or not identifier_value(report, KEY):
             continue
         results = list(map(state.address, targets(report, "result")))
-        if len(others) == len(forms) and with_pdf.isdisjoint(results):
+        if len(others) == len(forms) and presented.isdisjoint(results):
             continue
         valid = [
             result
             for target in results
-            if (result := await state.get(target)) and result.get("status") not in {WITHDRAWN, CANCELLED}
+            if (result := await state.get(target)) and result.get("status") not in VOID
         ]
-        files = _whole_files([file for result in valid for file in _pdf_files(result)])
+        files = _whole_files([file for result in valid for file in _pdf_files(result)]) + _whole_text(valid)
         own = [{"id": f"{_ID_PREFIX}{number}", **file} for number, file in enumerate(files, 1)]
         state.put(address, report, with_list(report, "presentedForm", [*own, *others]))
+
+
+def _whole_text(results: list[Resource]) -> list[dict[str, Any]]:
+    """Return the lines of the texts (TX, FT) as one attachment. Several sections get headings."""
+    lines = [result for result in results if identifier_value(result, TEXT)]
+    sections = [
+        (name, "\n".join(str(line.get("valueString", "")) for line in section))
+        for name, section in groupby(lines, key=_section_name)
+    ]
+    if not any(text.strip() for _, text in sections):
+        return []
+    whole = "\n\n".join(f"{name}\n{text}" if len(sections) > 1 else text for name, text in sections)
+    return [
+        {
+            "contentType": "text/plain; charset=utf-8",
+            "data": b64encode(whole.encode(errors="replace")).decode(),
+        }
+    ]
+
+
+def _section_name(result: Resource) -> str:
+    coding = first_coding(result)
+    return str(coding.get("display") or coding.get("code") or "")
 
 
 def _pdf_files(result: Resource) -> list[dict[str, Any]]:

@@ -5,26 +5,59 @@ The map decides what a reading is, and derives an identifier from its patient, d
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.evidence import UNFINISHED, has_value, result_paths
-from drivers.fhir.results.groups import CANCELLED, REPORT, Group, Revision
+from drivers.fhir.results.groups import CANCELLED, REPORT, UNFINISHED, Group, Revision
 from drivers.fhir.results.identity import (
+    KEY_AND_TIME,
+    READING,
+    UNIQUE,
     WITHDRAWN,
     Token,
     has_same_code,
+    identifier_token,
     identifier_value,
+    objects,
     path_of,
+    result_paths,
     time_of,
 )
 from drivers.fhir.results.lateness import is_older
 from drivers.fhir.results.lookup import ResultLookup
-from drivers.fhir.results.originals import PANEL_RESULTS_MAX
+from drivers.fhir.updates.instructions import BundleEntry, shared_instructions
 from drivers.fhir.updates.server_state import RequestDeniedError, UpdateRejectedError
 
-READING: Final = "urn:edge-gateway:reading"
+PANEL_RESULTS_MAX: Final = 200  # a longer report is a monitor's series, too large to read for each message
+
+
+def as_separate_reading(entry: BundleEntry) -> BundleEntry:
+    """Add the message's time to the identity of a reading that has no time of its own.
+
+    The map does not do this, because without lookups a correction could not find the reading again.
+    """
+    sent = shared_instructions(entry).get("reading")
+    if not sent or not identifier_value(entry.get("resource", {}), UNIQUE):
+        return entry
+    resource, request = entry["resource"], entry["request"]
+    unique, shared = identifier_value(resource, UNIQUE), identifier_value(resource, KEY_AND_TIME)
+    new_unique, new_shared = (
+        uuid.uuid5(uuid.NAMESPACE_OID, f"{value} {sent[0]}").urn for value in (unique, shared)
+    )
+    changes = {(UNIQUE, unique): new_unique, (KEY_AND_TIME, shared): new_shared}
+    identifiers = [
+        {**identifier, "value": changes[token]}
+        if (token := identifier_token(identifier)) in changes
+        else identifier
+        for identifier in objects(resource.get("identifier"))
+    ]
+    return {
+        **entry,
+        "resource": {**resource, "identifier": identifiers},
+        "request": {**request, "url": request["url"].replace(unique, new_unique)},
+    }
 
 
 def reading_tokens(group: Group) -> list[Token]:
@@ -35,7 +68,7 @@ def reading_tokens(group: Group) -> list[Token]:
 
 def repeated_reading(group: Group, candidates: Sequence[Resource]) -> Resource | None:
     """Return the reading that a group repeats. It keeps its identifier if it is corrected afterwards."""
-    fitting = (stored for stored in candidates if has_value(group, stored) or is_older(group, stored))
+    fitting = (stored for stored in candidates if group.has_value(stored) or is_older(group, stored))
     return min(fitting, key=lambda stored: stored.get("status") == WITHDRAWN, default=None)
 
 

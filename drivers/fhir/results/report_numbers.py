@@ -9,9 +9,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.evidence import UNFINISHED, time_distance
-from drivers.fhir.results.groups import REPORT, Group, Revision
-from drivers.fhir.results.identity import has_same_code, identifier_token, objects, with_identifier_values
+from drivers.fhir.results.groups import REPORT, UNFINISHED, Group, Revision
+from drivers.fhir.results.identity import (
+    has_same_code,
+    identifier_token,
+    is_same_time,
+    objects,
+    time_of,
+    with_identifier_values,
+)
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import (
     FILLER,
@@ -62,7 +68,7 @@ def _earlier_version(report: Group, candidates: Sequence[Resource]) -> Resource 
     is_revision = report.cancels_results or any(
         group.revision is not Revision.NONE for group in (report, *report.observations)
     )
-    compared = [pair for pair in compared if time_distance(report, [pair[1]]) == 0] or [
+    compared = [pair for pair in compared if is_same_time(report.time, time_of(pair[1]))] or [
         pair for pair in compared if is_revision or pair[1].get("status") in UNFINISHED
     ]
     by_number = {}  # `Matcher` chooses among several uses of one number

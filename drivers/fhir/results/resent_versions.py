@@ -6,8 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.evidence import has_value
-from drivers.fhir.results.groups import CANCELLED, REPORT, Group
+from drivers.fhir.results.groups import REPORT, VOID, Group
 from drivers.fhir.results.identity import WITHDRAWN, objects, observed_value
 from drivers.fhir.results.lateness import is_at_same_stage, message_time, reported_at
 from drivers.fhir.updates.event_times import EventTime, parse_event_time
@@ -15,7 +14,6 @@ from drivers.fhir.updates.server_state import UpdateRejectedError
 
 _LOCAL: Final = len("2026-01-31T08:00:00")
 _PADDING: Final = (("T00:00:00", 24 * 3600), (":00", 60))  # senders fill in zeros for what they do not know
-_VOID: Final = frozenset({CANCELLED, WITHDRAWN})
 
 
 def backdate(report: Group, versions: Sequence[Resource]) -> None:
@@ -66,11 +64,11 @@ def require_certain_order(group: Group) -> None:
 
 def _is_stored(group: Group, stated: Resource, lines: Sequence[Resource]) -> bool:
     """Return whether a stored line already says all that an entry says."""
-    lines = [line for line in lines if (line.get("status") in _VOID) == (stated.get("status") in _VOID)]
+    lines = [line for line in lines if (line.get("status") in VOID) == (stated.get("status") in VOID)]
     if group.type_ == REPORT:
         return any(str(stated.get("conclusion", "")) in str(line.get("conclusion", "")) for line in lines)
     return any(
-        (not observed_value(stated) or has_value(group, line))
+        (not observed_value(stated) or group.has_value(line))
         and all(
             item in objects(line.get(name))
             for name in ("interpretation", "note")

@@ -8,15 +8,15 @@ from typing import Any, Final
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.patient_types import filed_under
 from drivers.fhir.rest.resources import token_query
-from drivers.fhir.results.authorities import require_same_authorities, with_authorities
+from drivers.fhir.results.authorities import require_same_authorities, require_same_specimen, with_authorities
 from drivers.fhir.results.conclusions import with_conclusion
-from drivers.fhir.results.evidence import UNFINISHED, result_paths
 from drivers.fhir.results.groups import (
     CANCELLED,
     OBSERVATION,
     ORDER,
     REPORT,
     SPECIMEN,
+    UNFINISHED,
     Effect,
     Group,
     Revision,
@@ -36,6 +36,7 @@ from drivers.fhir.results.identity import (
     observed_value,
     path_of,
     reference_target,
+    result_paths,
     section_of,
     targets,
     time_of,
@@ -44,13 +45,15 @@ from drivers.fhir.results.identity import (
 from drivers.fhir.results.lateness import (
     ended_by_result,
     is_overtaken_by,
+    stamp_completion,
     stamp_message_time,
     status_from_result,
+    was_only_omitted,
 )
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.matching import Matcher
 from drivers.fhir.results.numbers import FILLER, derived_urn, numbers_of
-from drivers.fhir.results.originals import as_separate_reading, require_same_specimen
+from drivers.fhir.results.readings import as_separate_reading
 from drivers.fhir.results.report_numbers import adopt_stored_numbers
 from drivers.fhir.results.versions import continues
 from drivers.fhir.updates.instructions import (
@@ -134,10 +137,10 @@ class _Rewriter:
                 )
         elif group.type_ == ORDER:
             self._share_status(group, [stored for stored in surplus if stored in group.siblings])
-        elif group.type_ == REPORT:  # the same report, filed under both of two merged patients
-            subjects = [filed_under(stored) for _, stored in pairs if stored]
+        elif group.type_ == REPORT:  # drafts with other times, or a copy under a merged patient
+            kept = [(filed_under(stored), time_of(stored)) for _, stored in pairs if stored]
             for report in surplus:
-                if filed_under(report) not in subjects:
+                if (filed_under(report), time_of(report)) not in kept:
                     self._withdraw(group, report)
         for line in group.cancelled:
             if line.get("status") not in {WITHDRAWN, CANCELLED} and not is_overtaken_by(group, line):
@@ -186,7 +189,8 @@ class _Rewriter:
             return {**bare_entry, **update_entry(stored, stored)}
         if group.is_late:  # a report still gains the results and the conclusion that the server lacks
             kept = with_list(stored, "result", resource.get("result", []))
-            kept = with_conclusion(group, entry["resource"], stored, kept) if group.type_ == REPORT else kept
+            if group.type_ == REPORT:
+                kept = stamp_completion(with_conclusion(group, entry["resource"], stored, kept), group)
             return {**bare_entry, **update_entry(stored, kept)}
         base = stored
         if group.type_ == ORDER and (status := status_from_result(group, stored)):
@@ -258,7 +262,7 @@ def _is_cancelled(group: Group) -> bool:
 def _stays_invalid(group: Group, stored: Resource) -> bool:
     """Return whether a status alone would bring a withdrawn or cancelled value back."""
     if stored.get("status") != CANCELLED or not observed_value(stored):
-        return stored.get("status") == WITHDRAWN
+        return stored.get("status") == WITHDRAWN and not was_only_omitted(stored)
     return not observed_value(group.resource) and group.resource.get("status") not in {WITHDRAWN, CANCELLED}
 
 
@@ -282,7 +286,7 @@ def _stamped(group: Group, entry: BundleEntry, stored: Resource | None, resource
     resource = stamp_message_time(resource, group, stored)
     if group.type_ != REPORT:
         return resource
-    return with_conclusion(group, entry["resource"], stored or {}, resource)
+    return stamp_completion(with_conclusion(group, entry["resource"], stored or {}, resource), group)
 
 
 def _pair_with_stored(group: Group) -> tuple[list[tuple[BundleEntry, Resource | None]], list[Resource]]:

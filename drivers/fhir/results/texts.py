@@ -12,8 +12,7 @@ from collections.abc import Set as AbstractSet
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.evidence import UNFINISHED
-from drivers.fhir.results.groups import Group
+from drivers.fhir.results.groups import UNFINISHED, Group
 from drivers.fhir.results.identity import TEXT, WITHDRAWN, has_same_code, identifier_value, is_legacy, objects
 from drivers.fhir.results.lateness import is_overtaken
 from drivers.fhir.updates.server_state import UpdateRejectedError

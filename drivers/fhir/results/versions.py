@@ -13,10 +13,10 @@ from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.patient_types import filed_under
-from drivers.fhir.results.evidence import UNFINISHED, has_value, result_paths
-from drivers.fhir.results.groups import CANCELLED, OBSERVATION, Effect, Group, Revision
+from drivers.fhir.results.groups import CANCELLED, OBSERVATION, UNFINISHED, Effect, Group, Revision
 from drivers.fhir.results.identity import (
     KEY,
+    READING,
     TEXT,
     WITHDRAWN,
     has_same_code,
@@ -25,11 +25,18 @@ from drivers.fhir.results.identity import (
     is_legacy,
     observed_value,
     path_of,
+    result_paths,
 )
 from drivers.fhir.results.lateness import (
+    completes,
+    has_known_stage,
+    is_before_completion,
     is_before_whole_version,
+    is_corrected,
     is_final,
     is_older,
+    is_provisional,
+    may_list_unfinished,
 )
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.readings import is_in_other_report
@@ -160,7 +167,7 @@ def apply_stated_values(group: Group) -> None:
     """Let a status that comes with another value than the stored one replace it, and never finalise that."""
     is_valid = group.effect is Effect.STATUS and group.resource.get("status") != WITHDRAWN
     valid = [line for line in group.stored if line.get("status") != WITHDRAWN]
-    if is_valid and observed_value(group.resource) and not any(has_value(group, line) for line in valid):
+    if is_valid and observed_value(group.resource) and not any(group.has_value(line) for line in valid):
         group.effect = Effect.REPLACES
 
 
@@ -171,8 +178,24 @@ def _is_pending(group: Group) -> bool:
 
 
 def reopens_final(group: Group, lines: Iterable[Resource]) -> bool:
-    """Return whether a pending result announces one that is final. Only a correction changes that."""
-    return _is_pending(group) and any(observed_value(line) and is_final(line) for line in lines)
+    """Return whether an unfinished result would replace a final one. Only a correction does that."""
+    is_unfinished = all(
+        (group.later_status or item["resource"].get("status")) in UNFINISHED for item in group.entries
+    )
+    return is_unfinished and any(observed_value(line) and is_final(line) for line in lines)
+
+
+def require_no_undoing(group: Group) -> None:
+    """Reject a final result that would replace a corrected one with another value."""
+    is_original = group.revision is Revision.NONE and group.resource.get("status") == "final"
+    corrected = [line for line in group.stored if is_corrected(line)]
+    if group.is_late or not is_original or group.effect is not Effect.REPLACES or is_declared(group.report):
+        return
+    if not all(map(group.has_value, corrected)):
+        raise UpdateRejectedError(
+            "found a final result that is newer than a stored correction, and differs from it: skip this "
+            "message if it is an earlier version, otherwise send it with OBX-11 C"
+        )
 
 
 def reopens_final_report(report: Group) -> bool:
@@ -211,6 +234,8 @@ async def replace_results(report: Group, lookup: ResultLookup, claimed: Collecti
 
     If the server has a newer whole version, the results of this one are late instead.
     """
+    if not _declares_reports(report):
+        await _end_unfinished(report, lookup, claimed)
     if not is_declared(report):
         return
     in_scope = _scope(report)
@@ -231,9 +256,28 @@ async def replace_results(report: Group, lookup: ResultLookup, claimed: Collecti
         if not (is_older(report, line) and (report.is_late or is_addendum(line)))
     ]
     report.unlisted = {path_of(line) for line in omitted if await is_in_other_report(line, report, lookup)}
-    report.obsolete = [line for line in omitted if path_of(line) not in report.unlisted]
+    report.obsolete += [
+        line for line in omitted if path_of(line) not in report.unlisted and line not in report.obsolete
+    ]
     if report.obsolete and not _declares_reports(report):
         require_no_gaps([group for group in report.observations if in_scope(group.resource)], report.obsolete)
+
+
+async def _end_unfinished(report: Group, lookup: ResultLookup, claimed: Collection[str]) -> None:
+    """Withdraw the unfinished results that a final report omits, in either order of arrival."""
+    if report.is_late:
+        for group in report.observations if is_before_completion(report) else ():
+            group.is_late = group.is_late or (group.is_provisional and not group.is_reading)
+    if completes(report) and not report.is_reading and any(map(may_list_unfinished, report.stored)):
+        paths = [path for path in dict.fromkeys(result_paths(report.stored)) if path not in claimed]
+        listed = [line for path in paths if (line := await lookup.read(path))]
+        may_be_series = any(stored.get("status") in {"partial", "unknown"} for stored in report.stored)
+        report.obsolete = [
+            line
+            for line in await lookup.filter_by_patient(report.subject, listed)
+            if is_provisional(line) and not identifier_value(line, READING) and not is_older(report, line)
+            if has_known_stage(line) or not may_be_series
+        ]
 
 
 def _is_blank_line(result: Resource, texts: Iterable[Resource]) -> bool:

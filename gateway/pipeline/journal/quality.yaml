@@ -48,13 +48,12 @@ queries:
   the cost of a trend is independent of the other tags: {status: todo, kind: defect, why: "the newest segment is decompressed whole, and a larger site has more files for the same range"}
   the work for many pages of aggregates grows with the rows: {status: done, proof: [tests/pipeline/journal/columnar/test_query_shortcuts.py::test_the_work_for_many_pages_grows_with_the_rows]}
   delta does not count a corrected scale, unit, address or expression: {status: done, proof: [tests/runtime/test_history_redefinitions.py, tests/features/dashboards/test_totals.py::test_a_corrected_input_gives_no_false_total_of_a_calculated_counter]}
-  delta across a correction that is made while the clock is wrong:
-    status: todo
-    kind: defect
+  delta across a correction that 0.6.0 or earlier recorded while the clock was wrong:
+    status: exempt
     risk: wrong
-    when: "The history's `delta` can count the step of a changed scale or address as a good rise, if the clock was wrong at the time or the tag has had 32 such changes since."
-    remedy: "Change counters while the clock is synchronised, or use a [window](../connect/counters.md#changed-inputs) with `delta`."
-    why: "a correction is located by its wall-clock time"
+    when: "The history can count the step of a scale or address that was changed under 0.6.0 or earlier while the clock was wrong."
+    remedy: "[Leave out that day](../operate/consumption.md#entries)."
+    why: "those releases located a correction only by its wall-clock time"
   restarts, old events and quiet devices give the same spans in any range: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py, tests/pipeline/journal/columnar/test_events_after_restart.py::test_no_range_changes_a_span_before_or_after_compaction]}
   old events give the same spans in any range although the clock was set back:
     status: todo
@@ -76,12 +75,11 @@ queries:
   delta recognises a dropout that began before the range: {status: done, proof: [tests/pipeline/journal/queries/test_monthly_bill.py::test_a_day_is_right_or_marked_if_it_is_queried_alone]}
   delta across the marked step of a calculated total is an estimate: {status: done, proof: [tests/pipeline/journal/queries/test_meter_pace.py::test_a_day_in_which_a_calculated_total_has_missed_input_is_an_estimate]}
   removed, stuck and calculated meters are right or marked: {status: done, proof: [tests/features/consumption/test_changed_meters.py]}
-  a calculated meter is always checked against its inputs:
-    status: todo
-    kind: defect
+  a calculated meter is checked against inputs that it no longer uses:
+    status: exempt
     risk: wrong
-    when: "The history can count the reset of an input as consumption of a calculated meter if that input is not recorded, or if the calculated tag no longer uses it."
-    remedy: "Record the inputs, and check their rows on the Consumption page."
+    when: "The history can count the reset of a calculated tag's former input, if the tag has no `meter` key, or was changed under 0.6.0 or earlier."
+    remedy: "Check the rows of the inputs on the Consumption page."
   every removed meter is listed: {status: todo, kind: defect, why: "one that an earlier release removed, or that was removed before a rollback, is only in `gateway history`; the menu hides the page once no meter is configured"}
   with entries, each tenant's bill is what that tenant consumed: {status: done, proof: [tests/features/consumption/test_tenant_bills.py, tests/console/operating/test_tenant_bills_page.py]}
   a used meter is marked although the same query has days of far too high readings: {status: done, proof: [tests/features/consumption/test_tenant_bills.py, tests/pipeline/journal/queries/test_meter_pace.py]}

@@ -32,38 +32,34 @@ def test_a_final_finding_replaces_all_preliminary_ones(time):
 
 
 @pytest.mark.parametrize("form", [{"type_": "NM"}, {"field": "OBR-7"}])
-def test_preliminary_results_that_may_be_a_series_are_in_doubt(form):
-    history = History(version(1, "P", MONDAY, **form), version(2, "P", MONDAY_LATER, **form))
+def test_preliminary_results_without_a_stored_stage_may_be_a_series(form):
+    history = History(*(version(*item, **form) for item in ((1, "R", MONDAY), (2, "R", MONDAY_LATER))))
+    for resource in (
+        *history.resources_of_type("Observation"),
+        *history.resources_of_type("DiagnosticReport"),
+    ):
+        del resource["meta"]["source"]
     assert "or a series" in history.rejection(version(3, "F", LAST, **form))
     history.accept(version(3, "F", MONDAY, **form), version(4, "F", MONDAY_LATER, **form))
     assert [text.split()[-1] for text in history.valid()] == ["final", "final"]
-
-
-@pytest.mark.parametrize("field", ["OBX-14", "OBR-7"])
-def test_a_late_preliminary_result_is_not_added_to_the_final_one(field):
-    history = History(version(2, "F", LAST, field=field))
-    assert "older than a final" in history.rejection(version(1, "P", MONDAY, field=field))
 
 
 @pytest.mark.parametrize(("old", "new"), [("1", "1"), ("1", ""), ("", "1")])
 class TestAnAddedOrOmittedSubId:
     """A single result can have OBX-4 1 or none, also in a version with another time."""
 
-    def test_a_final_report_at_another_time_is_in_doubt(self, old, new):
-        history = History(version(1, "P", MONDAY, field="OBR-7", sub_id=old))
-        assert "or a series" in history.rejection(version(2, "F", FRIDAY, field="OBR-7", sub_id=new))
-
     @pytest.mark.parametrize("field", ["OBX-14", "OBR-7"])
     def test_a_late_preliminary_result_is_not_added(self, old, new, field):
         history = History(version(2, "F", LAST, field=field, sub_id=new))
-        assert "older than a final" in history.rejection(version(1, "P", MONDAY, field=field, sub_id=old))
+        history.accept(version(1, "P", MONDAY, field=field, sub_id=old))
+        assert (history.valid(), history.reports()) == (["A 2 final"], [["2"]])
 
     @pytest.mark.parametrize("field", ["OBX-14", "OBR-7"])
     @pytest.mark.parametrize("type_", ["ST", "NM"])
     def test_the_only_preliminary_version_is_replaced(self, old, new, type_, field):
         form = {"type_": type_, "field": field}
         history = History(version(1, "P", MONDAY, sub_id=old, **form))
-        history.accept(version(2, "F", MONDAY_LATER, sub_id=new, **form))
+        history.accept(version(2, "F", FRIDAY, sub_id=new, **form))
         assert [text.split()[-1] for text in history.valid()] == ["final"]
 
     def test_several_preliminary_findings_are_replaced(self, old, new):
@@ -168,19 +164,6 @@ def test_a_corrected_time_does_not_duplicate_unchanged_results(status):
     assert History(oru(obx("1"), negative), correction).valid() == ["A 3 corrected", "A negative final"]
 
 
-def test_one_equal_value_does_not_identify_a_sample():
-    negative = obx("negative", code="N")
-    history = History(oru(obx("1"), negative, at=FRIDAY))
-    assert "its own original" in history.rejection(oru(obx("3", "C"), negative, sent=1))
-    history.accept(oru(obx("1", "C"), obx("negative", "C", "N"), sent=1))
-    assert history.reports() == [["1", "negative"]]
-
-
-def test_a_preliminary_report_does_not_remain_beside_the_final_one_with_both_its_numbers():
-    final = oru(obx("2"), at="202001060950+0100", obr={**PLACED, 25: "F"}, sent=1)
-    assert "or a series" in History(oru(obx("1", "P"), obr={**PLACED, 25: "P"})).rejection(final)
-
-
 @pytest.mark.parametrize("number", ["12", "^12"])
 def test_a_specimen_keeps_what_follows_the_ampersand(number):
     history = History(*(oru(obx("1"), f"SPM|1|{number}{end}||BLD") for end in ("", "&3", "&3")))
@@ -191,10 +174,11 @@ def test_a_specimen_keeps_what_follows_the_ampersand(number):
     assert "SPM-2" in history.rejection(oru(obx("2", code="N"), f"SPM|1|{number}&4||UR"))
 
 
-def test_a_correction_without_its_original_does_not_replace_another_sample():
-    history, correction = History(oru(obx("1"), at=FRIDAY)), oru(obx("3", "C"), sent=1)
+def test_a_correction_without_its_original_does_not_replace_an_earlier_sample():
+    taken = "202002010830+0100"  # after the first report was sent
+    history, correction = History(oru(obx("1"))), oru(obx("3", "C"), at=taken, sent=50)
     assert "its own original" in history.rejection(correction)
-    history.accept(oru(obx("2")), correction)
+    history.accept(oru(obx("2"), at=taken, sent=40), correction)
     assert history.valid() == ["A 1 final", "A 3 corrected"]
 
 
@@ -273,9 +257,8 @@ def test_a_second_service_does_not_replace_the_first(section):
 def test_a_preliminary_result_does_not_remain_beside_a_final_one_with_its_only_number(time, statuses):
     history = History(oru(obx("1", "P"), obr={25: statuses[0]}))
     final = oru(obx("2"), at=time, obr={25: statuses[1]}, sent=1)
-    assert "or a series" in history.rejection(final)
-    history.accept(oru(obx("1"), obr={25: statuses[1]}, sent=2), final)
-    assert history.valid() == ["A 1 final", "A 2 final"]
+    history.accept(final)
+    assert (history.valid(), history.reports()) == (["A 2 final"], [["2"]])
 
 
 def test_a_final_report_gets_more_results_while_an_earlier_sample_has_a_preliminary_one():
@@ -285,23 +268,14 @@ def test_a_final_report_gets_more_results_while_an_earlier_sample_has_a_prelimin
     history = History(result(1, "F", "K", MONDAY), result(2, "F", "K", MONDAY_LATER))
     history.accept(result(3, "P", "HB", MONDAY), result(4, "F", "NA", MONDAY_LATER))
     assert sorted(map(sorted, history.reports())) == [["1", "3"], ["2", "4"]]
-    assert "or a series" in history.rejection(result(5, "F", "HB", MONDAY_LATER))
 
 
-@pytest.mark.parametrize(
-    ("time", "hb"), [(MONDAY_LATER, ""), (MONDAY_LATER, "6"), ("202001061200+0100", "5")]
-)
-def test_another_value_for_a_final_result_does_not_finish_the_report_of_a_nearby_sample(time, hb):
-    def final(potassium):
-        lines = [obx(potassium), *([obx(hb, code="HB")] if hb else [])]
-        return oru(*lines, at=time, obr={25: "F"}, sent=2)
-
+@pytest.mark.parametrize(("potassium", "kept"), [("1", []), ("2", ["A 1 final"])])
+def test_only_another_value_is_kept_beside_the_final_result_of_a_preliminary_report(potassium, kept):
     first = oru(obx("1"), obx("5", "P", "HB"), obr={25: "P"}, sent=1)
-    history = History(first)
-    assert "another value for one of its final results" in history.rejection(final("2"))
-    history.accept(oru(obx("2"), at=time, obr={3: "18", 25: "F"}, sent=2))
-    assert history.reports() == [["1", "5"], ["2"]]
-    assert History(first, final("1")).reports() == [["1", hb or "5"]]
+    final = oru(obx(potassium), obx("6", code="HB"), at=FRIDAY, obr={25: "F"}, sent=2)
+    for messages in ((first, final), (final, first)):
+        assert History(*messages).valid() == [*kept, f"A {potassium} final", "A 6 final"]
 
 
 def test_no_final_result_is_lost_if_a_reused_number_looks_like_an_adjusted_time():
@@ -310,26 +284,32 @@ def test_no_final_result_is_lost_if_a_reused_number_looks_like_an_adjusted_time(
     assert history.reports() == [["2"], ["3"]]
 
 
-def test_a_sample_that_was_taken_after_the_preliminary_result_was_sent_is_another_one():
-    first = oru(obx("1", "P"), at=MORNING, obr={25: "P"})
-    second = oru(obx("2"), at="202002010810+0100", obr={25: "F"}, sent=50)
-    assert History(first, second).valid() == ["A 1 preliminary", "A 2 final"]
+def test_a_final_result_does_not_undo_a_correction():
+    history = History(oru(obx("1")), oru(obx("2", "C"), sent=1))
+    assert "newer than a stored correction" in history.rejection(oru(obx("1"), sent=2))
+    history.accept(oru(obx("2"), sent=3))
+    assert history.reports() == [["2"]]
 
 
-@pytest.mark.parametrize("status", ["P", "C"])
-@pytest.mark.parametrize(
-    ("remedy", "reports"), [({7: MONDAY}, [["3", "2"]]), ({3: "18"}, [["1", "2"], ["3"]])]
-)
-def test_a_final_report_that_lacks_some_preliminary_results_is_in_doubt(status, remedy, reports):
-    history = History(oru(obx("1", "P"), obx("2", "P", "NA"), obr={25: status}))
-    assert "OBR-7" in history.rejection(oru(obx("3"), at=FRIDAY, obr={25: "F"}, sent=1))
-    history.accept(oru(obx("3"), at=FRIDAY, obr={25: "F", **remedy}, sent=1))
-    assert history.reports() == reports
+def test_a_cancellation_without_the_filler_number_is_not_stored_beside_its_report():
+    cancellation = oru(at="", obr={**PLACED, 3: "", 25: "X"}, sent=1)
+    assert "OBR-3" in History(oru(obx("1"), obr=PLACED)).rejection(cancellation)
 
 
-def test_a_final_report_that_has_none_of_the_preliminary_results_is_added():
-    first = oru(obx("1"), obx("2", "P", "NA"), obr={25: "P"})
-    assert History(first, oru(obx("3"), at=FRIDAY, obr={25: "F"}, sent=1)).reports() == [["1", "2"], ["3"]]
+def test_a_pending_report_without_the_filler_number_may_arrive_last():
+    pending = oru(obx("PENDING", "I"), at=FRIDAY, obr={**PLACED, 3: "", 25: "I"})
+    history = History(oru(obx("1"), obr={**PLACED, 25: "F"}, sent=1), pending)
+    assert (history.valid(), history.reports()) == (["A 1 final"], [["1"]])
+
+
+@pytest.mark.parametrize("name", ["orm-to-fhir", "hl7-to-fhir"])
+@pytest.mark.parametrize(("control", "status"), [("OC", "cancelled"), ("DC", "preliminary")])
+def test_only_the_laboratory_withdraws_results_with_an_order(name, control, status):
+    request = segment("OBR", {2: "P1", 3: "17", 4: "E", 25: "X"})
+    ended = bundle(f"hl7/{name}", header("ORM^O01", 1), "PID|||A^^^CLINIC", f"ORC|{control}|P1|17", request)
+    result = oru(obx("1", "P"), obr={**PLACED, 25: "P"})
+    for messages in ((result, ended), (ended, result)):
+        assert History(*messages).valid() == [f"A 1 {status}"]
 
 
 def scheduled(control, start, at, obr=None, timing="^^^{}"):

@@ -30,14 +30,12 @@ from tests.system.hospital.events import (
 
 Fact = tuple[Any, ...]
 STATUSES: Final = {"P": "preliminary", "F": "final", "U": "final", "C": "corrected"}
-LIVE_MINUTES: Final = 5  # a result that is sent this soon is a monitor's next reading
 
 
 class Doubt(Enum):
     """Why a message has two meanings. The value is a part of the reason for its dead letter."""
 
     OMITTED_LINES = "separate findings"  # a whole shorter text, or a correction of only some findings
-    OTHER_TIME = "or a series"  # the final version with an adjusted time, or a reused sample number
 
 
 class ImpossibleEventError(Exception):
@@ -63,7 +61,7 @@ class Report:
     minute: int
     results: dict[str, Observation] = field(default_factory=dict)  # by code
     visit: str = ""
-    sent: int = 0  # time of its latest message
+    is_unfinished: bool = False
 
 
 @dataclass
@@ -74,7 +72,6 @@ class Model:
     reports: list[Report] = field(default_factory=list)
     orders: list[Order] = field(default_factory=list)  # the last event of each
     former_visits: list[tuple[str, str]] = field(default_factory=list)  # patient and visit
-    now: int = 0  # the latest time in any applied message
 
     def apply(self, event: Event) -> Doubt | None:
         """Change the records, or return why they must stay. Raises `ImpossibleEventError`.
@@ -88,23 +85,13 @@ class Model:
         return None
 
     def _doubt(self, oru: Oru) -> Doubt | None:
-        uses = self._uses(oru)
-        for report in uses:
+        for report in self._uses(oru):
             if report.minute == oru.minute:
                 omits = any(_omits_lines(new, report.results.get(new.code)) for new in oru.observations)
                 return Doubt.OMITTED_LINES if omits and not oru.has_whole_texts else None
-        preliminary = {
-            old.code
-            for report in uses
-            if oru.minute <= report.sent  # nobody reports on a sample before it is taken
-            for old in report.results.values()
-            if old.status == "P"
-        }
-        may_finish = any(new.status == "F" and new.code in preliminary for new in oru.observations)
-        return Doubt.OTHER_TIME if may_finish and self.now - oru.minute >= LIVE_MINUTES else None
+        return None
 
     def _change(self, event: Event) -> None:
-        self.now = max(self.now, getattr(event, "minute", 0))
         require(getattr(event, "patient", None) not in self.merged)
         if getattr(event, "is_bare", False):
             self._require_single_candidates(event)
@@ -216,7 +203,7 @@ class Model:
     def _oru(self, oru: Oru) -> None:
         self.patients.setdefault(oru.patient, {})
         report = self._report(oru)
-        report.sent = self.now
+        report.is_unfinished = oru.status == "P"
         require(report.visit == oru.visit)
         if oru.visit:
             self._require_visit(oru.patient, oru.visit)
@@ -236,8 +223,12 @@ class Model:
                 del report.results[new.code]
             else:
                 report.results[new.code] = replace(old, status="F") if new.status == "U" else new
+        sent = {new.code for new in oru.observations}
+        if oru.status != "P" and any(new.status in "FC" for new in oru.observations):
+            report.results = {
+                code: old for code, old in report.results.items() if old.status != "P" or code in sent
+            }
         if oru.has_whole_texts:  # it withdraws the texts that it omits, also those of other codes
-            sent = {new.code for new in oru.observations}
             report.results = {code: old for code, old in report.results.items() if old.unit or code in sent}
 
     def _uses(self, oru: Oru) -> list[Report]:
@@ -252,6 +243,8 @@ class Model:
             if report.minute == oru.minute:
                 return report
         if oru.status != "C":
+            # It would be the next version of an unfinished report: `result_model.py` has those.
+            require(not any(report.is_unfinished for report in uses))
             self.reports.append(Report(oru.patient, oru.sample, oru.minute, visit=oru.visit))
             return self.reports[-1]
         require(len(uses) == 1)

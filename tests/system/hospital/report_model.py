@@ -2,7 +2,8 @@
 
 A `Sender` has its own record of the report, changes it as a laboratory or radiologist would, and writes the
 message for each change. A sender that is declared to send whole reports or texts must end up with exactly its
-record on the server. Of any other sender, omitted results stay. Nothing here is imported from the gateway.
+record on the server. Of any other sender, omitted results stay, unless a final version omits preliminary
+ones. Nothing here is imported from the gateway.
 """
 
 from __future__ import annotations
@@ -107,6 +108,7 @@ class Sender:
             code: result
             for code, result in self._results.items()
             if not is_whole and not (has_whole_texts and code in SECTIONS)
+            if status == "P" or result.status != "P"
         }
         self._results, self._status, comment = kept | sent, status, self._maybe("Comment")
         if has_whole_texts:

@@ -42,19 +42,13 @@ def test_several_senders_with_colliding_numbers(site: Hospital, seed: int) -> No
     assert mismatch is None, str(mismatch)
 
 
-@pytest.mark.parametrize("doubt", Doubt)
-def test_a_message_with_two_meanings_is_dead_lettered_until_its_remedy(site: Hospital, doubt: Doubt) -> None:
+def test_a_message_with_two_meanings_is_dead_lettered_until_its_remedy(site: Hospital) -> None:
     text = Observation("11526-1", "F", ("One.", "Two.", "Three."), has_sub_ids=True)
     potassium, sodium = (Observation(code, "P", ("4.5",), "mmol/L") for code in ("2823-3", "2951-2"))
     first = Oru("A", "S1", 600, (text, Observation("22637-3", "F", ("Benign.",)), potassium, sodium))
-    if doubt is Doubt.OMITTED_LINES:
-        second = replace(first, observations=(replace(text, status="C", lines=("One.", "Four.")),))
-        remedy = replace(second, has_whole_texts=True)
-    else:
-        remedy = replace(first, observations=(replace(potassium, status="F", lines=("5.5",)),))
-        second = replace(remedy, minute=540)
-    history = [first, second, remedy]
-    assert list(map(Model().apply, history)) == [None, doubt, None]
+    second = replace(first, observations=(replace(text, status="C", lines=("One.", "Four.")),))
+    history = [first, second, replace(second, has_whole_texts=True)]
+    assert list(map(Model().apply, history)) == [None, Doubt.OMITTED_LINES, None]
     mismatch = site.check(history)
     assert mismatch is None, str(mismatch)
 

@@ -51,7 +51,9 @@ def test_a_result_that_is_retried_after_a_cancellation_without_a_time_is_cancell
     cancellation = oru(*lines, at="", obr={25: "X"}, sent=1)
     records = after(cancellation, first, first)
     assert [report["status"] for report in records.resources_of_type("DiagnosticReport")] == ["cancelled"]
-    assert [result for result in records.valid() if result.split()[1] in {"120", "6.8"}] == CANCELLED
+    assert [result for result in records.valid() if result.split()[1] in {"120", "6.8"}] == (
+        ["A 120 cancelled"] if lines == (obx("", "X"),) else CANCELLED  # that line replaces the value
+    )
 
 
 def test_a_late_cancellation_keeps_a_newer_correction() -> None:

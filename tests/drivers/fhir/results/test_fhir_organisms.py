@@ -80,9 +80,10 @@ def test_a_result_whose_organism_is_in_doubt_is_kept_without_one(fields: dict[in
     assert len(history.resources_of_type("Observation")) == 3
 
 
-def test_a_reused_sample_number_does_not_lead_to_an_old_culture() -> None:
-    old = culture(fields={2: "", 7: "201902010700"})
-    assert linked(History(*messages(old, panel("2", {2: "", 29: "^F1"})))) == {}
+def test_a_panel_belongs_to_the_culture_with_its_time_if_a_number_is_reused() -> None:
+    old = culture({"2": "Proteus"}, fields={2: "", 7: "201902010700"})
+    history = History(*messages(old, panel("2", {2: "", 29: "^F1"}), culture(fields={2: ""})))
+    assert linked(history) == {"Klebsiella": ["R"]}
 
 
 def test_renumbered_isolates_do_not_keep_the_other_panel() -> None:
@@ -145,3 +146,23 @@ def test_a_panel_without_a_sub_id_follows_its_identified_organism() -> None:
     rods = culture({"1": "Rods"}, status="P") + panel("1", {25: "P", 26: "600-7^^Rods"})
     final = culture({"1": "Escherichia"}) + panel("1", {26: "600-7^^Escherichia"})
     assert linked(History(*messages(rods, final))) == {"Escherichia": ["S"]}
+
+
+@pytest.mark.parametrize("order", ["cpe", "cep", "ecp", "epc"])
+@pytest.mark.parametrize(
+    ("ending", "valid"),
+    [
+        ([obr("CULT", {25: "X"})], []),
+        (culture({"2": "Klebsiella"}, "D"), ["S"]),
+        (culture({"2": "Proteus"}, "C"), ["S"]),
+        (culture({"2": "Klebsiella oxytoca"}, "C"), ["R", "S"]),
+    ],
+    ids=["cancelled", "deleted", "another organism", "a more precise name"],
+)
+def test_a_panel_ends_with_its_culture_or_organism(ending: list[str], valid: list[str], order: str) -> None:
+    parts = dict(zip("cpe", messages(culture(), panel("1") + panel("2"), ending), strict=True))
+    results = sent_twice(*map(parts.get, order)).resources_of_type("Observation")
+    flags = [
+        item["interpretation"] for item in results if item["status"] == "final" and "interpretation" in item
+    ]
+    assert sorted(flag[0]["coding"][0]["code"] for flag in flags) == valid

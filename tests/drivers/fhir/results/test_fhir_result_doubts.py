@@ -35,8 +35,8 @@ def order(minute: int, *lines: str) -> Any:
 def test_a_corrected_report_can_add_a_point_to_a_series() -> None:
     records = after(oru(point("1", "F", MONDAY)), oru(point("2", "F", MONDAY_LATER), obr=CORRECTED))
     assert records.valid() == ["A 1 final", "A 2 final"]
-    (rejection,) = records.send(oru(point("2", "F", FRIDAY), obr=CORRECTED))
-    assert "not marked as corrected" in str(rejection)
+    assert records.send(oru(point("2", "F", FRIDAY), obr=CORRECTED)) == [None]
+    assert records.valid() == ["A 1 final", "A 2 final"]
 
 
 def test_an_unmarked_result_moves_with_its_corrected_report() -> None:
@@ -47,15 +47,21 @@ def test_an_unmarked_result_moves_with_its_corrected_report() -> None:
     assert records.valid() == ["A 2 final"]
 
 
-@pytest.mark.parametrize(("first", "second"), [(MONDAY, JUNE), ("202002010750+0100", "202002020950+0100")])
-def test_a_reused_number_that_starts_with_a_correction_is_a_new_result(first: str, second: str) -> None:
-    records = after(oru(obx("1"), at=first), oru(obx("2", "C"), at=second, obr=CORRECTED))
-    assert records.reports() == [["1"], ["2"]]
+def test_a_revision_of_a_sample_that_was_taken_after_the_report_may_only_change_the_time() -> None:
+    records = after(oru(obx("1")))
+    for rejection in records.send(oru(obx("2", "C"), at=JUNE), oru(at=JUNE, obr={25: "X"})):
+        assert "was taken after the stored report" in str(rejection)
+    assert records.send(oru(obx("1", "C"), at=JUNE)) == [None]
+    assert records.valid() == ["A 1 corrected"]
 
 
-def test_distant_correction_with_same_value_is_dead_lettered() -> None:
-    (rejection,) = after(oru(obx("1"))).send(oru(obx("1", "C"), at=JUNE))
-    assert "more than 7 days" in str(rejection)
+def test_a_preliminary_result_that_the_final_report_omits_can_still_be_finalised() -> None:
+    records = after(
+        oru(obx("1", "P"), obx("2", "P", "NA"), obr={25: "P"}), oru(obx("3"), obr={25: "F"}, sent=1)
+    )
+    assert (records.valid(), records.reports()) == (["A 3 final"], [["3"]])
+    assert records.send(oru(obx("", "U", "NA"), obr={25: "F"}, sent=2)) == [None]
+    assert (records.valid(), records.reports()) == (["A 2 final", "A 3 final"], [["3", "2"]])
 
 
 @pytest.mark.parametrize(
@@ -76,10 +82,9 @@ def test_an_older_message_does_not_undo_a_newer_one(
     assert after(oru(obx("new", newer), obr={25: report}, sent=5), oru(obx("old", older))).valid() == expected
 
 
-def test_original_after_its_corrected_time_is_dead_lettered() -> None:
+def test_an_original_may_arrive_after_its_corrected_time() -> None:
     correction = oru(obx("2", "C"), at=MONDAY_LATER, sent=5)
-    (rejection,) = after(correction).send(oru(obx("1")))
-    assert "original has not arrived" in str(rejection)
+    assert after(correction, oru(obx("1"))).valid() == ["A 2 corrected"]
     records = after(oru(obx("0"), at=MONDAY_LATER), correction, oru(obx("1")))
     assert records.valid() == ["A 1 final", "A 2 corrected"]
 
@@ -132,7 +137,7 @@ def test_a_correction_may_add_or_omit_the_first_sub_id(
     assert len(after(original, oru(obx("2", "C", more={2: "ST", 4: second}))).valid()) == count
 
 
-@pytest.mark.parametrize(("at", "status"), [(MONDAY, "cancelled"), ("", "cancelled"), (FRIDAY, "final")])
-def test_cancelled_report_without_results_cancels_its_earlier_results(at: str, status: str) -> None:
+@pytest.mark.parametrize("at", [MONDAY, "", FRIDAY])
+def test_cancelled_report_without_results_cancels_its_earlier_results(at: str) -> None:
     records = after(oru(obx("1"), obx("2", code="NA")), oru(at=at, obr={25: "X"}, sent=1))
-    assert records.valid() == [f"A 1 {status}", f"A 2 {status}"]
+    assert records.valid() == ["A 1 cancelled", "A 2 cancelled"]

@@ -95,7 +95,7 @@ def test_a_status_applies_to_all_lines(old: bool, at: str, status: str, expected
 
 
 def test_a_deletion_or_an_addition_does_not_reach_another_sample() -> None:
-    records = after(oru(obx("1")), oru(obx("", "D"), at=FRIDAY))
+    records = after(oru(obx("1")), oru(obx("2"), at=FRIDAY), oru(obx("", "D"), at=FRIDAY))
     assert records.valid() == ["A 1 final"]
     records = after(oru(obx("1")), oru(obx("2", code="NA"), at=FRIDAY), oru(obx("3", "C"), at=FRIDAY))
     assert records.valid() == ["A 1 final", "A 2 final", "A 3 corrected"]
@@ -127,8 +127,8 @@ def test_a_new_value_loses_the_flag_and_keeps_other_empty_fields() -> None:
 def test_a_corrected_time_moves_the_result_its_report_and_its_specimen() -> None:
     records = after(
         oru(obx("1"), "SPM|1|S1"),
-        oru(obx("2"), "SPM|1|S1", at=FRIDAY),
         oru(obx("3", "C"), "SPM|1|S1", at=MONDAY_LATER),
+        oru(obx("2"), "SPM|1|S1", at=FRIDAY),
     )
     assert records.valid() == ["A 2 final", "A 3 corrected"]
     assert (
@@ -137,13 +137,12 @@ def test_a_corrected_time_moves_the_result_its_report_and_its_specimen() -> None
     assert (records.reports(), len(records.resources_of_type("Specimen"))) == ([["3"], ["2"]], 2)
 
 
-def test_ambiguous_correction_is_dead_lettered_unless_its_value_decides() -> None:
-    wednesday = "202001080750+0100"
+@pytest.mark.parametrize("message", [(obx("2", "C"),), (obx("", "D"),), ()])
+def test_a_correction_that_fits_several_and_has_the_time_of_none_is_dead_lettered(message: Any) -> None:
     records = after(oru(obx("1")), oru(obx("2"), at=FRIDAY))
-    (rejection,) = records.send(oru(obx("3", "C"), at=wednesday))
-    assert "found 2 earlier versions of a corrected DiagnosticReport" in str(rejection)
-    assert records.send(oru(obx("2", "C"), at=wednesday)) == [None]
-    assert records.valid() == ["A 1 final", "A 2 corrected"]
+    (rejection,) = records.send(oru(*message, at=MONDAY_LATER, obr={25: "C" if message else "X"}))
+    assert "fits 2 stored resources of type DiagnosticReport" in str(rejection)
+    assert records.valid() == ["A 1 final", "A 2 final"]
 
 
 def test_another_placer_number_is_another_order() -> None:

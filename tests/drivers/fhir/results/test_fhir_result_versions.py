@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from base64 import b64decode
 from typing import Any
 
 import pytest
@@ -9,13 +10,15 @@ import pytest
 from tests.drivers.fhir.results.result_messages import MONDAY, MONDAY_LATER, after, header, obx, oru
 from tests.drivers.fhir.validation.map_rig import bundle
 
+RHYTHM = "184327^MDC_ECG_STAT_RHY^MDC"
+
 
 def panel(isolate: int, value: str, status: str = "F") -> Any:
     return oru(obx(value, status), obr={26: f"ORG&Organism^{isolate}^{value}"})
 
 
 def reading(minute: int, value: str, status: str = "F") -> Any:
-    return oru(obx(value, status), at=f"2020020108{minute:02}+0100", sent=minute)
+    return oru(obx(value, status, RHYTHM), at=f"2020020108{minute:02}+0100", sent=minute)
 
 
 def test_panels_of_different_isolates_are_separate() -> None:
@@ -40,7 +43,7 @@ def test_a_corrected_isolate_in_text_keeps_the_others(code: str, counts: list[st
         (MONDAY, MONDAY_LATER, [["2"]]),
         (MONDAY_LATER, "", [["2"]]),
         ("202001060650+0000", "", [["2"]]),
-        ("202001140750+0100", "", [["1"], ["2"]]),
+        ("202001140750+0100", "", [["2"]]),
     ],
 )
 def test_a_final_result_may_adjust_the_time(at: str, own_time: str, expected: list[list[str]]) -> None:
@@ -90,7 +93,7 @@ def test_an_observation_that_admissions_repeat_is_stored_once() -> None:
 @pytest.mark.parametrize("status", ["F", "R"])
 def test_new_readings_are_added_to_a_legacy_one_of_the_same_day(status: str) -> None:
     records = after(
-        oru(obx("1", status), at="20200201", old=True), reading(1, "2", status), reading(1, "3", "C")
+        oru(obx("1", status, RHYTHM), at="20200201", old=True), reading(1, "2", status), reading(1, "3", "C")
     )
     assert [observation["valueString"] for observation in records.resources_of_type("Observation")] == [
         "1",
@@ -105,3 +108,16 @@ def test_an_unchanged_result_gets_a_new_time_together_with_a_correction() -> Non
 
     records = after(oru(*lines(MONDAY, "4", "F")), oru(*lines(MONDAY_LATER, "5", "C"), obr={25: "C"}))
     assert records.valid() == ["A 140 final", "A 5 corrected"]
+
+
+def test_a_report_presents_its_valid_text_in_one_piece() -> None:
+    def texts(records: Any) -> list[str]:
+        (report,) = records.resources_of_type("DiagnosticReport")
+        return [b64decode(form["data"]).decode() for form in report.get("presentedForm", ())]
+
+    records = after(oru(obx("Größe:"), obx(""), obx("2 cm"), obx("5", code="N", more={2: "NM"})))
+    assert texts(records) == ["Größe:\n\n2 cm"]
+    records.send(oru(obx("3 cm", "C"), obx("Benign", code="IMP^Impression"), sent=1))
+    assert texts(records) == ["K\n3 cm\n\nImpression\nBenign"]
+    records.send(oru(obr={25: "X"}, sent=2))
+    assert texts(records) == []

@@ -93,7 +93,7 @@ def test_a_large_record_moves_in_a_limited_number_of_small_transactions(
 
 
 def test_a_late_version_does_not_divide_a_report() -> None:
-    history = History(*merged(), report("P", "CL", patient=B, at=0))
+    history = History(*merged(), report("F", "CL", patient=B, at=0))
     assert set(history.types_of("A")).isdisjoint(PANEL)
 
 

@@ -1,0 +1,178 @@
+"""Decides which stored versions of a result or report a message replaces. It does no I/O.
+
+The caller passes the versions that have the message's identity, which contains no time. Times are only
+compared for equality or order, never by their distance.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, TypeAlias
+
+from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.results.groups import REPORT, UNFINISHED, VOID, Group
+from drivers.fhir.results.identity import (
+    KEY_AND_TIME,
+    READING,
+    has_same_code,
+    has_time_of_day,
+    identifier_value,
+    is_same_time,
+    observed_value,
+    time_of,
+)
+from drivers.fhir.results.lateness import (
+    has_known_stage,
+    is_final,
+    is_older,
+    is_provisional,
+    lacks_original,
+    reported_at,
+    sent_at,
+)
+from drivers.fhir.updates.event_times import EventTime, parse_event_time
+from drivers.fhir.updates.server_state import UpdateRejectedError
+
+_REMEDY: Final = "give it the time of the one that it means, or send its own original first"
+
+Version: TypeAlias = list[Resource]
+"""The stored lines of one observation at one time, or the stored copies of one report."""
+
+
+def group_versions(resources: Iterable[Resource]) -> list[Version]:
+    """Group stored resources by key and time."""
+    versions: dict[str, Version] = {}
+    for resource in resources:
+        key = identifier_value(resource, KEY_AND_TIME) or time_of(resource)
+        versions.setdefault(key, []).append(resource)
+    return list(versions.values())
+
+
+def earlier_version(group: Group, versions: Sequence[Version]) -> list[Resource]:
+    """Return the resources that the group replaces, or that have replaced it. None means a further result.
+
+    Raises `UpdateRejectedError` if that cannot be decided.
+    """
+    for version in versions:
+        if _has_time(group, version[0]):
+            return version
+    if group.time:  # each time of a device is a result of its own
+        versions = [item for item in versions if not (group.is_reading or identifier_value(item[0], READING))]
+    if group.revises:
+        return _revised_version(group, versions)
+    if unfinished := _unfinished_versions(group, versions):
+        return unfinished
+    if group.is_provisional:
+        return next((version for version in versions if _precedes(group, version)), [])
+    return _repeated_version(group, versions) or _correction_of(group, versions)
+
+
+def identical_version(group: Group, versions: Iterable[Version]) -> Version:
+    """Return the version that has exactly the group's values, or an empty list."""
+    values = [observed_value(entry["resource"]) for entry in group.entries]
+    for version in versions:
+        stored = [observed_value(line) for line in version]
+        if all(value in stored for value in values) and all(value in values for value in stored):
+            return version
+    return []
+
+
+def is_of_later_sample(group: Group, stored: Resource) -> bool:
+    """Return whether a report's sample was taken after a finished report with its number was sent."""
+    is_finished = group.type_ == REPORT and stored.get("status") not in UNFINISHED
+    return is_finished and not _has_time(group, stored) and _is_before(reported_at(stored), group.time)
+
+
+def require_same_sample(report: Group, results: Sequence[Resource]) -> None:
+    """Reject a revision of a later sample, unless it only gives the stored `results` another time."""
+    repeated = [
+        any(group.has_value(line) and has_same_code(line, group.resource) for line in results)
+        for group in report.observations
+    ]
+    if not (repeated and all(repeated)):
+        raise UpdateRejectedError(
+            "found a correction or cancellation whose sample (OBR-7) was taken after the stored report with "
+            f"its number was sent: {_REMEDY}"
+        )
+
+
+def _has_time(group: Group, stored: Resource) -> bool:
+    """Return whether both have the same time. Two originals of one day can be of different samples."""
+    is_precise = has_time_of_day(group.time) == has_time_of_day(time_of(stored))
+    return is_same_time(group.time, time_of(stored)) and (is_precise or group.revises)
+
+
+def _revised_version(group: Group, versions: Sequence[Version]) -> Version:
+    """Return the only version that a correction, cancellation or status with another time can mean."""
+    valid = [version for version in versions if any(line.get("status") not in VOID for line in version)]
+    if len(valid) > 1:
+        raise UpdateRejectedError(
+            f"found a correction or cancellation that fits {len(valid)} stored resources of type "
+            f"{group.type_} with this patient, order number and code, and has the time of none: {_REMEDY}"
+        )
+    ended = [version for version in versions if not is_of_later_sample(group, version[0])]
+    return (valid or ended or [[]])[-1]
+
+
+def _unfinished_versions(group: Group, versions: Sequence[Version]) -> list[Resource]:
+    """Return the unfinished resources that the group replaces, whatever their time is."""
+    versions = [
+        version
+        for version in versions
+        if any(map(is_provisional, version)) and not any(map(is_final, version))
+        # A newer preliminary value cannot be a draft of an older final one.
+        if group.is_provisional or not (is_older(group, version[0]) and _has_content(version))
+    ]
+    # Without the stage, a preliminary number can also be an unverified value (OBX-11 R) of a series.
+    unknown = [version for version in versions if not has_known_stage(version[0]) and _has_content(version)]
+    doubtful = [version for version in unknown if "valueQuantity" in version[0] or "result" in version[0]]
+    if len(doubtful) > 1 and is_final(group.resource):
+        raise UpdateRejectedError(
+            "found a final result with preliminary ones at other times, which may be its earlier versions or "
+            "a series: make each of them final or entered-in-error on the server, then retry"
+        )
+    kept = unknown if group.is_unverified else doubtful if len(doubtful) > 1 else []
+    return [line for version in versions if version not in kept for line in version]
+
+
+def _has_content(version: Version) -> bool:
+    return any(
+        line.get("status") != "registered" and (observed_value(line) or "result" in line) for line in version
+    )
+
+
+def _precedes(group: Group, version: Version) -> bool:
+    """Return whether an unfinished group is a draft of a finished version, or only announces its result."""
+    is_announcement = group.type_ != REPORT and not _has_content([group.resource])
+    return is_older(group, version[0]) or (is_announcement and is_final(version[0]))
+
+
+def _repeated_version(group: Group, versions: Sequence[Version]) -> Version:
+    """Return the result that is only released again with a new time. Equal values of a series are not."""
+    report = group.report
+    if report is None or group.type_ == REPORT:
+        return []
+    if not group.time:  # only the time of the message separates such values
+        latest = sorted(versions, key=lambda version: reported_at(version[0]) or EventTime(0, has_zone=False))
+        return identical_version(group, latest[-1:])
+    if any(not is_same_time(report.time, time_of(stored)) for stored in report.stored) and (
+        group.time == report.time
+    ):
+        return identical_version(group, versions)
+    is_series = any(other.key == group.key and other is not group for other in report.observations)
+    is_concluded = is_final(group.resource) and any(map(is_final, (report.resource, *report.stored)))
+    return identical_version(group, versions) if is_concluded and not is_series else []
+
+
+def _correction_of(group: Group, versions: Sequence[Version]) -> Version:
+    """Return the correction or cancellation that has overtaken an original."""
+    for version in versions:
+        is_other_sample = group.type_ == REPORT and _is_before(sent_at(group), time_of(version[0]))
+        if lacks_original(version[0]) and is_older(group, version[0]) and not is_other_sample:
+            return version
+    return []
+
+
+def _is_before(sent: EventTime | None, time: str) -> bool:
+    observed = parse_event_time(time)
+    return bool(sent and observed and sent.is_before(observed))

@@ -1,0 +1,33 @@
+"""In any order of arrival, the FHIR server has the results that `result_model.py` gives."""
+
+from random import Random
+
+import pytest
+
+from tests.drivers.fhir.results.result_messages import Records
+from tests.drivers.fhir.validation.map_rig import bundle
+from tests.support.seeds import seeds
+from tests.system.hospital.result_model import Laboratory, chart, hl7, read_chart
+
+pytestmark = pytest.mark.slow
+
+
+def arrivals(messages, seed):
+    """Yield the order of sending and two others. A correction within a series follows the series' values."""
+    yield messages
+    for number in range(2):
+        shuffled = Random(f"{seed} {number}").sample(messages, len(messages))
+        yield sorted(shuffled, key=lambda item: item.status == "C" and item.lines[0].code == "GLU")
+
+
+@seeds(12, of=300)
+def test_the_chart_follows_from_the_set_of_messages(seed):
+    messages = Laboratory(seed).messages
+    transactions = {message: bundle("hl7/oru-to-fhir", *hl7(message)) for message in messages}
+    for arrived in arrivals(messages, seed):
+        records, history = Records(), "\n".join(map(str, arrived))
+        assert records.send(*map(transactions.get, arrived)) == [None] * len(arrived), history
+        assert read_chart(records.resources) == chart(messages), history
+    count = len(records.resources)
+    assert records.send(*transactions.values()) == [None] * len(messages), history
+    assert (read_chart(records.resources), len(records.resources)) == (chart(messages), count), history
