@@ -11,16 +11,10 @@ figures:
     status: todo
     kind: defect
     risk: lost
-    when: "After a crash or power cut, some `so_far` tags and windows of windows continue from a state that is up to a minute old, so a count or peak can fall, marked as partial. This applies in a pair; to `over`, `late`, spans under 10 s and a `delta` of several meters, with the windows of those and a device's other tags with the same spans; and beyond 200 tags or 50 groups (a device's tags with the same spans). Inner windows count as tags, and so do 500 inner spans. It also applies to the windows of a calculated tag if any window with its spans has `late`. A `while` result can then be published again with a lower value."
+    when: "After a crash or power cut, some windows continue from a state that is up to a minute old. A count or peak can then fall, or a `while` result be repeated with a lower value, marked as partial. With `late` or `while`, the last result is not shown again. This applies to a `delta` of several meters, with its windows and its device's other tags with the same spans, and beyond 200 tags or 50 groups (a device's tags with the same spans) with `so_far`, `late`, `while` or inner windows. Inner windows count as tags, and so do 500 inner spans, or 25 with `over`. Spans of 1 s count ten times."
     remedy: "For billed demand, take the peak from the history of the inner window."
     why: "each result would write the state again, which wears the card"
-  a correction is not taken back after a power cut:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If `late` corrects the last finished span within a minute before a power cut, its earlier result is published again after the start, as good."
-    remedy: "Take the span's result from the history of its input."
-    why: "a save for each correction would wear the card if a device's clock is slow"
+  a correction is not taken back after a power cut: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_kill_takes_back_no_finished_span]}
   a delayed event takes effect at its own time without late:
     status: exempt
     risk: wrong
