@@ -1,4 +1,4 @@
-"""Remembers which chart entries a destination writes, and warns about those that the server denies."""
+"""Remembers which chart entries a destination writes, and warns about the types that the server denies."""
 
 from __future__ import annotations
 
@@ -7,7 +7,12 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
+from drivers.fhir.updates.locations import LOCATION
+
 _log: Final = logging.getLogger("gateway.documents")
+
+LOCATION_PAUSE_S: Final = 600
+_WITHOUT_LOCATION: Final = "visits without Location, because the server rejects it"
 
 
 class ChartAccess:
@@ -16,6 +21,28 @@ class ChartAccess:
     def __init__(self) -> None:
         self.written_types: frozenset[str] = frozenset()
         self.counters: Final[Counter[str]] = Counter()
+        self._was_location_denied = False
+        self._paused_until_s = 0.0
+
+    def skipped_types(self, now_s: float) -> set[str]:
+        """Return the types that are not tried at this monotonic time."""
+        return {LOCATION} if now_s < self._paused_until_s else set()
+
+    def record_locations(self, *, is_denied: bool, now_s: float) -> None:
+        """Record a delivered visit that needed a Location.
+
+        One rejection may be a conflict between two connections, so only the second in a row starts a pause.
+        """
+        if is_denied:
+            if _WITHOUT_LOCATION not in self.counters:
+                _log.warning(
+                    "visits are delivered without a Location for their ward and bed, because the FHIR server "
+                    "rejects it: allow the gateway to search and create Location"
+                )
+            self.counters[_WITHOUT_LOCATION] += 1
+            if self._was_location_denied:
+                self._paused_until_s = now_s + LOCATION_PAUSE_S
+        self._was_location_denied = is_denied
 
     def record_denied(self, *, searches: Iterable[str], updates: Iterable[str]) -> None:
         """Count a delivered merge or move that could not take these types along. Each is logged once."""

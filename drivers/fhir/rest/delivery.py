@@ -47,7 +47,13 @@ from drivers.fhir.studies import (
 )
 from drivers.fhir.updates.completion import Completed, complete, has_update_instructions
 from drivers.fhir.updates.instructions import BundleEntry
-from drivers.fhir.updates.server_state import RequestDeniedError, UnknownPathError, UpdateRejectedError
+from drivers.fhir.updates.locations import LOCATION
+from drivers.fhir.updates.server_state import (
+    RequestDeniedError,
+    UnauthorisedError,
+    UnknownPathError,
+    UpdateRejectedError,
+)
 from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.tasks.detached_worker import DetachedWorker
@@ -261,7 +267,7 @@ class ResourceDelivery:
         return None
 
     async def _send_permitted(self, item: Item) -> _Outcome:
-        """Send a transaction with update instructions, if need be without resources of other systems.
+        """Send a transaction with update instructions, if need be without `Completed.optional_types`.
 
         A server does not say reliably which entry it rejects. So each type is left out in turn, then all
         chart entries, and then all types.
@@ -281,16 +287,20 @@ class ResourceDelivery:
         """Complete a transaction from the server's state and send it; start again after a conflict."""
         previous: bytes | None = None
         rejection: str | None = None
+        now_s = self._clock.monotonic_ns() / 1e9
+        omitted = self._charts.skipped_types(now_s).union(skipped)
         for _ in range(CONFLICT_ATTEMPTS_MAX):
             try:
                 completed, server = await self._complete(
-                    item.resource, skipped, is_retry=previous is not None
+                    item.resource, omitted, is_retry=previous is not None
                 )
             except UpdateRejectedError as error:
                 return _Outcome(str(error), [])
             bundle, created, labels, denied, optional, continuation = completed
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
+                if LOCATION in optional:  # it may have a ward twice
+                    raise _OptionalEntriesRejectedError({LOCATION}, skipped)
                 reason = (
                     rejection
                     or "the server matches a condition to a resource that its search does not return"
@@ -302,6 +312,10 @@ class ResourceDelivery:
             statuses: list[int] = []
             try:
                 rejection = await self._send_bundle(item._replace(resource=bundle, data=data), statuses)
+            except UnauthorisedError:
+                if LOCATION not in optional:
+                    raise
+                raise _OptionalEntriesRejectedError({LOCATION}, skipped) from None
             except (RequestDeniedError, UnknownPathError):
                 if not optional:
                     raise
@@ -315,7 +329,9 @@ class ResourceDelivery:
             if not (is_conflict if rejection else was_created_by_other):
                 if rejection is None:
                     self._batches.has_delivered = True
-                    self._charts.record_denied(searches=denied, updates=skipped)
+                    self._charts.record_denied(searches=denied, updates=set(skipped) - {LOCATION})
+                    if LOCATION in optional.union(skipped):
+                        self._charts.record_locations(is_denied=LOCATION in skipped, now_s=now_s)
                 rejection = rejection or await remove_labels(labels, self._client, self._clock)
                 return _Outcome(rejection, continuation)
         raise LinkError("repeated version conflicts: another client keeps changing the same resource")

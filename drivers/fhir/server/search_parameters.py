@@ -190,6 +190,11 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
         "date": _date("occurrenceDateTime"),
         "lot-number": _string("lotNumber"),
     },
+    "Location": {
+        **COMMON,
+        "name": _string("name"),
+        "partof": _reference("partOf", "Location"),
+    },
     "Observation": {
         **_of_patient("Observation"),
         "status": _token("status"),

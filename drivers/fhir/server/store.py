@@ -53,12 +53,15 @@ _LASTING: Final = ", ".join(
     f"'{name}'" for name, type_ in PATIENT_TYPES.items() if type_.is_chart_entry and not type_.visit
 )
 # They and the Patient expire only when the patient has no recent change and no recent or future appointment.
+# A Location is written only once, and stays while anything refers to it.
 _EXPIRED: Final = f"""
 WITH old AS (
   SELECT number, CASE WHEN type = 'Patient' THEN id WHEN type IN ({_LASTING}) THEN (
     SELECT value FROM indexed i INDEXED BY indexed_number
     WHERE i.number = r.number AND name = 'patient' AND system = 'Patient') END AS patient
-  FROM resources r WHERE updated_ns < :since)
+  FROM resources r WHERE updated_ns < :since AND NOT (type = 'Location' AND EXISTS (
+    SELECT 1 FROM indexed i INDEXED BY indexed_value
+    WHERE i.name IN ('location', 'partof') AND i.value = r.id AND i.system = 'Location')))
 SELECT number FROM old WHERE patient IS NULL OR NOT (
   EXISTS (SELECT 1 FROM resources WHERE type = 'Patient' AND id = old.patient AND updated_ns >= :since)
   OR EXISTS (
@@ -69,7 +72,7 @@ SELECT number FROM old WHERE patient IS NULL OR NOT (
         WHERE d.number = r.number AND d.name = 'date' AND d.high > :since))))
 """  # noqa: S608 - only constants are inserted
 _OLDEST: Final = f"""
-SELECT number, size FROM resources ORDER BY type IN ('Patient', {_LASTING}), updated_ns, number
+SELECT number, size FROM resources ORDER BY type IN ('Patient', 'Location', {_LASTING}), updated_ns, number
 """  # noqa: S608 - only constants are inserted
 
 

@@ -20,7 +20,6 @@ from drivers.fhir.results.presented_forms import present_reports
 from drivers.fhir.results.superseding import supersede
 from drivers.fhir.transactions import with_references
 from drivers.fhir.updates.anonymous import omit_anonymous_patients
-from drivers.fhir.updates.beds import with_beds
 from drivers.fhir.updates.chart_lookup import LenientState
 from drivers.fhir.updates.chart_matching import identify_chart_entries
 from drivers.fhir.updates.chart_merges import merge_charts
@@ -32,6 +31,7 @@ from drivers.fhir.updates.instructions import (
     update_instructions,
     without_instructions,
 )
+from drivers.fhir.updates.locations import with_locations
 from drivers.fhir.updates.mentions import end_mentions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import removed_labels, with_stored_times
@@ -45,6 +45,7 @@ from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 from drivers.fhir.updates.sets import as_member, end_omitted, find_sets
 from drivers.fhir.updates.survivors import move_records
 from drivers.fhir.updates.visit_changes import change_visits
+from drivers.fhir.updates.visit_events import with_event
 from drivers.fhir.updates.visits import identify_visits
 from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
@@ -78,7 +79,7 @@ class Completed(NamedTuple):
     created: list[int]
     removed_labels: dict[str, list[Resource]]  # security labels, by `Type/id`
     denied_types: set[str]  # those that could not follow a merge or move, because they cannot be read
-    optional_types: set[str]  # those that only follow one, and that the destination does not write
+    optional_types: set[str]  # Location, or types that only follow one and are not otherwise written
     continuation: list[BundleEntry]  # the entries of a further transaction that moves more of a merged record
 
 
@@ -138,7 +139,7 @@ async def complete(
         incoming = with_references(entry["resource"], addresses)
         instructions = update_instructions(entries[number])
         resource = merge_resource(existing, incoming, instructions, now_s=now_s)
-        resource = with_beds(existing, incoming, resource, instructions)
+        resource = with_event(existing, incoming, resource, instructions, now_s=now_s)
         resource = as_member(resource, sets, is_new=existing is None, now_s=now_s)
         request = dict(entry["request"])
         path, _, condition = request["url"].partition("?")
@@ -173,8 +174,11 @@ async def complete(
     move = await move_records(pending, records, is_limited=not is_exclusive)
     await pass_on_details(pending, now_s=now_s)
     optional = (_types_in(ready).intersection(CHART_TYPES) | move.types) - written
+    # Without other optional entries, a rejection shows whether the server denies Location.
+    located = ready if optional or skipped_types else with_locations(ready)
+    optional |= _types_in(located[len(ready) :])
     denied = lenient.denied | records.denied
-    return Completed({**bundle, "entry": ready}, created, labels, denied, optional, move.continuation)
+    return Completed({**bundle, "entry": located}, created, labels, denied, optional, move.continuation)
 
 
 def _types_in(entries: Sequence[BundleEntry]) -> set[str]:

@@ -12,7 +12,6 @@ from typing import Final
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.identity import WITHDRAWN, objects, path_of, targets
 from drivers.fhir.results.lookup import ResultLookup
-from drivers.fhir.updates.beds import with_beds
 from drivers.fhir.updates.instructions import BundleEntry, Instructions, condition_of, update_instructions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.parts import ACCOUNT_ID
@@ -22,6 +21,7 @@ from drivers.fhir.updates.second_numbers import require_record_number
 from drivers.fhir.updates.server_state import ServerState
 from drivers.fhir.updates.sets import update_entry
 from drivers.fhir.updates.visit_data import VisitData
+from drivers.fhir.updates.visit_events import with_event
 from drivers.fhir.updates.visit_lookup import (
     CLOSED,
     MOVED_FROM,
@@ -166,7 +166,9 @@ class _VisitChange:
         if source is None or entry is None or source.get("status") in CLOSED:
             return
         if path_of(source) not in map(path_of, await find_visits(entry, self._url, self._lookup)):
-            self._write(source, _merge(source, {"status": "finished"}, {**self._time, "beds": ["update"]}))
+            self._write(
+                source, _merge(source, {"status": "finished"}, {**self._time, "event": ["discharge"]})
+            )
 
     async def _change(self, source: Resource, entry: BundleEntry | None) -> None:
         is_own = bool(await self._lookup.filter_by_patient(self._url, [source]))
@@ -249,4 +251,4 @@ class _VisitChange:
 
 def _merge(stored: Resource, change: Resource, instructions: Instructions) -> Resource:
     merged = merge_resource(stored, change, instructions, now_s=0)  # 0 keeps all stored event times
-    return with_beds(stored, change, merged, instructions)
+    return with_event(stored, change, merged, instructions, now_s=0)

@@ -28,6 +28,6 @@ def store_documents(
     return asyncio.run(work()), ResourceStore(folder / "fhir")
 
 
-def search_resources(store: ResourceStore, type_: str) -> list[dict]:
-    page = store.search(read_query(type_, "", is_lenient=False))
+def search_resources(store: ResourceStore, type_: str, query: str = "") -> list[dict]:
+    page = store.search(read_query(type_, query, is_lenient=False))
     return [read_json(stored.content) for stored in page.resources]

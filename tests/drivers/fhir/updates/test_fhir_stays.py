@@ -6,7 +6,11 @@ from itertools import permutations
 
 import pytest
 
-from drivers.fhir.updates.beds import BEDS_MAX, with_beds
+from drivers.fhir.updates import visit_events
+from drivers.fhir.updates.event_times import parse_event_time
+from drivers.fhir.updates.instructions import with_instructions
+from drivers.fhir.updates.pending import with_list
+from drivers.fhir.updates.sets import with_part_time
 from tests.drivers.fhir.updates.feed_messages import feed, sent_twice
 from tests.drivers.fhir.updates.identity_messages import History, pv1
 from tests.drivers.fhir.updates.update_rig import segment
@@ -102,18 +106,86 @@ def test_the_bed_of_a_cancelled_admission_is_not_occupied() -> None:
     assert beds(history) == ["W0 None 00-"]
 
 
-@reaches("drivers.fhir.updates.beds.BEDS_MAX")
-def test_the_oldest_beds_of_an_endless_stay_are_left_out() -> None:
-    earlier = [{"location": {"display": str(number)}, "status": "completed"} for number in range(BEDS_MAX)]
-    stored = {
-        "status": "in-progress",
-        "location": [*earlier, {"location": {"display": "A"}, "status": "active"}],
-    }
-    sent = {"status": "in-progress", "location": [{"location": {"display": "B"}, "status": "active"}]}
-    names = [
-        item["location"]["display"] for item in with_beds(stored, sent, sent, {"beds": ["move"]})["location"]
-    ]
-    assert names == ["B", *map(str, range(1, BEDS_MAX)), "A"]
+def ended() -> History:
+    return History(move("A04", "ED", 0, f44="202002020800"), move("A03", "ED", 10, f45="202002020810"))
+
+
+@pytest.mark.parametrize(("start", "bed"), [("202002020810", "ICU active 10-"), ("", "ICU active 15-")])
+def test_an_admission_after_the_discharge_continues_the_visit(start: str, bed: str) -> None:
+    history = ended()
+    history.accept(move("A01", "ICU", 15, f44=start))
+    assert (history.visits(), beds(history)) == (["in-progress"], [bed, "ED completed 00-10"])
+    history.accept(move("A11", "ICU", 16))
+    assert (history.visits(), beds(history)) == (["finished"], ["ED completed 00-10"])
+
+
+@pytest.mark.parametrize("bed", ["ED", "ICU"])
+def test_a_new_admission_that_is_dated_before_the_discharge_is_dead_lettered(bed: str) -> None:
+    assert "recorded after the visit's discharge" in ended().rejection(
+        move("A01", bed, 15, f44="202002020800")
+    )
+
+
+def test_an_emergency_visit_continues_when_its_admission_is_cancelled() -> None:
+    start = {"f44": "202002020800"}
+    history = History(move("A04", "ED", 0, **start), move("A02", "CT", 5), move("A01", "ICU", 10, **start))
+    assert beds(history) == ["ICU active 10-", "ED completed 00-05", "CT completed 05-10"]
+    history.accept(move("A11", "ICU", 11))
+    assert (history.visits(), beds(history)) == (["in-progress"], ["CT active 05-", "ED completed 00-05"])
+
+
+def test_a_cancellation_without_its_transfer_removes_no_other() -> None:
+    history = History(move("A02", "W0", 0), move("A02", "W1", 10), move("A12", "W1", 21))
+    assert beds(history) == ["W1 active 10-", "W0 completed 00-10"]
+
+
+def test_a_visit_without_events_continues_from_its_period_and_beds() -> None:
+    sent = [move("A01", "W0", 0, f44="202002020800"), move("A02", "W2", 20), move("A02", "W9", 25)]
+    sent += [move("A12", "W2", 26), move("A03", "W2", 27, f45="202002020827"), move("A13", "W2", 28)]
+    history = History(*sent)
+    (visit,) = history.resources_of_type("Encounter")
+    visit = with_part_time(visit, "cancelled move", parse_event_time("20200202082600+0100"))
+    history.store(with_list(visit, "_status", []), f"Encounter/{visit['id']}")
+    for again in sent:
+        history.accept(again)
+        assert (history.visits(), beds(history)) == (["in-progress"], ["W2 active 20-", "W0 completed 00-20"])
+    history.accept(feed("A02", "EVN||||||202002020810", pv1("V1", f3="W1"), at=30))
+    assert beds(history) == ["W2 active 20-", "W0 completed 00-10", "W1 completed 10-20"]
+
+
+def test_a_visit_that_is_ended_on_the_server_stays_finished() -> None:
+    history = History(move("A01", "W0", 0, f44="202002020800"))
+    (visit,) = history.resources_of_type("Encounter")
+    history.store({**visit, "status": "finished"}, f"Encounter/{visit['id']}")
+    history.accept(move("A08", "W0", 5))
+    assert (history.visits(), beds(history)) == (["finished"], ["W0 completed 00-"])
+
+
+def test_repeated_updates_do_not_lengthen_the_list_of_events() -> None:
+    history = History(move("A01", "W0", 0), *(move("A08", "W0", minute) for minute in range(1, 6)))
+    assert len(visit_events.stored_events(history.resources_of_type("Encounter")[0])) == 3
+
+
+def test_a_map_that_names_only_beds_keeps_its_own_status() -> None:
+    history = History(move("A01", "W0", 0, f44="202002020800"))
+    patient, visit = (transaction := move("A03", "W1", 9, f45="202002020809"))["entry"]
+    instructions = {"merge": ["true"], "beds": ["move"], "moved": ["2020-02-02T08:05:00+01:00"]}
+    history.accept({**transaction, "entry": [patient, with_instructions(visit, instructions)]})
+    assert (history.visits(), beds(history)) == (["finished"], ["W1 completed 05-09", "W0 completed 00-05"])
+
+
+def test_an_update_with_a_discharge_time_can_be_the_first_message() -> None:
+    history = History(move("A08", "W0", 9, f45="202002020805"))
+    assert (history.visits(), beds(history)) == (["finished"], ["W0 completed -05"])
+    history.accept(move("A13", "W0", 10))
+    assert history.visits() == ["in-progress"]
+
+
+@reaches("drivers.fhir.updates.visit_events.EVENTS_MAX")
+def test_the_oldest_beds_of_an_endless_stay_are_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(visit_events, "EVENTS_MAX", 8)
+    history = History(*(move("A02", f"W{minute}", minute) for minute in range(9)))
+    assert [bed[:2] for bed in beds(history)] == ["W8", "W6", "W7"]
 
 
 def test_a_return_to_a_bed_is_a_stay_of_its_own() -> None:

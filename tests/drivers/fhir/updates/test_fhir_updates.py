@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from itertools import permutations
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from drivers.fhir.updates.event_times import LENGTH_MAX, PartTimes, parse_event_
 from drivers.fhir.updates.instructions import update_instructions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.parts import part_name, split_resource
+from drivers.fhir.updates.visit_events import with_event
 from gateway.core.errors import LinkError
 from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, local, remote, segment
 from tests.drivers.fhir.validation.map_rig import errors_in
@@ -39,14 +41,19 @@ def message(fields: dict[str, dict[int, str]]) -> Any:
     return adt("A08", fields.get("PID", {}), fields.get("PV1", {}), *others)
 
 
-def apply_transactions(*bundles: Any) -> list[Any]:
+def merged(stored: Any, entry: Any) -> Any:
+    return merge_resource(stored, entry["resource"], update_instructions(entry), now_s=2e9)
+
+
+def applied(stored: Any, entry: Any) -> Any:
+    return with_event(stored, entry["resource"], merged(stored, entry), update_instructions(entry), now_s=2e9)
+
+
+def apply_transactions(*bundles: Any, apply: Callable[[Any, Any], Any] = merged) -> list[Any]:
     """Return the patient and the visit after these transactions, merged without a server."""
     state: list[Any] = [None, None]
     for transaction in bundles:
-        state = [
-            merge_resource(stored, entry["resource"], update_instructions(entry), now_s=2e9)
-            for stored, entry in zip(state, transaction["entry"], strict=True)
-        ]
+        state = [apply(stored, entry) for stored, entry in zip(state, transaction["entry"], strict=True)]
     return state
 
 
@@ -126,8 +133,8 @@ def test_a_date_of_zeros_is_an_empty_field(zeros: str) -> None:
 @pytest.mark.parametrize(
     ("events", "status"),
     [
-        ("A01 A03 A08 A02 A01 A04 A05", "finished"),
-        ("A01@1 A03@2 A08@3 A01@4", "finished"),
+        ("A01 A03 A08 A02 A01 A05", "finished"),
+        ("A01@1 A03@2 A08@3 A01@4", "in-progress"),
         ("A01 A03 A13", "in-progress"),
         ("A01@1 A03@4 A13@3", "finished"),
         ("A01@1 A03@2 A08@4 A13@3", "in-progress"),
@@ -143,7 +150,7 @@ def test_a_date_of_zeros_is_an_empty_field(zeros: str) -> None:
 def test_the_status_of_a_visit(events: str, status: str) -> None:
     steps = [step.partition("@") for step in events.split()]
     _, visit = apply_transactions(
-        *(adt(event, {}, {2: "I"}, at=at(int(minute or 0))) for event, _, minute in steps)
+        *(adt(event, {}, {2: "I"}, at=at(int(minute or 0))) for event, _, minute in steps), apply=applied
     )
     assert visit["status"] == status
 
@@ -154,7 +161,9 @@ def test_a_code_without_a_translation_does_not_leave_the_old_value() -> None:
 
 def test_a_cancelled_discharge_has_no_end() -> None:
     _, visit = apply_transactions(
-        adt("A03", {}, {36: "01", 44: "20200101", 45: "20200102"}), adt("A13", {}, {45: "20200102"})
+        adt("A03", {}, {36: "01", 44: "20200101", 45: "20200102"}),
+        adt("A13", {}, {45: "20200102"}),
+        apply=applied,
     )
     assert (visit["period"], "hospitalization" in visit) == ({"start": "2020-01-01"}, False)
 
@@ -184,7 +193,7 @@ def test_the_order_of_arrival_does_not_matter_where_times_differ() -> None:
     ]
     for order in permutations(history):
         assert content(apply_transactions(*order)) == content(apply_transactions(*history))
-        assert apply_transactions(*order)[1]["status"] == "finished"
+        assert apply_transactions(*order, apply=applied)[1]["status"] == "finished"
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,279 @@
+"""Derives the status, period and beds of a visit from its events. See docs/hospitals/fhir-queries.md.
+
+The events are replayed in the sender's order, so the order of arrival does not matter. Each one is inserted
+at the time at which it occurred, or corrects or removes an earlier one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from itertools import takewhile
+from typing import Any, Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from drivers.fhir.results.identity import WITHDRAWN
+from drivers.fhir.updates.event_times import parse_event_time
+from drivers.fhir.updates.server_state import UpdateRejectedError
+
+CANCELLED: Final = frozenset({"cancelled", WITHDRAWN})
+_NOT_STARTED: Final = frozenset({"unknown", "planned"})
+_ADMISSIONS: Final = ("admit", "register")
+_UPDATES: Final = ("update", "note", "correct")
+_OTHER_STAY: Final = ("plan", "cancel-plan", "cancel-admission")
+_CANCELS: Final = {"cancel": ("move",), "cancel-discharge": ("discharge",), "cancel-admission": _ADMISSIONS}
+
+
+class VisitEvent(Struct, frozen=True, omit_defaults=True):
+    """What a message says about the course of a visit. None means nothing, and an empty value deletes."""
+
+    kind: str
+    occurred: str = ""
+    recorded: str = ""
+    sent: str = ""
+    message: str = ""  # its control ID
+    status: str = "unknown"
+    start: str | None = None
+    end: str | None = None
+    bed: dict[str, Any] | None = None  # an item of `Encounter.location`
+    prior: dict[str, Any] | None = None
+    ward: tuple[str, ...] = ()  # its authority and name, then the name and type of the place within it
+
+    @property
+    def is_update(self) -> bool:
+        """Whether the message only repeats or corrects the state of the visit."""
+        return self.kind in _UPDATES
+
+
+@lru_cache(maxsize=4096)  # each message replays the whole list
+def is_before(first: str | None, second: str | None) -> bool:
+    """Return whether both times are known, and the first is certainly earlier."""
+    earlier, later = parse_event_time(first or ""), parse_event_time(second or "")
+    return bool(earlier and later and earlier.is_before(later))
+
+
+def bed_name(bed: dict[str, Any] | None) -> object:
+    """Return what tells a bed from others."""
+    location = (bed or {}).get("location")
+    return location.get("display", location) if isinstance(location, dict) else None
+
+
+class Timeline:
+    """The valid events of a visit, in the order in which they occurred."""
+
+    def __init__(self, events: Sequence[VisitEvent]) -> None:
+        """Replay events that are in the sender's order. Raises `UpdateRejectedError`."""
+        self.events: list[VisitEvent] = []
+        self.planned_bed: dict[str, Any] | None = None
+        self._status = "unknown"  # without the events in `events`
+        self._start = ""  # without an admission
+        self._latest = ""  # when the newest event other than an update was recorded
+        self._cancelled: Final[list[tuple[VisitEvent | None, VisitEvent]]] = []  # and the cancellation
+        stored = ""  # when the status was recorded from which the list starts
+        for number, event in enumerate(events):
+            if event.kind == "stored" or (event.kind == "note" and not number and event.status != "finished"):
+                self._status = event.status
+            self._apply(_as_history(event) if is_before(event.recorded, stored) else event)
+            stored = event.occurred if event.kind == "stored" else stored
+
+    @property
+    def status(self) -> str:
+        """The status of the Encounter."""
+        status = self._status
+        for event in () if status in CANCELLED else self.events:
+            if event.kind in _ADMISSIONS or (event.kind == "return" and status != "finished"):
+                status = "in-progress"
+            elif event.kind == "leave" and status != "finished":
+                status = "onleave"
+            elif event.kind == "discharge":
+                status = "finished"
+        return status
+
+    @property
+    def start(self) -> str:
+        """The admission time. An admission after a discharge does not change it."""
+        start = self._start
+        for event in self.events:
+            if event.kind == "discharge":
+                break
+            start = event.start or start
+        return start
+
+    @property
+    def end(self) -> str:
+        """The discharge time of a visit that is not open."""
+        last = max(self._indexes(*_ADMISSIONS), default=0)
+        return next((event.end for event in reversed(self.events[last:]) if event.end), "")
+
+    def _apply(self, event: VisitEvent) -> None:
+        is_stale = is_before(event.recorded, self._latest)
+        if not (event.is_update or is_stale):
+            self._latest = event.recorded or self._latest
+        if any(_is_cancelled_by(event, *pair) for pair in self._cancelled):
+            return
+        if event.kind in _CANCELS:
+            self._cancel(event, is_stale=is_stale)
+        if not is_stale:
+            self._change_status(event)
+        if event.kind in _OTHER_STAY and self.status not in _NOT_STARTED | CANCELLED:
+            return  # it describes another stay than the one that continues
+        if event.kind in _ADMISSIONS:
+            self._admit(event)
+        elif event.kind in {"leave", "return"}:
+            self._insert(VisitEvent(event.kind, event.occurred, event.recorded))
+        elif event.kind == "move" and event.bed is not None:
+            self._insert(replace(event, start=None, end=None))
+        if event.start is not None and not (is_stale and self.start):
+            self._correct_start(event.start)
+        is_placed = event.kind in {"move", *_ADMISSIONS} or (is_stale and self._beds())
+        if event.bed is not None and not is_placed:
+            self._correct_bed(event)
+        if event.kind == "discharge" or (not is_stale and (event.status == "finished" or event.end == "")):
+            self._discharge(event)
+
+    def _change_status(self, event: VisitEvent) -> None:
+        status = self.status
+        if event.kind == "delete" or (event.kind == "cancel-plan" and status in _NOT_STARTED):
+            self._status = event.status
+        elif status in CANCELLED:
+            if event.kind in {*_ADMISSIONS, "plan"}:
+                self.events, self.planned_bed = [], None
+            if event.kind in {*_ADMISSIONS, "plan", "discharge", "cancel-discharge"}:
+                self._status = "planned" if event.kind == "plan" else "in-progress"
+        elif event.status in {"planned", "in-progress"} and event.kind != "note":
+            is_present = event.kind in {"move", "track", "cancel-discharge"}
+            if self._status == "unknown" or (self._status == "planned" and is_present):
+                self._status = event.status
+
+    def _cancel(self, cancellation: VisitEvent, *, is_stale: bool) -> None:
+        """Remove the last event of a kind, among those that were recorded before the cancellation."""
+        kinds = _CANCELS[cancellation.kind]
+        known = [event for event in self.events if not is_before(cancellation.recorded, event.recorded)]
+        target = next((event for event in reversed(known) if event.kind in kinds), None)
+        if target and target.kind == "move" and bed_name(target.bed) == bed_name(cancellation.bed):
+            target = None  # A12 names the bed to which the patient returns, so its transfer is missing
+        self._cancelled.append((target, cancellation))
+        removed = [target] if target else []
+        if kinds == _ADMISSIONS:
+            if target and self._indexes(*_ADMISSIONS)[0] < self.events.index(target):
+                removed = [event for event in known[known.index(target) :] if event.kind != "discharge"]
+            elif not is_stale:  # the visit keeps its period and beds
+                self._status, removed = "cancelled", []
+        self.events = [event for event in self.events if event not in removed]
+
+    def _admit(self, event: VisitEvent) -> None:
+        """Insert an admission, unless it repeats a known one."""
+        admissions = [self.events[at] for at in self._indexes(*_ADMISSIONS)]
+        has_own_start = event.start not in [None, *(known.start for known in admissions)]
+        if is_before(event.start, event.occurred) and (has_own_start or self.status == "finished"):
+            event = replace(event, occurred=event.start or "")
+        if self.status != "finished" or is_before(event.occurred, self._last_discharge().occurred):
+            if admissions and self.status == "finished":
+                _require_recorded_before(event, self._last_discharge())
+            for known in [at for at in self._indexes(*_ADMISSIONS) if self._repeats(event, at)][-1:]:
+                if self.events[known].bed is None and not self._beds():
+                    self.events[known] = replace(self.events[known], bed=event.bed)
+                return
+        self._insert(replace(event, end=None, start=event.start if has_own_start else None))
+
+    def _repeats(self, event: VisitEvent, at: int) -> bool:
+        """Return whether an admission is the one at an index, perhaps with a corrected time."""
+        known = self.events[at]
+        is_same_time = not (event.start and known.start) or event.start == known.start
+        is_same_bed = None in (event.bed, known.bed) or bed_name(event.bed) == bed_name(known.bed)
+        has_ended = any(other.kind == "discharge" for other in self.events[at:])
+        return is_same_bed and (
+            (is_same_time and event.start is not None)
+            or (not has_ended and event.kind == known.kind and event.bed == known.bed)
+        )
+
+    def _discharge(self, event: VisitEvent) -> None:
+        """Insert a discharge, or correct the time of the last one. An update with PV1-45 implies one."""
+        is_finished, end = self.status == "finished", event.end
+        occurred = end if end and "T" in end else event.occurred
+        if end and end in [known.end for known in self.events] and (event.kind != "discharge" or "T" in end):
+            return
+        if is_finished and not is_before(event.recorded, (last := self._last_discharge()).recorded):
+            if end is not None:
+                self.events[self.events.index(last)] = replace(last, occurred=occurred, end=end)
+        elif event.status == "finished":
+            recorded = event.recorded if event.kind == "discharge" else ""
+            first = self._indexes(*_ADMISSIONS)[:1]  # a wrong time must not put it before the only admission
+            self._insert(VisitEvent("discharge", occurred, recorded, end=end), after=max(first, default=-1))
+
+    def _correct_start(self, start: str) -> None:
+        admissions = self._indexes(*_ADMISSIONS)
+        if not admissions or not start:
+            self._start = start
+        if admissions and start not in [event.start for event in self.events]:
+            at = max((at for at in admissions if self.events[at].start), default=admissions[0])
+            self.events[at] = replace(self.events[at], start=start)
+
+    def _correct_bed(self, event: VisitEvent) -> None:
+        """Apply the bed of a message that is no transfer. Another bed than the last has no known start."""
+        beds, status = self._beds(), self.status
+        if not beds and (status == "planned" or (event.bed or {}).get("status") != "active"):
+            self.planned_bed = event.bed
+            return
+        if event.kind == "correct":
+            beds = [at for at in beds if not is_before(event.occurred, self.events[at].occurred)] or beds[:1]
+        last = self.events[beds[-1]] if beds else None
+        if last and (event.kind == "correct" or status == "finished" or last.bed == event.bed):
+            self.events[beds[-1]] = replace(last, bed=event.bed, prior=last.prior or event.prior)
+        else:
+            self.events.append(VisitEvent("update", bed=event.bed, prior=event.prior))
+
+    def _insert(self, event: VisitEvent, *, after: int = -1) -> None:
+        """Insert an event at its time, unless it is a repetition. It replaces its bed without a time."""
+        later = (at for at, known in enumerate(self.events) if _precedes(event, known))
+        at = max(after + 1, next(later, len(self.events)))
+        untimed = [known.bed for known in takewhile(lambda known: not known.occurred, self.events[at:])]
+        if event.bed and event.bed in untimed:
+            self.events[at + untimed.index(event.bed)] = event
+        elif not (at and _is_same(event, self.events[at - 1])):
+            self.events.insert(at, event)
+
+    def _indexes(self, *kinds: str) -> list[int]:
+        return [at for at, event in enumerate(self.events) if event.kind in kinds]
+
+    def _beds(self) -> list[int]:
+        return [at for at, event in enumerate(self.events) if event.bed is not None]
+
+    def _last_discharge(self) -> VisitEvent:
+        return self.events[self._indexes("discharge")[-1]]
+
+
+def _as_history(event: VisitEvent) -> VisitEvent:
+    """Return what an event can still add to a visit whose status was stored after it: earlier beds."""
+    if event.kind in _ADMISSIONS:
+        return replace(event, kind="move", occurred=event.start or event.occurred)
+    return event if event.kind in {"move", "cancel"} else replace(event, kind="update")
+
+
+def _precedes(event: VisitEvent, other: VisitEvent) -> bool:
+    if other.occurred:
+        return is_before(event.occurred, other.occurred)
+    return is_before(event.recorded, other.recorded)
+
+
+def _is_same(first: VisitEvent, second: VisitEvent) -> bool:
+    return (first.kind, first.occurred, first.bed) == (second.kind, second.occurred, second.bed)
+
+
+def _is_cancelled_by(event: VisitEvent, target: VisitEvent | None, cancellation: VisitEvent) -> bool:
+    """Return whether a cancellation means an event that is sent after it, again or for the first time."""
+    return (
+        event.kind in _CANCELS[cancellation.kind]
+        and is_before(event.recorded, cancellation.recorded)
+        and (target is None or target.recorded == event.recorded)
+    )
+
+
+def _require_recorded_before(admission: VisitEvent, discharge: VisitEvent) -> None:
+    if is_before(discharge.recorded, admission.recorded):
+        raise UpdateRejectedError(
+            "found an admission that was recorded after the visit's discharge but is dated before it, "
+            "expected a new visit number, a later admission time (PV1-44), or a cancelled discharge (A13)"
+        )

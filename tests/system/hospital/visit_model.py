@@ -1,0 +1,116 @@
+"""A reference model of a visit, and a generator of stays. Nothing here is imported from the gateway."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from random import Random
+from typing import Final, NamedTuple
+
+from tests.system.hospital.events import segment, timestamp
+from tests.system.hospital.server import Resource
+
+CANCELS: Final = {"A11": "A01", "A12": "A02", "A13": "A03"}
+STATUSES: Final = {"A01": "in-progress", "A03": "finished", "A21": "onleave", "A22": "in-progress"}
+
+
+class Event(NamedTuple):
+    """An ADT message. Times are minutes. For A08, `occurred` is the corrected admission time, if any."""
+
+    sent: int
+    trigger: str
+    occurred: int | None = None
+    bed: str = ""
+
+
+class Visit(NamedTuple):
+    status: str
+    start: int | None
+    end: int | None
+    beds: list[tuple[str, int | None, int | None]]  # name, start and end
+
+
+def valid_events(messages: Sequence[Event]) -> list[Event]:
+    """Return the events that are not cancelled, with their corrections, in the order of their occurrence."""
+    events: list[Event] = []
+    for message in sorted(messages):
+        if message.trigger in CANCELS:
+            events.remove([event for event in events if event.trigger == CANCELS[message.trigger]][-1])
+        elif message.trigger == "Z99":
+            events = [e._replace(bed=message.bed) if e.occurred == message.occurred else e for e in events]
+        elif message.trigger != "A08":
+            events = sorted([*events, message], key=lambda event: event.occurred)
+        elif message.occurred is not None:
+            events[0] = events[0]._replace(occurred=message.occurred)
+    return events
+
+
+def expected_visit(messages: Sequence[Event]) -> Visit:
+    events = valid_events(messages)
+    status = [STATUSES[event.trigger] for event in events if event.trigger in STATUSES][-1]
+    moves = [event for event in events if event.trigger in {"A01", "A02", "A03"}]
+    ends = [*(event.occurred for event in moves[1:]), None]
+    beds = [(e.bed, e.occurred, end) for e, end in zip(moves, ends, strict=True) if e.trigger != "A03"]
+    return Visit(status, events[0].occurred, moves[-1].occurred if status == "finished" else None, beds)
+
+
+def stay(seed: int, steps: int) -> list[Event]:
+    """Return the messages about one visit, in the sender's order. Most are sent well after their event."""
+    choose, messages = Random(seed), [Event(720, "A01", 700, "W0")]
+    for step in range(1, steps):
+        sent, bed, events = 720 + 20 * step, f"W{step}", valid_events(messages)
+        visit, last = expected_visit(messages), events[-1]
+        now, current = sent - choose.choice([0, 30, 35]), visit.beds[-1][0]
+        now = max(now, last.occurred + 4)
+        options = [Event(sent, "A08", None, current)]
+        if visit.status == "finished":
+            options += [Event(sent, "A13", None, current), Event(sent, "A01", now, bed)] * 2
+        elif visit.status == "onleave":
+            options += [Event(sent, "A22", now, current)] * 2
+        else:
+            options += [Event(sent, "A02", now, bed)] * 2
+            options += [Event(sent, trigger, now, current) for trigger in ("A03", "A03", "A21")]
+        if last.trigger == "A02":
+            options += [Event(sent, "A12", None, visit.beds[-2][0])] * 2
+        if last.trigger == "A01" and len(events) > 1:
+            options += [Event(sent, "A11", None, current)]
+        if [event.trigger for event in events].count("A01") == 1:
+            options += [Event(sent, "A08", visit.start - 1, current)]
+        taken = {event.occurred for event in events}
+        for transfer in [event for event in events if event.trigger == "A02"][-1:]:
+            options += [Event(sent, "Z99", transfer.occurred, bed)]
+            if transfer.occurred - 1 not in taken:  # a forgotten transfer
+                options += [Event(sent, "A02", transfer.occurred - 1, bed)] * 2
+        messages.append(choose.choice(options))
+    return messages
+
+
+def lines(message: Event, *, has_evn_6: bool) -> list[str]:
+    """Return the segments. A sender without EVN-6 has the time of the event in EVN-2."""
+    sent, trigger, occurred, bed = message
+    time = timestamp(sent if occurred is None or trigger == "A08" else occurred)
+    event = {2: timestamp(sent), 6: time} if has_evn_6 or trigger == "Z99" else {2: time}
+    field = {"A01": 44, "A08": 44, "A03": 45}.get(trigger)
+    period = {field: timestamp(occurred)} if field and occurred else {}
+    return [
+        f"MSH|^~\\&|HIS|CLINIC|||{timestamp(sent)}||ADT^{trigger}|{sent}|P|2.5",
+        segment("EVN", event),
+        "PID|||A^^^CLINIC",
+        segment("PV1", {2: "I", 3: bed, 19: "V1", **period}),
+    ]
+
+
+def _minutes(item: Resource) -> list[int | None]:
+    origin, period = datetime.strptime(timestamp(0), "%Y%m%d%H%M%S%z"), item.get("period", {})
+    return [
+        int((datetime.fromisoformat(period[name]) - origin).total_seconds()) // 60 if name in period else None
+        for name in ("start", "end")
+    ]
+
+
+def read_visit(visit: Resource) -> Visit:
+    current, *earlier = visit["location"]
+    assert current["status"] == ("completed" if visit["status"] == "finished" else "active")
+    assert {bed["status"] for bed in earlier} <= {"completed"}
+    beds = [(bed["location"]["display"], *_minutes(bed)) for bed in (*earlier, current)]
+    return Visit(visit["status"], *_minutes(visit), beds)
