@@ -1,7 +1,7 @@
 """Decodes the files in fields of the type ED (chapter 2A).
 
 The standard does not mark a file that is divided among several fields. Pieces are therefore joined only if
-the file's own format shows where it starts and ends.
+the file's own format shows where it starts and ends, or if no whole file of their type can start as they do.
 """
 
 from __future__ import annotations
@@ -26,11 +26,18 @@ _SUFFIXES: Final = {
 }
 _START: Final = re.compile(
     rb"(?P<pdf>%PDF-)|(?P<rtf>\{\\rtf)|(?P<png>\x89PNG\r\n)|(?P<jpg>\xff\xd8\xff)"
-    rb"|(?P<other>GIF8[79]a|II\*\0|MM\0\*|BM.{4}\0{4}|PK\x03\x04|.{128}DICM"
+    rb"|(?P<gif>GIF8[79]a)|(?P<tif>II[*+]\0|MM\0[*+])|(?P<bmp>BM.{4}\0{4})|(?P<zip>PK\x03\x04)"
+    rb"|(?P<other>.{128}DICM"
     rb"|(?:\xef\xbb\xbf)?(?i:<\?xml |<!doctype |<html))",
     re.DOTALL,
 )
 _ENDS: Final = {"pdf": b"%%EOF", "rtf": b"}", "png": b"IEND\xaeB`\x82", "jpg": b"\xff\xd9"}
+# The format of each subtype whose files have no end mark, but always a start mark.
+_STARTS: Final = {
+    **{name: name for name in ("gif", "tif", "bmp")},
+    "tiff": "tif",
+    **dict.fromkeys(("zip", "docx", "xlsx", "odt"), "zip"),
+}
 _MARGIN_BYTES: Final = 1024  # PDF readers accept this much before the start and after the end
 _NOTES: Final = frozenset({"NTE", "PRT"})
 _GROUP_DIGITS: Final = {"a": 1, "hex": 2, "base64": 4}  # the digits that can be decoded on their own
@@ -51,7 +58,7 @@ def embedded_files(tree: Tree, places: Iterable[Location]) -> Iterator[EmbeddedF
     for place in places:
         if (piece := _read(tree, place)) is None:
             continue
-        if pieces and (_format_of(piece) or not _may_continue(tree, pieces[-1], piece)):
+        if pieces and (_format_of(piece) or not _may_continue(tree, pieces, piece)):
             yield _join(pieces)
             pieces = []
         pieces.append(piece._replace(subtype=pieces[0].subtype) if pieces else piece)
@@ -77,15 +84,22 @@ def _read(tree: Tree, location: Location) -> _Piece | None:
     return _Piece(location.position, subtype.rpartition("/")[2], encoding, digits)
 
 
-def _may_continue(tree: Tree, previous: _Piece, piece: _Piece) -> bool:
-    """Return whether a piece directly follows another of the same observation and type."""
+def _may_continue(tree: Tree, pieces: Sequence[_Piece], piece: _Piece) -> bool:
+    """Return whether a piece directly follows others of its type and, if it may be a file, of its OBX-3."""
+    previous = pieces[-1]
     first, second = previous.position, piece.position
+    is_no_file = piece.subtype == previous.subtype and _has_start_mark(pieces[0])
     return (
         piece.encoding == previous.encoding
         and piece.subtype in {"", previous.subtype}
         and _NOTES.issuperset(tree.names[first + 1 : second])
-        and (tree.names[second] != "OBX" or tree.text_at(first, 3) == tree.text_at(second, 3))
+        and (is_no_file or tree.names[second] != "OBX" or tree.text_at(first, 3) == tree.text_at(second, 3))
     )
+
+
+def _has_start_mark(piece: _Piece) -> bool:
+    """Return whether a piece starts as every file of its subtype does."""
+    return _STARTS.get(piece.subtype) == _format_of(piece)
 
 
 def _format_of(piece: _Piece) -> str:
@@ -111,10 +125,11 @@ def _join(pieces: Sequence[_Piece]) -> EmbeddedFile:
             f"found a file ({suffix.upper()}) without its start or end, expected all of it in one field, or "
             "in consecutive segments with the same OBX-3"
         )
-    if len(pieces) > 1 and not (format_ in _ENDS and data.rstrip().endswith(_ENDS[format_])):
+    is_one_file = data.rstrip().endswith(_ENDS[format_]) if format_ in _ENDS else _has_start_mark(first)
+    if len(pieces) > 1 and not is_one_file:
         raise ValueError(
             "found fields that may be several files or pieces of one, expected a different OBX-3 for each "
-            "file: only PDF, RTF, PNG and JPEG can be joined"
+            "file: only PDF, RTF, PNG and JPEG can be joined, and GIF, TIFF, BMP and ZIP with that subtype"
         )
     return EmbeddedFile(data, f".{suffix}")
 

@@ -118,6 +118,13 @@ def test_extract_joins_the_pieces_of_a_file_wherever_it_was_cut(file):
         assert parts(" ".join(lines), EXTRACT) == [file, file]
 
 
+@pytest.mark.parametrize("code", ["A", "B"])
+def test_extract_joins_a_piece_that_cannot_be_a_file_of_its_subtype(code):
+    pieces = [("A", "49492A0001"), (code, "02"), ("A", "49492A0003")]
+    lines = " ".join(f"OBX||ED|{name}||^^TIFF^Hex^{digits}" for name, digits in pieces)
+    assert parts(lines, EXTRACT) == [b"II*\0\1\2", b"II*\0\3"]
+
+
 def test_extract_decodes_each_repetition():
     assert parts(r"OBX||ED|||^^^Base64^QU\X0D0A\JD~^^^Hex^4142~^^^A^a\T\b", EXTRACT) == [
         b"ABC",
