@@ -197,6 +197,27 @@ def test_all_given_names_and_address_lines_arrive() -> None:
     assert segments("bundle-to-adt", source, "PID") == ["PID|||1||Doe^A^B C~Jane Roe||||||x^y z"]
 
 
+def test_a_text_stands_in_for_missing_given_names_and_a_missing_city() -> None:
+    def pid(name: str, address: str) -> list[str]:
+        details = {"name": [{"family": "Doe", "text": name}], "address": [{"line": ["x"], "text": address}]}
+        source = bundle({"resourceType": "Patient", "identifier": [{"value": "1"}], **details})
+        return segments("bundle-to-adt", source, "PID")
+
+    assert pid("Jane Doe", "x, Bern") == ["PID|||1||Doe~Jane Doe^^^^^^D||||||x^^^^^^^x, Bern"]
+    assert pid("Doe", "x") == ["PID|||1||Doe||||||x"]
+
+
+def test_a_result_that_a_report_lists_twice_arrives_once_with_each_report() -> None:
+    url = "https://north/fhir/Observation/1"
+    listing = report(result=[{"reference": "Observation/1"}, {"reference": url}])
+    entries = [
+        {"fullUrl": url, "resource": observation(id="1", valueInteger=4)},
+        *({"fullUrl": f"https://north/fhir/DiagnosticReport/{id_}", "resource": listing} for id_ in "12"),
+    ]
+    source = {"resourceType": "Bundle", "entry": entries}
+    assert segments("bundle-to-oru", source, "OBX") == ["OBX|1|NM|^K||4||||||F"] * 2
+
+
 def test_json_keeps_units_flags_and_times() -> None:
     flags = [{"coding": [{"code": "H"}]}, {"coding": [{"code": "U"}]}]
     source = observation(valueRatio=RATIO, interpretation=flags, effectiveInstant=TIME)
