@@ -25,7 +25,8 @@ from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.orders import MOVED
 from drivers.fhir.updates.appointments import with_other_resources
 from drivers.fhir.updates.chart_lookup import chart_entries, visit_addresses
-from drivers.fhir.updates.chart_merges import LIST, MERGED, merged_records, successors
+from drivers.fhir.updates.chart_merges import merged_records, successors
+from drivers.fhir.updates.event_times import EventTime
 from drivers.fhir.updates.former_lists import former_list_keys
 from drivers.fhir.updates.instructions import (
     BundleEntry,
@@ -37,7 +38,15 @@ from drivers.fhir.updates.instructions import (
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import with_stored_times
 from drivers.fhir.updates.server_state import ServerState
-from drivers.fhir.updates.sets import CLINICAL_STATUSES, INACTIVE, LISTED, status_codes, update_entry
+from drivers.fhir.updates.sets import (
+    CLINICAL_STATUSES,
+    INACTIVE,
+    LIST,
+    LISTED,
+    MERGED,
+    status_codes,
+    update_entry,
+)
 from drivers.fhir.updates.visit_lookup import event_time, part_time
 from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
@@ -81,7 +90,7 @@ async def identify_chart_entries(entries: list[BundleEntry], server: ServerState
     result = dict(enumerate(entries))
     for number, item in incoming.items():
         if (stored := matches.get(number)) is None:
-            result[number] = await _as_new(item, used, server)
+            result[number] = await _as_new(item._replace(entry=_as_late_draft(item)), used, server)
             continue
         values = {identifier_value(item.entry["resource"], UNIQUE): identifier_value(stored, UNIQUE)}
         entry = with_other_resources(with_identifier_values(item.entry, values), stored)
@@ -94,7 +103,7 @@ async def identify_chart_entries(entries: list[BundleEntry], server: ServerState
     others = {
         path_of(stored): _changed(stored, change, item.entry)
         for item in incoming.values()
-        for stored, change in (*_merged_duplicates(item), *_drafts(item))
+        for stored, change in (*_merged_duplicates(item), *_repeated_diagnoses(item), *_drafts(item))
         if path_of(stored) not in taken
     }
     return [*result.values(), *filter(None, others.values())]
@@ -117,26 +126,61 @@ def _merged_duplicates(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
             yield stored, {name: resource[name]}
 
 
+def _repeated_diagnoses(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
+    """Yield the equal lines that a deleted diagnosis also stands for, each with its change."""
+    resource = item.entry["resource"]
+    for stored in (
+        item.candidates if resource["resourceType"] == "Condition" and _is_erroneous(resource) else ()
+    ):
+        is_equal = all(
+            resource.get(name) == stored.get(name) for name in ("code", "category", "onsetDateTime")
+        )
+        if (
+            is_equal
+            and _keys(resource) == _keys(stored)
+            and not _has_newer_status(stored, event_time(item.entry))
+        ):
+            yield stored, {_VERIFICATION: resource[_VERIFICATION]}
+
+
 def _drafts(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
     """Yield the drafts that a signed addendum without a number of its own supersedes, each with its change.
 
     They keep their text. Several drafts without a date may be different addenda, and stay current.
     """
     resource, time = item.entry["resource"], event_time(item.entry)
-    key = identifier_value(resource, _ADDENDUM)
-    has_content = any("data" in content.get("attachment", ()) for content in objects(resource.get("content")))
-    is_signed = (resource.get("status"), resource.get("docStatus")) == ("current", "final")
-    if not key or time is None or not has_content or not is_signed:
-        return
     drafts = [
         stored
-        for stored in item.candidates
-        if identifier_value(stored, _ADDENDUM) == key
-        and (stored.get("status"), stored.get("docStatus")) == ("current", "preliminary")
-        and not time.is_before(part_time(stored, "docStatus") or time)
+        for stored in _versions(item)
+        if _is_draft(stored) and time and not time.is_before(part_time(stored, "docStatus") or time)
     ]
-    if len(drafts) == 1 or "date" in resource:
+    if _is_signed(resource) and (len(drafts) == 1 or "date" in resource):
         yield from ((stored, {"status": "superseded"}) for stored in drafts)
+
+
+def _as_late_draft(item: _Incoming) -> BundleEntry:
+    """Return a new entry as superseded if it is a draft that its signed addendum has overtaken."""
+    resource, time, versions = item.entry["resource"], event_time(item.entry), _versions(item)
+    signed = filter(None, (part_time(stored, "docStatus") for stored in versions if _is_signed(stored)))
+    is_only = "date" in resource or not any(stored.get("docStatus") == "preliminary" for stored in versions)
+    if _is_draft(resource) and is_only and time and any(map(time.is_before, signed)):
+        return {**item.entry, "resource": {**resource, "status": "superseded"}}
+    return item.entry
+
+
+def _versions(item: _Incoming) -> list[Resource]:
+    """Return the stored drafts and signed versions of an addendum without a number of its own."""
+    key = identifier_value(item.entry["resource"], _ADDENDUM)
+    return [stored for stored in item.candidates if key and identifier_value(stored, _ADDENDUM) == key]
+
+
+def _is_draft(document: Resource) -> bool:
+    return (document.get("status"), document.get("docStatus")) == ("current", "preliminary")
+
+
+def _is_signed(document: Resource) -> bool:
+    has_content = any("data" in content.get("attachment", ()) for content in objects(document.get("content")))
+    return has_content and (document.get("status"), document.get("docStatus")) == ("current", "final")
 
 
 def _changed(stored: Resource, change: Resource, cause: BundleEntry) -> BundleEntry | None:
@@ -333,11 +377,9 @@ def _with_one_status(entry: BundleEntry, stored: Resource) -> BundleEntry:
     resource, instructions = entry["resource"], update_instructions(entry)
     if resource["resourceType"] not in CLINICAL_STATUSES:
         return entry
-    time, deleted = event_time(entry), instructions.get("delete", [])
-    times = filter(None, (part_time(stored, part) for part in (_CLINICAL, _VERIFICATION, LISTED)))
-    action = instructions.get("action")
+    action, deleted = instructions.get("action"), instructions.get("delete", [])
     is_unchanged = action == ["unchanged"] or (action == ["update"] and _is_erroneous(stored))
-    if is_unchanged or (time and any(map(time.is_before, times))):
+    if is_unchanged or _has_newer_status(stored, event_time(entry)):
         resource = {name: value for name, value in resource.items() if name not in {_CLINICAL, _VERIFICATION}}
         deleted = [name for name in deleted if name not in {_CLINICAL, _VERIFICATION}]
     elif _is_erroneous(resource):
@@ -345,3 +387,8 @@ def _with_one_status(entry: BundleEntry, stored: Resource) -> BundleEntry:
     elif _is_erroneous(stored):
         deleted = [*deleted, _VERIFICATION]
     return with_instructions({**entry, "resource": resource}, {**instructions, "delete": deleted})
+
+
+def _has_newer_status(stored: Resource, time: EventTime | None) -> bool:
+    times = filter(None, (part_time(stored, part) for part in (_CLINICAL, _VERIFICATION, LISTED)))
+    return time is not None and any(map(time.is_before, times))

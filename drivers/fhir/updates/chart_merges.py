@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.identity import identifier_tokens, objects, path_of, targets
@@ -14,11 +13,8 @@ from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.patient_numbers import links_of
 from drivers.fhir.updates.pending import with_list
 from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
-from drivers.fhir.updates.sets import CLINICAL_STATUSES, INSURANCE, update_entry
+from drivers.fhir.updates.sets import CLINICAL_STATUSES, INSURANCE, LIST, update_entry
 from drivers.fhir.updates.visit_lookup import event_time, part_time
-
-LIST: Final = "urn:edge-gateway:list"  # its values are `NAME.OWNER`, where OWNER stands for a patient number
-MERGED: Final = "merged"  # in `meta.source`: the time of the merge that gave an entry to its patient
 
 
 async def merge_charts(entries: list[BundleEntry], server: ServerState) -> list[BundleEntry]:

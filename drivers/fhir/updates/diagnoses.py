@@ -9,12 +9,11 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.patient_types import visit_references
 from drivers.fhir.results.identity import WITHDRAWN, identifier_value, objects, path_of, targets
 from drivers.fhir.updates.chart_lookup import chart_entries
-from drivers.fhir.updates.chart_merges import LIST
 from drivers.fhir.updates.event_times import parse_event_time
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.pending import PendingState, with_list
 from drivers.fhir.updates.server_state import RequestDeniedError, UpdateRejectedError
-from drivers.fhir.updates.sets import INACTIVE, format_time, status_codes
+from drivers.fhir.updates.sets import INACTIVE, LIST, format_time, status_codes
 from drivers.fhir.updates.visit_lookup import VISIT, is_retired, part_time
 
 _DIAGNOSIS: Final = "Condition"

@@ -20,7 +20,6 @@ from drivers.fhir.results.identity import (
     path_of,
 )
 from drivers.fhir.updates.chart_matching import is_code_reused
-from drivers.fhir.updates.chart_merges import LIST
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.pending import PendingState
 from drivers.fhir.updates.sets import (
@@ -28,6 +27,7 @@ from drivers.fhir.updates.sets import (
     CLINICAL_STATUSES,
     INACTIVE,
     INSURANCE,
+    LIST,
     LISTED,
     format_time,
     status_codes,

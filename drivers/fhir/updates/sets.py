@@ -17,26 +17,44 @@ from urllib.parse import unquote
 from drivers.fhir.definitions.resource import ID, Resource
 from drivers.fhir.patient_types import patient_references, visit_references
 from drivers.fhir.rest.resources import version_of
-from drivers.fhir.results.identity import WITHDRAWN, Token, identifier_tokens, objects, path_of
+from drivers.fhir.results.identity import (
+    WITHDRAWN,
+    Token,
+    identifier_tokens,
+    identifier_value,
+    objects,
+    path_of,
+)
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.updates.chart_lookup import chart_entries, visit_addresses
 from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
 from drivers.fhir.updates.former_lists import former_list_keys
 from drivers.fhir.updates.instructions import BundleEntry, Instructions, update_instructions
-from drivers.fhir.updates.insured_stays import is_kept_by_other_stay, stay_of, with_stay
+from drivers.fhir.updates.insured_stays import (
+    is_kept_by_other_stay,
+    is_listed_by,
+    is_open_stay,
+    stay_of,
+    with_stay,
+)
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import with_stored_times
+from drivers.fhir.updates.patient_numbers import links_of
 from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
+from drivers.fhir.updates.visit_lookup import event_time
 
 RESULTS: Final = "result"
 INACTIVE: Final = "inactive"
 INSURANCE: Final = "Coverage"
+_ALLERGY: Final = "AllergyIntolerance"
 CANCELLED: Final = "cancelled"
 _SEARCH: Final = re.compile(r"([A-Za-z]+)\?(identifier=([^&,|]+)\|([^&,|]+))")
 CLINICAL_STATUSES: Final = {
-    "AllergyIntolerance": "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical",
+    _ALLERGY: "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical",
     "Condition": "http://terminology.hl7.org/CodeSystem/condition-clinical",
 }
+LIST: Final = "urn:edge-gateway:list"  # its values are `NAME.OWNER`, where OWNER stands for a patient number
+MERGED: Final = "merged"  # in `meta.source`: the time of the merge that gave an entry to its patient
 LISTED: Final = "set"  # in `meta.source`: the time of the last transaction that replaced the member's set
 
 
@@ -52,6 +70,8 @@ class StoredSet(NamedTuple):
     categories: frozenset[str] = frozenset()  # if any, the transaction says nothing about the others
     stay: str = ""  # the visit whose insurers the transaction lists
     kept: frozenset[str] = frozenset()  # the paths of the insurances that another open stay lists
+    inherited: Sequence[Resource] = ()  # the members of the same list of records that were merged before it
+    own_time: str = ""  # if it is late, but the latest list of an open stay: its event time
 
     def has(self, resource: Resource) -> bool:
         """Return whether a resource has the type and identifier of the set."""
@@ -96,18 +116,65 @@ async def find_sets(entries: Sequence[BundleEntry], server: ServerState, *, now_
                 if not (visit := await visit_addresses(entry["resource"], entries, server)):
                     continue
                 members = [member for member in members if not visit.isdisjoint(visit_references(member))]
-            times = filter(None, (_times(member).get(LISTED) for member in members))
-            later = [other for other in times if time.is_before(other) and not other.is_in_future(now_s)]
-            latest = format_time(max(later)) if later else text
+            later = _later_list(members, time, now_s)
+            is_latest_of_stay = stay and later and not _later_list(members, time, now_s, stay)
             sets[search] = empty._replace(
                 members=members,
-                time=latest,
+                time=later or text,
                 is_late=bool(later),
                 categories=frozenset(instructions.get("categories", ())),
                 stay=stay,
                 kept=frozenset(map(path_of, kept)),
+                inherited=[] if later else await _inherited(empty, entry, time, lookup, server),
+                own_time=text if is_latest_of_stay and await is_open_stay(entries, lookup) else "",
             )
+    return [*sets.values(), *await _overtaking_lists(entries, sets.values(), server, now_s)]
+
+
+def _later_list(members: Sequence[Resource], time: EventTime, now_s: float, stay: str = "") -> str:
+    """Return the time of the latest list, or of that of a stay, if it is after `time`."""
+    parts = [(_times(member), not stay or is_listed_by(member, stay)) for member in members]
+    times = [(stay and own.get(f"{LISTED}:{stay}")) or (is_own and own.get(LISTED)) for own, is_own in parts]
+    later = [other for other in times if other and time.is_before(other) and not other.is_in_future(now_s)]
+    return format_time(max(later)) if later else ""
+
+
+async def _overtaking_lists(
+    entries: Sequence[BundleEntry], named: Collection[StoredSet], server: ServerState, now_s: float
+) -> list[StoredSet]:
+    """Return the later lists of the allergies that come on their own, as in an order or in `IAM`."""
+    sets, lookup = dict[Token, StoredSet](), ResultLookup(server, entries)
+    for entry in [entry for entry in entries if _type_of(entry) == _ALLERGY]:
+        token, time = (LIST, identifier_value(entry["resource"], LIST)), event_time(entry)
+        if time is None or not token[1] or any(stored_set.token == token for stored_set in named):
+            continue
+        empty = StoredSet(_ALLERGY, token, INACTIVE, "", [], is_late=True)
+        for url in patient_references(entry["resource"]):
+            own = await chart_entries(_ALLERGY, await lookup.patient_records(url), server)
+            if later := _later_list(list(filter(empty.has, own)), time, now_s):
+                sets[token] = empty._replace(time=later)
     return list(sets.values())
+
+
+async def _inherited(
+    stored_set: StoredSet, entry: BundleEntry, time: EventTime, lookup: ResultLookup, server: ServerState
+) -> list[Resource]:
+    """Return the allergies that the sender has listed under the numbers that were retired before `time`.
+
+    A list under a retired number has none: its sender has missed the merge.
+    """
+    url, name = str(entry.get("fullUrl")), stored_set.token[1].partition(".")[0]
+    if stored_set.type_ != _ALLERGY or len(records := await lookup.patient_records(url)) < 2:
+        return []
+    own = await server.matching("Patient", lookup.patient_condition(url))
+    if any(links_of(record, "replaced-by") for record in own):
+        return []
+    return [
+        allergy
+        for allergy in await chart_entries(_ALLERGY, records, server)
+        if identifier_value(allergy, LIST).startswith(f"{name}.") and not stored_set.has(allergy)
+        if (merged := _times(allergy).get(MERGED)) is None or merged.is_before(time)
+    ]
 
 
 async def _former_members(
@@ -146,10 +213,13 @@ def omitted_status(type_: str, instructions: Instructions) -> str:
 def as_member(resource: Resource, sets: Sequence[StoredSet], *, is_new: bool, now_s: float) -> Resource:
     """Return a resource of the transaction with the time of its set.
 
-    A member that only a late transaction has was omitted by the later one, and is stored as ended.
+    A member that only a late transaction has was omitted by the later one, and is stored as ended. But an
+    open stay keeps its insurers, whatever later lists of other visits have.
     """
     for stored_set in (stored_set for stored_set in sets if stored_set.has(resource)):
-        if not stored_set.is_late:
+        if stored_set.own_time and resource.get("status") == CANCELLED:
+            resource = {**resource, "status": "active"}
+        if not stored_set.is_late or stored_set.own_time:
             resource = _stamped(with_stay(resource, stored_set.stay, is_listed=True), stored_set)
         elif is_new:
             resource = _stamped(_ended(resource, stored_set, now_s, is_new=True), stored_set)
@@ -160,6 +230,10 @@ def end_omitted(sets: Sequence[StoredSet], addressed: Collection[str], *, now_s:
     """Return the entries that end the members whose `Type/id` the transaction does not address."""
     entries: dict[str, BundleEntry] = {}
     for stored_set in sets:
+        for member in stored_set.inherited:  # they stay members of their own list
+            if path_of(member) not in addressed and stored_set.covers(member):
+                ended = _ended(member, stored_set, now_s)
+                entries[path_of(member)] = update_entry(member, with_stored_times(member, ended))
         for member in () if stored_set.is_late else stored_set.members:
             if path_of(member) not in addressed and stored_set.covers(member):
                 ended = member if path_of(member) in stored_set.kept else _ended(member, stored_set, now_s)
@@ -213,6 +287,9 @@ def _stamped(member: Resource, stored_set: StoredSet) -> Resource:
         return member
     time = parse_event_time(stored_set.time)
     assert time is not None  # see `find_sets`
+    if stored_set.stay and (stored_set.own_time or not stored_set.is_late):
+        own_time = parse_event_time(stored_set.own_time) or time
+        member = with_part_time(member, f"{LISTED}:{stored_set.stay}", own_time)
     return with_part_time(member, LISTED, time)
 
 

@@ -12,12 +12,12 @@ from drivers.fhir.definitions.resource import Resource, objects_in, write_json
 from drivers.fhir.patient_types import FORMER_PATIENT, PATIENT_TYPES, patient_references, with_patients
 from drivers.fhir.results.identity import identifier_value, path_of, targets
 from drivers.fhir.studies import is_study_with_series, merge_studies
-from drivers.fhir.updates.chart_merges import LIST, MERGED, successors
+from drivers.fhir.updates.chart_merges import successors
 from drivers.fhir.updates.instructions import BundleEntry, with_instructions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.pending import PendingState
 from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
-from drivers.fhir.updates.sets import with_part_time
+from drivers.fhir.updates.sets import LIST, MERGED, with_part_time
 from drivers.fhir.updates.visit_lookup import part_time
 
 # Limit (FHIR): Resources of a merged patient that one transaction moves to the survivor.

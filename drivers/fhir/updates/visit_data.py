@@ -20,7 +20,7 @@ from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import FILLER, numbers_of
 from drivers.fhir.results.orders import OPEN
 from drivers.fhir.updates.chart_lookup import chart_entries
-from drivers.fhir.updates.event_times import parse_event_time
+from drivers.fhir.updates.event_times import EventTime, parse_event_time
 from drivers.fhir.updates.instructions import BundleEntry
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
@@ -140,7 +140,9 @@ def _collect(data: dict[str, Resource], resource: Resource) -> None:
 def _require_none_left(visit: Resource, remaining: Sequence[Resource]) -> None:
     for resource in remaining:
         status = resource.get("status")
-        is_current = status in OPEN if resource.get("resourceType") == ORDER else status != WITHDRAWN
+        # An ended order without a time would stop every later move.
+        is_past = resource.get("resourceType") == ORDER and status not in OPEN and not _time_of(resource)
+        is_current = status != WITHDRAWN and not is_past
         if is_current and "encounter" not in resource and _may_be_during(resource, visit):
             raise UpdateRejectedError(
                 f"the patient in MRG-1 has a resource of type {resource.get('resourceType')} without a visit "
@@ -148,10 +150,14 @@ def _require_none_left(visit: Resource, remaining: Sequence[Resource]) -> None:
             )
 
 
-def _may_be_during(resource: Resource, visit: Resource) -> bool:
-    time = parse_event_time(
+def _time_of(resource: Resource) -> EventTime | None:
+    return parse_event_time(
         time_of(resource) or str(resource.get("started") or resource.get("authoredOn", ""))
     )
+
+
+def _may_be_during(resource: Resource, visit: Resource) -> bool:
+    time = _time_of(resource)
     start, end = (parse_event_time(period_bound(visit, name)) for name in ("start", "end"))
     return time is None or not ((start and time.is_before(start)) or (end and end.is_before(time)))
 

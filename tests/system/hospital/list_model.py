@@ -107,9 +107,9 @@ def history(seed: int, steps: int) -> Iterator[Listing | Merge]:
         form = choose.choice(["list"] * 5 + ["unreadable", "order"] + ["delete"] * 2 * bool(known))
         pool = sorted(known) if form == "delete" else CODES
         codes = tuple(choose.sample(pool, choose.randint(bool(visit) or form != "list", min(2, len(pool)))))
-        # An empty list that finds no entry leaves no trace, so only a list with a predecessor can be late.
+        # An empty list that finds no entry leaves no trace, so only a message with a predecessor can be late.
         # Nor does a deletion for a record that it finds no entry in, so a retired number is never late.
-        if form == "list" and known and patient in current and choose.random() < 0.3:
+        if form in {"list", "order"} and known and patient in current and choose.random() < 0.3:
             minute -= 10 * choose.randint(1, 6) + 1 + step % 9
         if codes or known:
             known.update(codes)
@@ -141,6 +141,13 @@ def expected_chart(events: Sequence[Listing | Merge], *, is_complete: bool) -> l
                     merged |= dict.fromkeys(merged.keys() & event.codes, "inactive")
         if event.form == "list" and is_complete:
             statuses |= {code: "inactive" for code, status in statuses.items() if status == "active"}
+        # Under the surviving number, a list also ends the sender's allergies of the merged records.
+        retired = [number for number in owners if number != patient and owners[number] == event.patient]
+        for number in retired if event.form == "list" and is_complete and not event.visit else ():
+            codes = lists.get((ALLERGY, event.sender, number, ""), {}).keys()
+            copies = {(sender, code) for sender, own, code in mentions - listed if own == number}
+            for sender, code in copies | {(event.sender, code) for code in codes}:
+                lists[ALLERGY, sender, number, ""] |= {code: "inactive"} if code in codes else {}
         ended = "entered-in-error" if event.visit else "inactive"
         statuses |= dict.fromkeys(event.codes, ended if event.form == "delete" else "active")
         if not event.visit:

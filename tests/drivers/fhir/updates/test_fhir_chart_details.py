@@ -201,10 +201,19 @@ def test_a_registration_that_was_never_ended_keeps_no_insurer() -> None:
     assert insurers(history) == ["77 cancelled", "88 active"]
 
 
-@pytest.mark.xfail(strict=True, reason="the time of a list of insurers is kept for the patient")
-def test_a_late_list_of_an_open_stay_keeps_its_insurer() -> None:
-    history = History(insured("A04", "V2", 88, 1, "O"), insured("A01", "V1", 77, 0))
-    assert insurers(history) == ["88 active", "77 active"]
+@pytest.mark.parametrize("before", [[], [("A04", "V0", 77, 0, "O")]], ids=["new", "cancelled"])
+def test_a_late_list_of_an_open_stay_keeps_its_insurer(before: list[tuple[str, str, int, int, str]]) -> None:
+    earlier = [insured(*arguments) for arguments in before]
+    history = sent_twice(*earlier, insured("A04", "V2", 88, 2, "O"), insured("A01", "V1", 77, 1))
+    assert sorted(insurers(history)) == ["77 active", "88 active"]
+
+
+@pytest.mark.parametrize(("event", "insurer"), [("A08", 99), ("A03", 77)])
+def test_a_late_list_keeps_no_insurer_if_its_stay_has_a_later_one_or_has_ended(
+    event: str, insurer: int
+) -> None:
+    later = insured(event, "V1", insurer, 1), insured("A04", "V2", 88, 2, "O")
+    assert "77 cancelled" in insurers(sent_twice(*later, insured("A01", "V1", 77, 0)))
 
 
 def test_the_copies_that_the_last_release_wrote_for_each_message_join_the_list(

@@ -232,9 +232,9 @@ def test_an_allergy_number_of_a_merged_record_names_no_other_allergen() -> None:
 
 @pytest.mark.parametrize(
     ("before", "expected"),
-    [([], ["B X active", "B Y inactive"]), (["AL1|1||X"], ["B X active", "B X active", "B Y active"])],
+    [([], ["B X active", "B Y inactive"]), (["AL1|1||X"], ["B X active", "B X inactive", "B Y inactive"])],
 )
-def test_a_list_follows_a_changed_number_unless_that_has_one(before: list[str], expected: list[str]) -> None:
+def test_a_list_covers_the_allergies_of_a_changed_number(before: list[str], expected: list[str]) -> None:
     messages = [
         feed("A31", "AL1|1||X", "AL1|2||Y"),
         *(feed("A31", line, patient=B) for line in before),
@@ -262,6 +262,55 @@ def test_a_deletion_after_a_merge_ends_indistinguishable_allergies(
 @pytest.mark.xfail(strict=True, reason="an empty list that finds no entry leaves no event time")
 def test_an_empty_first_list_ends_what_an_older_list_brings_later() -> None:
     assert chart(History(feed("A31", "AL1|1||NKA", at=2), feed("A31", "AL1|1||X"))) == ["A X inactive"]
+
+
+@pytest.mark.parametrize(
+    ("patient", "at", "expected"),
+    [
+        (B, 3, ["B X inactive", "B Y inactive"]),
+        (B, 1, ["B X active", "B Y inactive"]),
+        (A, 3, ["B X inactive", "B Y active"]),
+    ],
+    ids=["survivor", "before the merge", "retired number"],
+)
+def test_only_a_later_list_of_the_survivor_covers_both_records(
+    patient: str, at: int, expected: list[str]
+) -> None:
+    history = History(feed("A31", "AL1|1||X"), feed("A31", "AL1|1||Y", patient=B))
+    history.accept(
+        feed("A40", f"MRG|{A}", patient=B, at=2), feed("A31", "AL1|1||NKA", patient=patient, at=at)
+    )
+    assert chart(history) == expected
+
+
+@pytest.mark.parametrize(("at", "status"), [(1, "inactive"), (3, "active")])
+def test_an_allergy_in_an_order_yields_to_a_later_list(at: int, status: str) -> None:
+    order = feed("O01", "AL1|1||X", "ORC|NW|7", "OBR|1|7||K", at=at)
+    assert chart(History(feed("A31", "AL1|1||Y", at=2), order, order)) == [f"A X {status}", "A Y active"]
+
+
+def test_a_deletion_withdraws_each_equal_line_of_a_diagnosis() -> None:
+    lines = [segment("DG1", {3: "D", 6: type_}) for type_ in "FFA"]
+    history = History(
+        feed("A01", VISIT, *lines), feed("A08", VISIT, segment("DG1", {3: "D", 6: "F", 21: "D"}), at=1)
+    )
+    assert chart(history) == ["A V1 D entered-in-error", "A V1 D entered-in-error", "A V1 D listed"]
+
+
+@pytest.mark.parametrize(("at", "status"), [(1, "superseded"), (3, "current")])
+def test_a_draft_that_its_signed_addendum_has_overtaken_is_superseded(at: int, status: str) -> None:
+    signed = feed("T06", txa("D1", completion="AU"), "OBX|1|TX|||More", at=2)
+    draft = feed("T06", txa("D1", completion="PA"), "OBX|1|TX|||Mor", at=at)
+    documents = History(signed, draft, signed, draft).resources_of_type("DocumentReference")
+    assert [item["status"] for item in documents] == ["current", status]
+
+
+def test_a_date_of_death_for_a_living_patient_is_never_stored() -> None:
+    patient = segment("PID", {3: A, 29: "20200201", 30: "N"}).removeprefix("PID|||")
+    with pytest.raises(ValueError, match="expected no date of death"):
+        feed("A08", patient=patient)
+    (created,) = resources(feed("R01", "OBR|1|7||K", patient=patient), "Patient")
+    assert created.keys().isdisjoint({"deceasedDateTime", "deceasedBoolean"})
 
 
 def test_a_placeholder_code_is_told_apart_by_its_description() -> None:

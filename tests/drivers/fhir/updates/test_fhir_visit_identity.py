@@ -154,6 +154,14 @@ def test_late_messages_do_not_bring_a_moved_visit_back():
     assert "newer message" in history.rejection(move())
 
 
+@pytest.mark.parametrize(("placed", "is_held"), [("20200202", True), ("20200101", False), ("", False)])
+def test_an_ended_order_without_a_visit_stops_the_move_of_its_period(placed, is_held):
+    new = message("O01", f"ORC|NW|P2|F2||||||{placed}", "OBR||||K")
+    history = History(*stay(), new, order("CA", "P2", "F2", at=1))
+    (reason,) = history.send(move(2))
+    assert ("ServiceRequest without a visit" in reason) if is_held else reason is None
+
+
 def test_each_mrg_of_a_move_has_its_own_visit():
     lines = [line for number in ("V1", "V2") for line in (f"MRG|A^^^HOSP||||{number}", pv1(number))]
     history = History(*(message("A01", pv1(f"V{n}")) for n in "123"), message("A45", *lines, patient=B))
