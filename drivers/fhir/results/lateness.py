@@ -74,6 +74,12 @@ def is_older(group: Group, stored: Resource) -> bool:
     return sent is not None and reported is not None and sent.is_before(reported)
 
 
+def was_sent_before(first: Resource, second: Resource) -> bool:
+    """Return whether the last message about one resource is certainly older than that about another."""
+    earlier, later = reported_at(first), reported_at(second)
+    return bool(earlier and later and earlier.is_before(later))
+
+
 def is_overtaken(group: Group) -> bool:
     """Return whether a newer message has already advanced the stored status at least as far as the group
     would.
@@ -349,6 +355,8 @@ def _stated_rank(group: Group) -> int:
 
 
 def _stored_rank(stored: Resource) -> int:
+    if was_only_omitted(stored):
+        return 0
     return _REVISED if _times(stored).get(_CORRECTED) is not None else _rank(stored)
 
 

@@ -21,7 +21,7 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
-from drivers.fhir.results.lateness import is_corrected, reported_at
+from drivers.fhir.results.lateness import is_corrected, was_sent_before
 from drivers.fhir.results.numbers import FILLER, PLACER, numbers_of, value_tokens
 from drivers.fhir.results.readings import PANEL_RESULTS_MAX
 from drivers.fhir.updates.pending import PendingState, with_list
@@ -101,15 +101,10 @@ def _inherited_status(
     parent = results.get(organism or _organism(panel, candidates), {})
     is_cancelled = all(culture.get("status") in VOID for culture in cultures)
     for ended in (*(cultures if is_cancelled else ()), parent):
-        if ended.get("status") in VOID and not _is_older(ended, panel):
+        if ended.get("status") in VOID and not was_sent_before(ended, panel):
             return str(ended["status"])
     renamed = {} if parent else results.get(_organism(panel, candidates, ignores_text=True), {})
-    return WITHDRAWN if is_corrected(renamed) and _is_older(panel, renamed) else ""
-
-
-def _is_older(first: Resource, second: Resource) -> bool:
-    earlier, later = reported_at(first), reported_at(second)
-    return bool(earlier and later and earlier.is_before(later))
+    return WITHDRAWN if is_corrected(renamed) and was_sent_before(panel, renamed) else ""
 
 
 def _require_same_panel(panel: Resource, organism: str) -> None:

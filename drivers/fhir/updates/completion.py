@@ -15,6 +15,7 @@ from drivers.fhir.patient_types import CHART_TYPES, PATIENT_TYPES
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.identity import objects
+from drivers.fhir.results.merged_drafts import end_merged_drafts
 from drivers.fhir.results.organisms import link_organisms
 from drivers.fhir.results.presented_forms import present_reports
 from drivers.fhir.results.superseding import supersede
@@ -172,6 +173,7 @@ async def complete(
     for rule in RULES:
         await rule(pending)
     move = await move_records(pending, records, is_limited=not is_exclusive)
+    await end_merged_drafts(pending)
     await pass_on_details(pending, now_s=now_s)
     optional = (_types_in(ready).intersection(CHART_TYPES) | move.types) - written
     # Without other optional entries, a rejection shows whether the server denies Location.

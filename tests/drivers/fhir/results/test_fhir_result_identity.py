@@ -305,3 +305,14 @@ def test_a_cancellation_revokes_the_order_of_its_patient(
 def test_a_value_keeps_its_unit_and_comparator(type_: str, value: str, expected: Any) -> None:
     (result,) = resources(oru(obx(value, more={2: type_, 6: "mg/L"})), "Observation")
     assert observed_value(result) == expected
+
+
+@pytest.mark.parametrize(("draft", "final"), ["AB", "BA"])
+def test_a_final_result_under_the_other_number_may_overtake_the_merge(draft: str, final: str) -> None:
+    records = after(
+        oru(obx("1", "P"), patient=draft, obr={25: "P"}),
+        oru(obx("2"), patient=final, obr={25: "F"}, sent=1),
+        merge("A", "B"),
+    )
+    assert records.valid() == ["B 2 final"]
+    assert [report["status"] for report in records.resources_of_type("DiagnosticReport")] == [WRONG, "final"]
