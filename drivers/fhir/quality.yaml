@@ -81,6 +81,15 @@ maps: # translation_maps/documents
     remedy: "Have the sender end or delete the earlier entry, or correct it on the server. The next complete list ends such an allergy or insurance."
   "lists after a change of the patient number, deletions after a merge, signed addenda, and a PDF in parts": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
   "no status that no message gave: bookings, cancelled visits, the diagnosis of an order, insurers": {status: done, proof: [tests/system/hospital/test_statuses.py, tests/drivers/fhir/updates/test_fhir_stays.py, tests/drivers/fhir/updates/test_fhir_chart_details.py]}
+  "a visit's status, period and beds follow from its events, in any order of arrival": {status: done, proof: [tests/system/hospital/test_visits.py, tests/system/hospital/test_visits_at_hapi.py]}
+  one search gives a ward's patients: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_locations.py]}
+  "earlier, planned and reserved beds refer to a Location": {status: todo, kind: missing-feature, why: "they have only a name"}
+  transfers whose time is wrong or corrected:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A transfer that is dated before the admission does not become the present bed. Z99 corrects a transfer's bed, but not its time. On a visit that 0.6.0 stored, a discharge or transfer is ignored if its `EVN-2` precedes that of an A13 or A12."
+    remedy: "Cancel the transfer with A12, and send the event again with the right time."
   a susceptibility leads to its organism: {status: done, proof: [tests/drivers/fhir/results/test_fhir_organisms.py]}
   "ordinary searches: categories, vital signs, repeated readings, the principal diagnosis, PDF files, beds": {status: done, proof: [tests/drivers/fhir/results/test_fhir_measurements.py, tests/system/hospital/test_week_at_hapi.py]}
   a blood pressure as one panel with components: {status: todo, kind: not-planned, why: "each part is an Observation with its own LOINC code and released identifier"}

@@ -33,20 +33,13 @@ figures:
     proof:
       - tests/pipeline/windows/test_continuity.py::test_a_result_is_that_of_an_uninterrupted_run_or_marked
       - tests/pipeline/flow/calculated/test_edge_counters.py::test_a_total_of_reported_readings_counts_the_step_across_a_restart_once
-  a total with a condition ignores the readings that a device repeats:
-    status: todo
-    kind: defect
+  an older reading that nothing identifies:
+    status: exempt
     risk: wrong
-    when: "After an outage, a broker or an OPC UA server can send an older reading again. A total whose `expr` takes a drop of `prev(tag)` for a reset then adds the whole reading, and stays good. One that ignores drops counts the rise twice."
+    when: "An older reading that a broker or server sends again reaches `prev(tag)` if it has no device time, or arrives over 10 s after the device's return. Only a tag's last 24 events are recognised as repeats."
     remedy: "Use `delta` with `every`, or the plain `prev + energy - prev(energy)`."
-    why: "an older timestamp can also mean that the device's clock was set back"
   a total marks the step that it omits at a restart: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py::test_a_total_that_restarts_without_its_last_reading_marks_the_step]}
-  a total is marked after a restore on an empty machine:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "After a restore on an empty machine, a total continues from the backup. A counter of events then lacks what it has counted since, and is good."
-    remedy: "Read the device's own counter."
+  a total that comes from a backup is marked: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py]}
   a meter that was stuck at 0 is replaced without a note: {status: todo, kind: defect, why: "the amounts are right, but have the note that an entry does not fit, because the readings show no step"}
   a right count of edges is not marked: {status: todo, kind: defect, why: "it is marked if two stages rise while a third input is bad"}
   a total marks its step across a gap, and so does its delta: {status: done, proof: [tests/pipeline/windows/test_gaps_of_totals.py]}
@@ -97,11 +90,10 @@ counters:
     when: "If a daily or batch counter goes from about 0 to about its previous total in one step, as after an outage, the restart counts as a dropout, and that day or batch is lost. The result is exact if the counter had moved at most once since its restart. Equal batches of 10,000 counts or more that are read only two or three times can count 0, as an estimate."
     remedy: "Use the device's lifetime counter. For batches, give the counter a shorter `scan`."
     why: "the rule sees the readings without their times"
-  every alarm that the good inputs justify is raised:
-    status: todo
-    kind: defect
+  alarms that the known inputs do not settle:
+    status: exempt
     risk: lost
-    when: "While one input is bad, only a boolean made of `any`, `all`, `and`, `or` and `not` raises its alarm. An extreme, a count, a number or a text, such as `max(oven-*/temp)`, is bad and raises none. A latch without an alarm misses what happens meanwhile."
+    when: "While an input is bad, a calculated tag raises no `rate` alarm, and a latch without an alarm misses what happens meanwhile."
     remedy: "Use [`usable`](../connect/tags.md#bad-inputs), as in `max(usable(oven-*/temp))`."
   a span that ends just after a crash has the rise of the downtime:
     status: todo
@@ -151,13 +143,7 @@ counters:
     remedy: "Use the tag's `scale`, or have the plug-in return that key from the device's `field_address`."
     why: "most such keys are timeouts and passwords, whose change must cost no step"
   starts counts every replayed event: {status: todo, kind: defect, why: "the result is partial, and lacks events that arrive after the outage was filled; with late, a restart ends the correction of finished spans"}
-  starts ignores the events that a station repeats:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A `starts` window counts again the events that a station repeats after a lost connection, and `count` a retained MQTT message. The result is then partial."
-    remedy: "Count trips with a [counter](../connect/tags.md#replayed-events)."
-    why: "only tags with `prev` recognise repeated events"
+  repeated events and retained messages count once: {status: done, proof: [tests/pipeline/flow/calculated/test_repeats.py]}
   what a frozen meter has counted belongs to the days before its replacement:
     status: done
     proof: [tests/features/consumption/test_entries.py::test_what_a_frozen_meter_has_counted_belongs_to_the_days_before_its_replacement]
