@@ -77,13 +77,13 @@ maps: # translation_maps/documents
     status: todo
     kind: defect
     risk: wrong
-    when: "An insurance, procedure or immunisation without a number stays beside its correction if that changes the plan, code or time. So does an appointment or document that is sent again for another patient. An allergy stays active if it arrives late in an order."
-    remedy: "Have the sender end or delete the earlier entry, or correct it on the server. The next complete list ends such an allergy or insurance."
+    when: "An insurance, procedure or immunisation without a number stays beside its correction if that changes the plan, code or time. So does an appointment or document that is sent again for another patient."
+    remedy: "Have the sender end or delete the earlier entry, or correct it on the server. The next complete list ends such an insurance."
   "lists after a change of the patient number, deletions after a merge, signed addenda, and a PDF in parts": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
   "no status that no message gave: bookings, cancelled visits, the diagnosis of an order, insurers": {status: done, proof: [tests/system/hospital/test_statuses.py, tests/drivers/fhir/updates/test_fhir_stays.py, tests/drivers/fhir/updates/test_fhir_chart_details.py]}
   "a visit's status, period and beds follow from its events, in any order of arrival": {status: done, proof: [tests/system/hospital/test_visits.py, tests/system/hospital/test_visits_at_hapi.py]}
   one search gives a ward's patients: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_locations.py]}
-  "earlier, planned and reserved beds refer to a Location": {status: todo, kind: missing-feature, why: "they have only a name"}
+  "earlier, planned and reserved beds refer to a Location": {status: todo, kind: not-planned, why: "they have only a name"}
   transfers whose time is wrong or corrected:
     status: todo
     kind: defect
@@ -103,13 +103,13 @@ maps: # translation_maps/documents
     status: todo
     kind: defect
     risk: wrong
-    when: "With `complete_lists`, another visit's list cancels the insurer of an open outpatient visit. So it does for a stay whose own list arrives after that newer one."
+    when: "With `complete_lists`, another visit's list cancels the insurer of an open outpatient visit."
     remedy: "The visit's next message with `IN1` makes it active again."
     proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py::test_a_late_list_of_an_open_stay_keeps_its_insurer]
   allergies of a retired number:
     status: exempt
     risk: wrong
-    when: "After a merge, lists with the surviving number do not end the allergies of the retired one. An allergen that both have is stored twice. If their numbers in `IAM-7` differ, a deletion ends only one. A weight without a time that ADT repeats with the surviving number is stored twice too."
+    when: "Without `complete_lists`, an allergen that two merged records have is active twice. If their numbers in `IAM-7` differ, a deletion ends only one. A weight without a time that ADT repeats with the surviving number is stored twice too."
     remedy: "Have the sender delete the other entry, or end it on the server."
     why: "a list covers one patient number, and a deletion may only remove a duplicate"
   an older list that arrives after an empty first list:
@@ -124,7 +124,7 @@ maps: # translation_maps/documents
     status: todo
     kind: defect
     risk: wrong
-    when: "The draft of an addendum without its own number stays current if it arrives after the signed text, or if there are several drafts without `TXA-6`. A file other than a PDF in Base64 that is split over several `OBX` segments becomes several attachments. An entry whose local code gets another text is stored again."
+    when: "The draft of an addendum without its own number stays current if there are several drafts without `TXA-6`. A file other than a PDF in Base64 that is split over several `OBX` segments becomes several attachments. An entry whose local code gets another text is stored again."
     remedy: "Have the sender number addenda in `TXA-12`, send a file in one field, and number entries."
   late messages about some resources of an appointment:
     status: todo
@@ -139,11 +139,11 @@ maps: # translation_maps/documents
   "an unescaped & in staff, device, group and shipment numbers": {status: done, how: "the maps to FHIR keep the whole number", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   such numbers in device assignments: {status: done, proof: [tests/features/documents/patients/test_assignments.py::test_a_number_is_not_cut_at_an_ampersand]}
   "a discharge later on the same day; an unescaped & in order, specimen and visit numbers; ORC and OBR with different numbers": {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
-  the text of a name that has a family name, or of an address that has a street:
+  the text of a name that has family and given names, or of an address that has a street and a city:
     status: todo
     kind: defect
     risk: lost
-    when: "The maps to HL7 v2 write only the structured parts of a name that has a family name, or of an address that has a street. Anything that is only in its `text` is left out."
+    when: "The maps to HL7 v2 write only the structured parts of a name that has family and given names, or of an address that has a street and a city. Anything that is only in its `text` is left out."
     remedy: "Have the sender fill in the structured parts."
   a former patient number has its end date in PID-3: {status: done, proof: [tests/pipeline/maps/test_context_is_preserved.py]}
   a former patient number without an end date is marked as such:
@@ -226,7 +226,7 @@ client: # destinations and `gateway probe fhir`
     status: todo
     kind: defect
     risk: wrong
-    when: "When a visit moves to another patient, ended orders without a visit stay with the former patient. Open ones cause the move to be dead-lettered, as does an A43 that names no visit."
+    when: "When a visit moves to another patient, ended orders without a visit and `ORC-9` stay with the former patient. Others of its period cause the move to be dead-lettered, as does an A43 that names no visit."
     remedy: "Have the sender put the visit number into its orders. Move existing orders on the server, and then retry."
   "services of an order that differ only in OBR-18": {status: done, how: "in separate messages, the second is dead-lettered. An open service without OBR-18 is updated, because the order numbers identify it", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   "a second NW with the same numbers and service, but another start time": {status: done, how: "dead-lettered, unless it adds the filler number, names the same imaging procedure or follows a cancellation", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
@@ -273,25 +273,9 @@ client: # destinations and `gateway probe fhir`
   a pending result after the final one: {status: done, proof: [tests/drivers/fhir/results/test_fhir_pending_results.py]}
   a death under a retired patient number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
   a cancellation with only the placer's number and no time: {status: done, how: "dead-lettered, because it can also mean a further sample of that order", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
-  other details under a retired patient number:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "After a merge, a new address or telephone number in an ADT message with the retired number changes only the retired record. A death that this record had before the merge reaches the survivor only if a later message repeats it."
-    remedy: "Have the sender repeat the update with the surviving number."
-    why: "such senders repeat old details in their own spelling, so a change can only be recognised by remembering what each sender has said"
-  a result that its report lists twice:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If `DiagnosticReport.result` lists one result twice, for example by a relative and an absolute reference, `bundle-to-oru` writes it twice."
-    remedy: "Have the sender list each result once."
-  a date of death beside the flag for alive:
-    status: exempt
-    risk: wrong
-    when: "A message with `PID-30` `N` that still has a date in `PID-29` leaves the patient dead."
-    remedy: "Have the sender clear `PID-29` when it withdraws a death."
-    why: "the message contradicts itself, and the date is the more specific statement"
+  "a merge moves the whole record, and details under a retired number reach the survivor": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
+  a result that its report lists twice: {status: done, proof: [tests/pipeline/maps/test_maps_from_fhir.py]}
+  a date of death beside the flag for alive: {status: done, how: "dead-lettered", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
   outdated texts of a sender that is not declared:
     status: exempt
     risk: wrong

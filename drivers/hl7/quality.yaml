@@ -36,7 +36,7 @@ messages:
     status: todo
     kind: defect
     risk: wrong
-    when: "If an MDM or VXU message repeats a diagnosis with different details, such as its date, only the first `DG1` reaches FHIR. In ADT, each repetition is a Condition, even an identical one, and a deletion withdraws only the first."
+    when: "If an MDM or VXU message repeats a diagnosis with different details, such as its date, only the first `DG1` reaches FHIR. In ADT, each repetition is a Condition, even an identical one."
     remedy: "Have the sender list each diagnosis once, and give different ones different identifiers in `DG1-20`."
   segment order: {status: todo, kind: not-planned, why: "not checked"}
 
@@ -118,7 +118,7 @@ transport:
     status: todo
     kind: defect
     risk: wrong
-    when: "An edit cannot join a file of an unsupported format that is divided over several `OBX` segments. The message is dead-lettered, unless the pieces differ in `OBX-3`: then each counts as a separate file."
+    when: "An edit cannot join a file other than PDF, RTF, PNG, JPEG, GIF, TIFF, BMP or ZIP that is divided over several `OBX` segments. The message is dead-lettered, unless the pieces differ in `OBX-3`: then each counts as a separate file."
     remedy: "Have the sender put the file into one segment."
   an edit reorders segments, or changes the delimiters: {status: todo, kind: not-planned, why: "only a map can do that"}
   a source that connects and a destination that listens, with the hl7 package as the peer and kill -9: {status: done, proof: [tests/drivers/hl7/test_hl7_reversed.py, tests/system/documents/test_mllp_reversed.py]}
