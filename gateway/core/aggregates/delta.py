@@ -8,7 +8,7 @@ A carried period has known that jump from its start, so it can be added even if 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from itertools import pairwise, starmap
 from operator import le
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from gateway.core.aggregates.counter_steps import (
     WORD,
     has_marker,
     has_odd_rise,
+    is_drop,
     is_odd_rise,
     is_steep,
 )
@@ -394,6 +395,29 @@ def proven_rise(state: Any, steps: int = 1) -> float:
 def has_open_jump(state: Any) -> bool:
     """Return whether a later reading may undo a jump."""
     return not is_plain(state) and bool(unpack(state).meter.levels)
+
+
+def has_open_drop(state: Any) -> bool:
+    """Return whether a return could still undo a drop within the period, and make the rise exact.
+
+    After a gap it must not, because a counter that has restarted may have counted its way back unseen.
+    """
+    if state is None or is_plain(state):
+        return False
+    delta = unpack(state)
+    if delta.rule == CounterRule.SUM:  # the levels are those of its meters
+        return delta.meter.jumps > 0
+    return delta.rule == CounterRule.RISING and any(
+        level.after < level.before and level.jumps >= 0 for level in delta.meter.levels
+    )
+
+
+def may_have_dropped(state: Any) -> bool:
+    """Return whether the readings of a total that only rises may contain a drop, even an undone one."""
+    if state is None or is_plain(state):
+        return False
+    delta = unpack(state)
+    return delta.rule == CounterRule.RISING and (delta.is_cut or any(starmap(is_drop, delta.changes)))
 
 
 def starts_below(state: Any, earlier: Any) -> bool:

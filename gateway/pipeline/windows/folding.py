@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from itertools import pairwise
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
@@ -52,29 +53,42 @@ def fold_cells(
     cells: Iterable[Cell],
     times: Times,
     *,
-    is_whole: bool,
+    stale: Collection[int],
     is_fresh: bool,
     may_be_nan: bool,
 ) -> None:
     """Add the good values to the tags.
 
-    `is_whole` is true if no value went stale before the next one, and `is_fresh` if the last one did not.
+    `stale` has the positions of the values that went stale, and `is_fresh` is true if the last one did not.
     """
-    values, recorded, positions = [], [], []
+    values, recorded, positions = list[Value](), list[Value](), list[int]()
+    gaps: list[int] = []  # for each, the number of good values before it
     quality: Quality = 0
     for position, ((value, quality, is_new), length) in enumerate(zip(cells, times.seconds, strict=True)):
         if quality & LEVEL_MASK or not (length or is_new):
-            is_whole = is_whole and not length
+            if length or position in stale:
+                gaps.append(len(values))
             continue
         values.append(value)
         positions.append(position)
         if is_new:
             recorded.append(value)
+        if position in stale:
+            gaps.append(len(values))
     for tag in tags:
         is_outdated = not is_fresh and tag.tag.function == "delta"
         tag.quality = worst(quality, UNCERTAIN | STALE) if is_outdated else quality
-        if not is_whole:
+    if gaps:
+        bridging = [tag for tag in tags if tag.bridges_gaps]
+        tags = [tag for tag in tags if not tag.bridges_gaps]
+        for tag in tags:
             tag.mark_gap()
+        # Whether a gap matters to a `delta` depends on the readings before it.
+        for start, end in pairwise([0, *dict.fromkeys(gaps), None]) if bridging else ():
+            if part := values[start:end]:
+                fold(bridging, part, times.part(positions[start:end]), (), may_be_nan=may_be_nan)
+            for tag in bridging if end is not None else ():
+                tag.mark_gap()
     if values:
         times = times if len(values) == len(times.seconds) else times.part(positions)
         fold(tags, values, times, recorded, may_be_nan=may_be_nan)

@@ -24,7 +24,6 @@ from gateway.core.aggregates.time_functions import (
     Function,
     end_input,
     forget_level,
-    join_backfill,
     next_span_state,
     upgrade_state,
 )
@@ -215,6 +214,7 @@ class LateGroup(Group):
         """As `SpanGroup.correct_sum`, before the value is added."""
         span = next((span for span in self._spans if time_ns < span.end_ns), self._spans[-1])
         tag = span.tags[column]
+        tag.check_gap(time_ns)  # before a return's correction undoes the drop
         state = tag.state(time_ns)[0]
         if state is not None and (amount := correction_for(state, value, amount)) is not None:
             if time_ns < span.end_ns:
@@ -336,15 +336,13 @@ class LateGroup(Group):
                 to_ns=to_ns,
                 step_ns=0,
                 span_ns=newest.start_ns,
-                put=partial(self._fill, newest),
+                put=partial(self._fill, newest, to_ns - from_ns),
             )
 
-    def _fill(self, span: Span, history: Mapping[int, TagHistory]) -> None:
+    def _fill(self, span: Span, length_ns: int, history: Mapping[int, TagHistory]) -> None:
         for column, stored in () if span.is_published else history.items():
             if column not in self._followed:
-                tag = span.tags[column]
-                tag.before = join_backfill(self._function(column), tag.before, stored.states[0])
-                tag.filled_ns = stored.known_ns[0]
+                span.tags[column].fill(stored.states[0], known_ns=stored.known_ns[0], length_ns=length_ns)
 
     # State
 

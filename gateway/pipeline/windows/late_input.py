@@ -110,6 +110,7 @@ class LateInput:
             if span.end_ns <= reaches_ns:
                 break  # this span and earlier ones are unaffected
             if isinstance(values := span.tags[column].values, ReadingValues):
+                span.tags[column].check_gap(sample.time_ns)
                 values.add_sample(sample)
 
     def restart_at(self, wall_ns: int) -> None:

@@ -7,11 +7,14 @@ from typing import Final
 
 from gateway.core.aggregates.delta import (
     corrected_rise,
+    has_open_drop,
     is_anchored,
+    may_have_dropped,
 )
 from gateway.core.aggregates.time_functions import (
     TAG_FUNCTIONS,
     State,
+    join_backfill,
     join_states,
 )
 from gateway.core.point import Point
@@ -76,6 +79,17 @@ class ReadingValues:
         """As `Track.final_gap_ns`."""
         return self._track.final_gap_ns
 
+    def has_gap_before(self, time_ns: int) -> bool:
+        """Return whether a value at this time follows a gap within the span."""
+        current = self._track.held
+        if not self._spans.from_ns <= time_ns < self._spans.to_ns:
+            return False
+        if current is None:
+            return True
+        if is_usable(current):
+            return 0 < self._holds_ns < time_ns - current.time_ns
+        return time_ns > current.time_ns
+
     def is_known_at_end(self) -> bool:
         """Return whether a good value held at the end of the span."""
         current, end_ns = self._track.held, self._spans.to_ns
@@ -89,6 +103,8 @@ class OpenSpan:
 
     def __init__(self, function: str, values: ReadingValues | InnerSpans, *, is_partial: bool) -> None:
         self._function: Final = TAG_FUNCTIONS[function]
+        self._is_delta: Final = function == "delta"
+        self._checked_ns = -1  # the end of the last gap that `check_gap` has seen
         self.values = values
         self.is_partial = is_partial  # for a reason that `values` does not show
         self.carried: State = None  # from the previous span
@@ -99,6 +115,21 @@ class OpenSpan:
         # the amount, the jumps and `is_in_gap` of each correction of summed meters
         self.corrections: Sequence[tuple[float, int, bool]] = ()
         self.published: ValueAndQuality | None = None
+
+    def check_gap(self, time_ns: int) -> None:
+        """Make a `delta` partial if its next value follows a drop and a gap. See `has_open_drop`."""
+        if not self._is_delta or time_ns == self._checked_ns:  # a sum's own correction precedes its value
+            return
+        if isinstance(self.values, ReadingValues) and self.values.has_gap_before(time_ns):
+            self._checked_ns = time_ns
+            self.is_partial = self.is_partial or has_open_drop(self.state(time_ns)[0])
+
+    def fill(self, stored: State, *, known_ns: int, length_ns: int) -> None:
+        """Add the history before the first value. It has values for `known_ns` of its `length_ns`."""
+        self.before, self.filled_ns = join_backfill(self._function, self.before, stored), known_ns
+        if self._is_delta and known_ns < length_ns:  # the place of the gap is unknown
+            older = join_states(self._function, self.carried, self.before)
+            self.is_partial |= has_open_drop(older) or may_have_dropped(stored)
 
     def state(self, until_ns: int) -> tuple[State, bool]:
         """Return the state up to a time, and whether it has no gap."""

@@ -6,7 +6,13 @@ from collections.abc import Mapping, Sequence
 from math import isclose
 from typing import Any, Final, NamedTuple
 
-from gateway.core.aggregates.delta import is_anchored, proven_rise, without_anchor
+from gateway.core.aggregates.delta import (
+    has_open_drop,
+    is_anchored,
+    may_have_dropped,
+    proven_rise,
+    without_anchor,
+)
 from gateway.core.aggregates.time_functions import (
     Function,
     State,
@@ -275,12 +281,12 @@ class RunningTag:
 
     @property
     def bridges_gaps(self) -> bool:
-        """Whether it is a `delta` that knows the reading at its start, so that a gap does not matter."""
+        """Whether it is a `delta` that knows the reading at its start, so that a gap loses nothing."""
         return self.tag.function == "delta" and self.before is not None and is_anchored(self.before)
 
     def mark_gap(self) -> None:
-        """Record that the input was unknown for a while."""
-        self.is_partial = self.is_partial or not self.bridges_gaps
+        """Record that the input was unknown for a while, after the values that have been added."""
+        self.is_partial = self.is_partial or not self.bridges_gaps or has_open_drop(self.combined_state())
 
     def prepare_to_save(self) -> None:
         """Make the state itself show that a `delta` is partial, because `is_partial` is not saved."""
@@ -367,6 +373,8 @@ class RunningTag:
             self.before, self.state = None, join_states(self.function, older, self.state)
         if are_whole[-1]:
             self.known_from_ns = None
+        elif self.bridges_gaps:  # the place of the gap is unknown
+            self.is_partial |= has_open_drop(older) or may_have_dropped(states[-1])
 
     def combined_state(self) -> State:
         """Return the combined state of the whole span so far."""

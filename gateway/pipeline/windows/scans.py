@@ -377,6 +377,7 @@ class Source:
         if is_plain and self._can_fold_packed and not self._has_nan(values_of):
             self._fold_packed(values_of, times, held=is_carried_over)
         else:
+            stale = () if is_whole else self._stale_positions(rows, until_ns)
             for column, tags in self.columns.items():
                 if is_plain:
                     for tag in tags:
@@ -389,13 +390,17 @@ class Source:
                         tags,
                         cells,
                         times,
-                        is_whole=is_whole,
+                        stale=stale,
                         is_fresh=is_fresh,
                         may_be_nan=column in self._numbers,
                     )
         if next_row is None or next_row.from_ns > until_ns or next_row.recorded is not None:
             rest.insert(0, Row(until_ns, last.read_ns, pack_values(last.values), last.quality, _HELD))
         self._rows[:] = rest
+
+    def _stale_positions(self, rows: Sequence[Row], until_ns: int) -> set[int]:
+        ends = [*(row.from_ns for row in rows[1:]), until_ns]
+        return {at for at, end_ns in enumerate(ends) if end_ns > rows[at].read_ns + self._holds_ns}
 
     def _times(self, begins_ns: list[int], reads_ns: list[int], until_ns: int) -> tuple[Times, bool]:
         """Return how long each scan was valid, and whether each stayed fresh until the next."""

@@ -255,6 +255,8 @@ class SpanGroup(Group):
             running.known_from_ns = at.monotonic_ns  # a lower bound: the span may end without a value
             # The history can close the gap, unless inner spans or the end of a `while` span are missing.
             running.is_partial = running.spans is not None or self.plan.every is None
+            if running.bridges_gaps:
+                running.mark_gap()
         if running.spans is not None:
             running.spans.discard_before(saved.spans_until_ns + 1)
             running.spans.resume(running.tag, saved.state, tag.estimate)
