@@ -275,7 +275,7 @@ client: # destinations and `gateway probe fhir`
   a cancellation with only the placer's number and no time: {status: done, how: "dead-lettered, because it can also mean a further sample of that order", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   "a merge moves the whole record, and details under a retired number reach the survivor": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
   a result that its report lists twice: {status: done, proof: [tests/pipeline/maps/test_maps_from_fhir.py]}
-  a date of death beside the flag for alive: {status: done, how: "dead-lettered", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
+  a date of death beside the flag for alive: {status: done, how: "dead-lettered", proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   outdated texts of a sender that is not declared:
     status: exempt
     risk: wrong
