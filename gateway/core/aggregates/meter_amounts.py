@@ -85,7 +85,11 @@ class MeterAmounts:
         if reading == before.last:
             return None
         self._mark_stuck(at_ns)
-        is_explained, is_possible = self._judge_way_up(reading, at_ns) if before.levels else (False, False)
+        is_explained, is_possible = (
+            self._judge_way_up(reading, at_ns, follows_outage=follows_outage)
+            if before.levels
+            else (False, False)
+        )
         earlier = find_return(before, reading, may_fall=self.may_fall) if before.levels else None
         meter, step = advance(before, reading, may_fall=self.may_fall)
         if is_explained and (earlier is not None or (follows_outage and step is Step.PLAIN)):
@@ -206,7 +210,7 @@ class MeterAmounts:
         """Return what the meter has counted since its first reading, in either direction."""
         return self.meter.total - self.first.value + 2 * self._fallen
 
-    def _judge_way_up(self, reading: Any, at_ns: int) -> tuple[bool, bool]:
+    def _judge_way_up(self, reading: Any, at_ns: int, *, follows_outage: bool) -> tuple[bool, bool]:
         """Return whether the meter's pace explains its rise since the last drop, and whether it allows it."""
         drop = next((level for level in reversed(self.meter.levels) if level.after < level.before), None)
         if drop is None or self.may_fall or (reading - drop.after) * (BURST_FACTOR - 1) < drop.size:
@@ -215,7 +219,10 @@ class MeterAmounts:
         if self._period >= 0 and (from_ns := jump.climb.lacks_from_ns(jump.at_ns, at_ns)) is not None:
             self.lacks_from_ns = min(from_ns, self.lacks_from_ns or from_ns)
         way = drop.before + drop.offset, jump.at_ns, reading - drop.after, at_ns
-        return reading > self.meter.last and jump.climb.explains(*way), not jump.climb.rules_out(*way)
+        is_possible = (
+            follows_outage or jump.climb.reaches(drop.before + drop.offset, drop.size)
+        ) and not jump.climb.rules_out(*way)
+        return reading > self.meter.last and jump.climb.explains(*way), is_possible
 
     def _confirm(self, levels: list[Level]) -> None:
         """Make the large steps from these levels exact."""

@@ -36,6 +36,10 @@ class Climb(NamedTuple):
         counted, duration_ns = total - self.start - self.largest, drop_ns - self.since_ns
         return bool(0 < rise * duration_ns <= _RESTART_FACTOR * counted * (at_ns - drop_ns) and counted > 0)
 
+    def reaches(self, total: Any, drop: Any) -> bool:
+        """Return whether the meter has counted most of what it then dropped, as a restarting counter has."""
+        return bool(2 * (total - self.start) >= drop)
+
     def rules_out(self, total: Any, drop_ns: int, rise: Any, at_ns: int) -> bool:
         """Like `explains`, but return whether that rise would be too fast."""
         counted, duration_ns = max(total - self.start, 0), drop_ns - self.since_ns

@@ -87,8 +87,8 @@ counters:
     status: todo
     kind: defect
     risk: lost
-    when: "If a daily or batch counter goes from about 0 to about its previous total in one step, as after an outage, the restart counts as a dropout, and that day or batch is lost. The result is exact if the counter had moved at most once since its restart. Equal batches of 10,000 counts or more that are read only two or three times can count 0, as an estimate."
-    remedy: "Use the device's lifetime counter. For batches, give the counter a shorter `scan`."
+    when: "If a daily or batch counter goes from about 0 to about its previous total in one step, a window or a served counter takes the restart for a dropout, and loses that day or batch. The result is marked after an outage, but can otherwise be exact. Equal batches of 10,000 counts or more that are read only two or three times can count 0, as an estimate."
+    remedy: "Take the figure from the history, or use the device's lifetime counter. For batches, give the counter a shorter `scan`."
     why: "the rule sees the readings without their times"
   alarms that the known inputs do not settle:
     status: exempt
