@@ -84,6 +84,17 @@ maps: # translation_maps/documents
   "a visit's status, period and beds follow from its events, in any order of arrival": {status: done, proof: [tests/system/hospital/test_visits.py, tests/system/hospital/test_visits_at_hapi.py]}
   one search gives a ward's patients: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_locations.py]}
   "earlier, planned and reserved beds refer to a Location": {status: todo, kind: not-planned, why: "they have only a name"}
+  a cancelled point of a series:
+    status: exempt
+    risk: lost
+    when: "If a code has one stored value, `OBX-11` `X` with a new `OBX-14` cancels it, even if the sender means the next point of a series."
+    remedy: "Have the sender repeat the earlier point in that message, or give each point its own `OBX-4`."
+  a visit whose messages under the surviving number overtake the merge:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If ADT with the surviving patient number arrives before its merge, the visit is stored twice, and the first copy stays in its bed."
+    remedy: "Cancel the first copy on the server."
   transfers whose time is wrong or corrected:
     status: todo
     kind: defect

@@ -10,10 +10,11 @@ from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.groups import REPORT, UNFINISHED, VOID, Group
+from drivers.fhir.results.groups import REPORT, UNFINISHED, VOID, Effect, Group, Revision
 from drivers.fhir.results.identity import (
     KEY_AND_TIME,
     READING,
+    TEXT,
     has_same_code,
     has_time_of_day,
     identifier_value,
@@ -27,6 +28,7 @@ from drivers.fhir.results.lateness import (
     is_older,
     is_provisional,
     lacks_original,
+    may_be_repeated,
     reported_at,
     sent_at,
 )
@@ -64,7 +66,10 @@ def earlier_version(group: Group, versions: Sequence[Version]) -> list[Resource]
         return unfinished
     if group.is_provisional:
         return next((version for version in versions if _precedes(group, version)), [])
-    return _repeated_version(group, versions) or _correction_of(group, versions)
+    version = _repeated_version(group, versions) or _correction_of(group, versions)
+    if not version:
+        _require_marked_correction(group, versions)
+    return version
 
 
 def identical_version(group: Group, versions: Iterable[Version]) -> Version:
@@ -104,7 +109,11 @@ def _has_time(group: Group, stored: Resource) -> bool:
 
 def _revised_version(group: Group, versions: Sequence[Version]) -> Version:
     """Return the only version that a correction, cancellation or status with another time can mean."""
+    if group.resource.get("status") in VOID or group.effect is not Effect.STATUS:
+        versions = [item for item in versions if lacks_original(item[0]) or not is_older(group, item[0])]
     valid = [version for version in versions if any(line.get("status") not in VOID for line in version)]
+    if identifier_value(group.resource, TEXT) and len({reported_at(version[0]) for version in valid}) == 1:
+        return [line for version in valid for line in version]  # one text whose lines differ in OBX-14
     if len(valid) > 1:
         raise UpdateRejectedError(
             f"found a correction or cancellation that fits {len(valid)} stored resources of type "
@@ -155,13 +164,23 @@ def _repeated_version(group: Group, versions: Sequence[Version]) -> Version:
     if not group.time:  # only the time of the message separates such values
         latest = sorted(versions, key=lambda version: reported_at(version[0]) or EventTime(0, has_zone=False))
         return identical_version(group, latest[-1:])
-    if any(not is_same_time(report.time, time_of(stored)) for stored in report.stored) and (
-        group.time == report.time
-    ):
-        return identical_version(group, versions)
+    is_moved = group.time == report.time and not any(_has_time(report, stored) for stored in report.stored)
     is_series = any(other.key == group.key and other is not group for other in report.observations)
-    is_concluded = is_final(group.resource) and any(map(is_final, (report.resource, *report.stored)))
-    return identical_version(group, versions) if is_concluded and not is_series else []
+    if group.is_unverified or (is_series and not is_moved):
+        return []
+    if not (report.repeats_results or identifier_value(group.resource, TEXT)):
+        versions = [version for version in versions if may_be_repeated(version[0])]
+    return identical_version(group, versions)
+
+
+def _require_marked_correction(group: Group, versions: Sequence[Version]) -> None:
+    """Reject a value that may correct a final one or add to it, because only its report is marked."""
+    is_unmarked = group.report and all(item.revision is Revision.REPORT for item in group.report.observations)
+    if is_unmarked and any(is_final(version[0]) for version in versions):
+        raise UpdateRejectedError(
+            "found a corrected report (OBR-25 C) whose result is not marked as corrected, and has another "
+            "value and time than the stored one: set OBX-11 to C, or repeat the stored result if it stays"
+        )
 
 
 def _correction_of(group: Group, versions: Sequence[Version]) -> Version:

@@ -12,6 +12,7 @@ from drivers.fhir.results.identity import (
     KEY,
     KEY_AND_TIME,
     READING,
+    TEXT,
     WITHDRAWN,
     comparable_value,
     identifier_value,
@@ -106,8 +107,10 @@ class Group:
     @property
     def revises(self) -> bool:
         """Whether it corrects, finalises, cancels or withdraws something that was sent before."""
+        is_text = bool(identifier_value(self.resource, TEXT))
         is_revised = self.revision in {Revision.CORRECTION, Revision.STATUS} or (
-            self.revision is Revision.REPORT and self.time in {"", self.report.time if self.report else ""}
+            self.revision is Revision.REPORT
+            and (is_text or self.time in {"", self.report.time if self.report else ""})
         )
         return (
             is_revised
@@ -129,6 +132,11 @@ class Group:
         status = self.resource.get("status")
         is_implied = status == "unknown" and any(item.is_provisional for item in self.observations)
         return (status in UNFINISHED or is_implied) and not self.is_unverified
+
+    @property
+    def repeats_results(self) -> bool:
+        """Whether it is one of several versions of a report, each of which may repeat the final results."""
+        return any(item.is_provisional or item.revision is not Revision.NONE for item in self.observations)
 
     @property
     def is_reading(self) -> bool:

@@ -27,6 +27,7 @@ _CORRECTED: Final = "corrected"  # the last correction, which may have left the 
 _NO_ORIGINAL: Final = "no original"  # a correction that has found no finished version with its time
 _PROVISIONAL: Final = "provisional"  # the last message, if a later one is expected to replace it
 _UNVERIFIED: Final = "unverified"  # the last message, if its values stay although they are not final
+_REPEATABLE: Final = "repeatable"  # the last message, if it also had unfinished or corrected results
 _COMPLETE: Final = "complete"  # the last final version of a report, which ended its unfinished results
 _OMITTED: Final = "omitted"  # that version, if it is what has withdrawn a result
 _FINALISED: Final = "finalised"  # the message that made it final without a value
@@ -190,6 +191,11 @@ def has_known_stage(stored: Resource) -> bool:
     return stored.get("status") == "registered" or _times(stored).get(_PROVISIONAL) is not None
 
 
+def may_be_repeated(stored: Resource) -> bool:
+    """Return whether a result came in a report with unfinished or corrected ones."""
+    return _times(stored).get(_REPEATABLE) is not None
+
+
 def completes(report: Group) -> bool:
     """Return whether a group is a final version of a report with content."""
     return report.effect is Effect.REPLACES and is_final(report.resource)
@@ -240,7 +246,9 @@ def stamp_message_time(resource: Resource, group: Group, stored: Resource | None
     elif group.type_ == REPORT and resource.get("status") == WITHDRAWN and is_provisional(stored or {}):
         times.record(_OMITTED, time)
     if group.type_ in {OBSERVATION, REPORT}:
-        times.forget(_PROVISIONAL, _UNVERIFIED)
+        times.forget(_PROVISIONAL, _UNVERIFIED, _REPEATABLE)
+        if group.report and group.report.repeats_results:
+            times.record(_REPEATABLE, time)
         if group.is_provisional or group.is_unverified:
             times.record(_PROVISIONAL if group.is_provisional else _UNVERIFIED, time)
         if group.revises and (stored is None or is_provisional(stored) or not group.is_at_time_of(stored)):

@@ -21,7 +21,7 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
-from drivers.fhir.results.lateness import is_corrected, was_sent_before
+from drivers.fhir.results.lateness import is_corrected, is_final, is_provisional, was_sent_before
 from drivers.fhir.results.numbers import FILLER, PLACER, numbers_of, value_tokens
 from drivers.fhir.results.readings import PANEL_RESULTS_MAX
 from drivers.fhir.updates.pending import PendingState, with_list
@@ -82,11 +82,40 @@ async def link_organisms(state: PendingState) -> None:
                     _require_same_panel(panel, organisms[address])
                 linked = {key: item for key, item in linked.items() if key not in members}
             state.put(candidate.address, result, with_list(result, "hasMember", list(linked.values())))
+    # An organism that a version omits is no longer listed by its culture.
+    omitted = [
+        (address, result)
+        for address, result in state.written(OBSERVATION)
+        if result.get("status") == WITHDRAWN and "hasMember" in result
+    ]
     for address, panel in panels.items():
-        if status := _inherited_status(panel, cultures[address], candidates[address], organisms[address]):
-            for target in (*map(state.address, targets(panel, "result")), address):
-                if (resource := await state.get(target)) and resource.get("status") not in VOID:
-                    state.put(target, resource, {**resource, "status": status})
+        members = list(map(state.address, targets(panel, "result")))
+        former = [
+            _Candidate(key, result, panel)
+            for key, result in omitted
+            if set(members).intersection(targets(result, "hasMember"))
+        ]
+        if status := _inherited_status(
+            panel, cultures[address], candidates[address] + former, organisms[address]
+        ):
+            await _end([*members, address], status, state)
+        elif await _has_other_organism(address, panel, organisms[address], state):
+            await _end([member for member in members if not state.is_written(member)], WITHDRAWN, state)
+
+
+async def _end(addresses: list[str], status: str, state: PendingState) -> None:
+    for address in addresses:
+        if (resource := await state.get(address)) and resource.get("status") not in VOID:
+            state.put(address, resource, {**resource, "status": status})
+
+
+async def _has_other_organism(address: str, panel: Resource, organism: str, state: PendingState) -> bool:
+    """Return whether a panel is sent again for a corrected organism that its stored text does not fit."""
+    if not (organism and state.is_written(address) and "id" in panel):
+        return False
+    result = await state.get(organism) or {}
+    former = _parent(await state.lookup.read(address) or {})[2] if is_corrected(result) else ""
+    return bool(former) and not _may_name(former, result)
 
 
 def _inherited_status(
@@ -104,7 +133,8 @@ def _inherited_status(
         if ended.get("status") in VOID and not was_sent_before(ended, panel):
             return str(ended["status"])
     renamed = {} if parent else results.get(_organism(panel, candidates, ignores_text=True), {})
-    return WITHDRAWN if is_corrected(renamed) and was_sent_before(panel, renamed) else ""
+    is_replaced = is_corrected(renamed) or (is_final(renamed) and is_provisional(panel))
+    return WITHDRAWN if is_replaced and was_sent_before(panel, renamed) else ""
 
 
 def _require_same_panel(panel: Resource, organism: str) -> None:
@@ -248,7 +278,10 @@ def _may_name(text: str, result: Resource) -> bool:
 
 
 def _is_same_name(first: str, second: str) -> bool:
-    """Return whether two names start with the same words, which may be abbreviated as in "E. coli"."""
+    """Return whether one name contains the other, or both start with the same words, as "E. coli" may."""
+    shorter, longer = sorted((f" {_normalised(name)} " for name in (first, second)), key=len)
+    if shorter.strip() and shorter in longer:
+        return True
     pairs = list(zip(_WORD.findall(first.casefold()), _WORD.findall(second.casefold()), strict=False))
     return bool(pairs) and all(ours.startswith(theirs) or theirs.startswith(ours) for ours, theirs in pairs)
 

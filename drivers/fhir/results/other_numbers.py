@@ -9,6 +9,7 @@ from drivers.fhir.results.claims import Claims
 from drivers.fhir.results.groups import REPORT, UNFINISHED, VOID, Group, Revision
 from drivers.fhir.results.identity import (
     KEY,
+    KEY_AND_TIME,
     has_same_code,
     has_same_numbers,
     identifier_value,
@@ -19,7 +20,7 @@ from drivers.fhir.results.identity import (
 )
 from drivers.fhir.results.lateness import is_final, is_older
 from drivers.fhir.results.lookup import ResultLookup
-from drivers.fhir.results.numbers import FILLER, derived_urn, value_tokens
+from drivers.fhir.results.numbers import FILLER, PLACER, derived_urn, value_tokens
 from drivers.fhir.results.readings import PANEL_RESULTS_MAX
 from drivers.fhir.updates.server_state import RequestDeniedError, UpdateRejectedError
 
@@ -40,6 +41,8 @@ async def require_no_original(report: Group, lookup: ResultLookup, claims: Claim
     is_revision = bool(revisions) or report.cancels_results
     if report.stored or not report.subject or not (is_revision or is_final(report.resource)):
         return
+    if is_revision:
+        _require_no_foreign_report(report, lookup)
     has_filler = bool(order_numbers(report.resource, FILLER))
     others = await _similar(report, lookup.with_identifiers(REPORT, *value_tokens(report.resource)), claims)
     if revisions and not has_filler and not others and report.time:
@@ -60,6 +63,20 @@ async def require_no_original(report: Group, lookup: ResultLookup, claims: Claim
             raise UpdateRejectedError(
                 f"found a corrected, cancelled or final result that lacks the {field} of a stored one with "
                 "this patient, service and code: give it the same, or send its own original first"
+            )
+
+
+def _require_no_foreign_report(report: Group, lookup: ResultLookup) -> None:
+    """Reject an unmatched revision that has both numbers and the time of another patient's report."""
+    token = KEY_AND_TIME, identifier_value(report.resource, KEY_AND_TIME)
+    for stored in lookup.with_identifiers(REPORT, token):
+        shared = [
+            order_numbers(stored, kind) & order_numbers(report.resource, kind) for kind in (PLACER, FILLER)
+        ]
+        if report.time and all(shared) and report.is_at_time_of(stored) and stored.get("status") not in VOID:
+            raise UpdateRejectedError(
+                "the server has the report of this correction or cancellation under another patient: correct "
+                "PID-3, merge the patients, or cancel that report first"
             )
 
 

@@ -44,7 +44,12 @@ async def present_reports(state: PendingState) -> None:
 
 def _whole_text(results: list[Resource]) -> list[dict[str, Any]]:
     """Return the lines of the texts (TX, FT) as one attachment. Several sections get headings."""
-    lines = [result for result in results if identifier_value(result, TEXT)]
+    names = {_section_name(result) for result in results if identifier_value(result, TEXT)}
+    lines = [
+        result
+        for result in results
+        if identifier_value(result, TEXT) or ("valueString" in result and _section_name(result) in names)
+    ]
     sections = [
         (name, "\n".join(str(line.get("valueString", "")) for line in section))
         for name, section in groupby(lines, key=_section_name)

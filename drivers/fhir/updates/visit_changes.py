@@ -186,6 +186,9 @@ class _VisitChange:
         else:
             address = await self._replace(source, target, entry)
             retired = _merge(source, {"status": WITHDRAWN}, self._time)
+            retired = {
+                name: value for name, value in retired.items() if name != "location"
+            }  # it has left its bed
             self._write(source, {**retired, "status": WITHDRAWN, "partOf": {"reference": address}})
         if is_moved or address != path_of(source):
             self._data.add(source, address, is_moved=is_moved)

@@ -114,6 +114,8 @@ class Timeline:
         if any(_is_cancelled_by(event, *pair) for pair in self._cancelled):
             return
         if event.kind in _CANCELS:
+            if self._repeats_cancellation(event):
+                return
             self._cancel(event, is_stale=is_stale)
         if not is_stale:
             self._change_status(event)
@@ -147,11 +149,25 @@ class Timeline:
             if self._status == "unknown" or (self._status == "planned" and is_present):
                 self._status = event.status
 
+    def _repeats_cancellation(self, event: VisitEvent) -> bool:
+        """Return whether a cancellation has removed its event, and nothing has been recorded since."""
+        return any(
+            target
+            and target not in self.events
+            and _is_same(event, known)
+            and event.recorded == known.recorded
+            for target, known in self._cancelled
+        ) and all(is_before(known.recorded, event.recorded) for known in self.events if known.recorded)
+
     def _cancel(self, cancellation: VisitEvent, *, is_stale: bool) -> None:
         """Remove the last event of a kind, among those that were recorded before the cancellation."""
         kinds = _CANCELS[cancellation.kind]
         known = [event for event in self.events if not is_before(cancellation.recorded, event.recorded)]
-        target = next((event for event in reversed(known) if event.kind in kinds), None)
+        fitting = [event for event in known if event.kind in kinds]
+        named = [
+            event for event in fitting if event.kind == "move" and event.occurred == cancellation.occurred
+        ]
+        target = next(reversed(named or fitting), None)
         if target and target.kind == "move" and bed_name(target.bed) == bed_name(cancellation.bed):
             target = None  # A12 names the bed to which the patient returns, so its transfer is missing
         self._cancelled.append((target, cancellation))

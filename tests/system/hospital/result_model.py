@@ -36,12 +36,13 @@ class Message:
 
 def chart(messages):
     """Return (order, code, value, status) of each valid result."""
-    results = {}  # by order, code and time
+    results, repeatable = {}, set()  # by order, code and time
     for message in sorted(messages, key=lambda message: message.sent):
         own = [key for key in results if key[0] == message.order]
         for key in own:
             if message.status == "X" or (message.status in {"F", "C"} and results[key].status in UNFINISHED):
                 del results[key]
+        is_version = any(line.status in "IPC" for line in message.lines)  # and no further point of a series
         for line in message.lines:
             key = message.order, line.code, line.minute or message.collected
             others = [other for other in own if other[:2] == key[:2] and other in results]
@@ -49,9 +50,10 @@ def chart(messages):
                 continue
             if key not in results and line.code != VITAL_SIGN:
                 for other in others:
-                    if _replaces(line, results[other]):
+                    if _replaces(line, results[other], may_repeat=is_version or other in repeatable):
                         del results[other]
             results[key] = line
+            repeatable = repeatable | {key} if is_version else repeatable - {key}
     cancelled = {message.order for message in messages if message.status == "X"}
     cancelled |= {message.order for message in messages if message.parent in cancelled}
     return sorted(
@@ -61,8 +63,8 @@ def chart(messages):
     )
 
 
-def _replaces(line, earlier):
-    is_released_again = line.status == earlier.status == "F" and line.value == earlier.value
+def _replaces(line, earlier, *, may_repeat):
+    is_released_again = may_repeat and line.status == earlier.status == "F" and line.value == earlier.value
     return earlier.status in UNFINISHED or line.status in "CXD" or is_released_again
 
 
@@ -105,7 +107,7 @@ class Laboratory:
         if choose.random() < 0.15:
             return send("X", [])
         final, collected = [sodium, ("K", "F", self._value())], next(times)
-        for _ in range(choose.randint(1, 2)):
+        for _ in range(1 if is_stamped else choose.randint(1, 2)):
             send("F", final, collected)
         for _ in range(choose.randint(0, 2)):
             send("C", [("K", "C", self._value())])
@@ -118,7 +120,13 @@ class Laboratory:
         status, has_one_report = self._random.choice("FR"), self._random.random() < 0.5
         for _ in range(3):
             collected = 600 if has_one_report else next(self._minutes)
-            self._send(order, status, collected, [("GLU", status, self._value())], is_stamped=has_one_report)
+            self._send(
+                order,
+                status,
+                collected,
+                [("GLU", status, self._random.choice("57"))],
+                is_stamped=has_one_report,
+            )
         if not has_one_report:
             self._send(order, "C", collected, [("GLU", "C", self._value())])
 

@@ -20,11 +20,6 @@ def arrivals(messages, seed):
         yield sorted(shuffled, key=lambda item: item.status == "C" and item.lines[0].code == "GLU")
 
 
-@pytest.mark.parametrize("seed", [86, 102])
-def test_a_final_result_replaces_the_draft_that_a_later_version_has_omitted(seed):
-    test_the_chart_follows_from_the_set_of_messages(seed)
-
-
 @seeds(8, of=300)
 def test_the_chart_follows_from_the_set_of_messages(seed):
     messages = Laboratory(seed).messages

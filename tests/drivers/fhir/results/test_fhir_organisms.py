@@ -156,8 +156,9 @@ def test_a_panel_without_a_sub_id_follows_its_identified_organism() -> None:
         (culture({"2": "Klebsiella"}, "D"), ["S"]),
         (culture({"2": "Proteus"}, "C"), ["S"]),
         (culture({"2": "Klebsiella oxytoca"}, "C"), ["R", "S"]),
+        (culture({"2": "Multiresistant Klebsiella"}, "C"), ["R", "S"]),
     ],
-    ids=["cancelled", "deleted", "another organism", "a more precise name"],
+    ids=["cancelled", "deleted", "another organism", "a more precise name", "a prefix"],
 )
 def test_a_panel_ends_with_its_culture_or_organism(ending: list[str], valid: list[str], order: str) -> None:
     parts = dict(zip("cpe", messages(culture(), panel("1") + panel("2"), ending), strict=True))
@@ -166,3 +167,25 @@ def test_a_panel_ends_with_its_culture_or_organism(ending: list[str], valid: lis
         item["interpretation"] for item in results if item["status"] == "final" and "interpretation" in item
     ]
     assert sorted(flag[0]["coding"][0]["code"] for flag in flags) == valid
+
+
+def valid_codes(history: History) -> list[str]:
+    results = [item for item in history.resources_of_type("Observation") if "valueQuantity" in item]
+    return [item["code"]["coding"][0]["code"] for item in results if item["status"] != "entered-in-error"]
+
+
+def test_a_corrected_organism_does_not_inherit_the_results_of_its_former_panel() -> None:
+    other = [obr("MIC", {26: "600-7^2^Proteus", 29: "P1^F1"}), "OBX||NM|CIP||1|||S|||F"]
+    assert valid_codes(
+        History(*messages(culture() + panel("2"), culture({"2": "Proteus"}, "C") + other))
+    ) == ["CIP"]
+
+
+@pytest.mark.parametrize("names", [{"2": "Proteus"}, {"1": "Escherichia"}], ids=["changed", "omitted"])
+def test_a_preliminary_panel_ends_with_its_preliminary_organism(names: dict[str, str]) -> None:
+    draft = [
+        *culture({"2": "Klebsiella"}, "P", {25: "P"}),
+        panel("2", {25: "P"})[0],
+        "OBX||NM|MEM||1|||R|||P",
+    ]
+    assert valid_codes(History(*messages(draft, culture(names)))) == []

@@ -32,11 +32,45 @@ def order(minute: int, *lines: str) -> Any:
     return bundle("hl7/orm-to-fhir", header("ORM^O01", minute), "PID|||A^^^CLINIC", *lines)
 
 
-def test_a_corrected_report_can_add_a_point_to_a_series() -> None:
-    records = after(oru(point("1", "F", MONDAY)), oru(point("2", "F", MONDAY_LATER), obr=CORRECTED))
+def test_a_corrected_report_adds_a_point_to_a_series_only_if_it_repeats_the_others() -> None:
+    first, second = point("1", "F", MONDAY), point("2", "F", MONDAY_LATER)
+    records = after(oru(first))
+    assert "not marked as corrected" in str(records.send(oru(second, obr=CORRECTED)))
+    assert records.send(oru(first, second, obr=CORRECTED)) == [None]
     assert records.valid() == ["A 1 final", "A 2 final"]
-    assert records.send(oru(point("2", "F", FRIDAY), obr=CORRECTED)) == [None]
-    assert records.valid() == ["A 1 final", "A 2 final"]
+
+
+def test_a_corrected_report_replaces_a_text_whose_lines_have_other_times() -> None:
+    lines = obx("No", more={14: MONDAY_LATER}), obx("fracture.", more={14: "20200106075501+0100"})
+    records = after(oru(*lines), oru(obx("Fracture.", more={14: FRIDAY}), obr=CORRECTED, sent=1))
+    assert records.valid() == ["A Fracture. final"]
+
+
+def test_a_late_final_result_replaces_the_draft_that_a_correction_has_omitted() -> None:
+    draft = oru(obx("1", "P"), obx("2", "P", "NA"), obr={25: "P"})
+    final = oru(obx("3"), obx("4", code="NA"), obr={25: "F"}, sent=1)
+    records = after(draft, oru(obx("5", "C"), obr=CORRECTED, sent=2), final)
+    assert records.valid() == ["A 4 final", "A 5 corrected"]
+
+
+def test_a_late_cancellation_with_another_time_leaves_a_newer_result() -> None:
+    assert after(oru(obx("1"), at=FRIDAY, obr={25: "F"}, sent=5), oru(obr={25: "X"})).valid() == ["A 1 final"]
+
+
+def test_a_correction_of_another_patients_report_is_dead_lettered() -> None:
+    rejections = after(oru(obx("1"), obr=PLACED)).send(oru(obx("2", "C"), patient="B", obr=PLACED, sent=1))
+    assert "under another patient" in str(rejections)
+
+
+@pytest.mark.parametrize(("specimen", "values"), [({}, "12"), ({15: "BLD"}, "2")])
+def test_preliminary_values_of_a_device_are_a_series_unless_it_has_a_specimen(
+    specimen: Any, values: str
+) -> None:
+    times = enumerate((MONDAY, FRIDAY), 1)
+    records = after(
+        *(oru(obx(str(n), "P", more={14: at, 18: "D1"}), obr=specimen, sent=n) for n, at in times)
+    )
+    assert records.valid() == [f"A {value} preliminary" for value in values]
 
 
 def test_an_unmarked_result_moves_with_its_corrected_report() -> None:

@@ -307,12 +307,18 @@ def test_a_value_keeps_its_unit_and_comparator(type_: str, value: str, expected:
     assert observed_value(result) == expected
 
 
-@pytest.mark.parametrize(("draft", "final"), ["AB", "BA"])
-def test_a_final_result_under_the_other_number_may_overtake_the_merge(draft: str, final: str) -> None:
-    records = after(
-        oru(obx("1", "P"), patient=draft, obr={25: "P"}),
-        oru(obx("2"), patient=final, obr={25: "F"}, sent=1),
-        merge("A", "B"),
-    )
-    assert records.valid() == ["B 2 final"]
-    assert [report["status"] for report in records.resources_of_type("DiagnosticReport")] == [WRONG, "final"]
+@pytest.mark.parametrize(("first", "second"), ["AB", "BA"])
+@pytest.mark.parametrize(
+    ("statuses", "valid"), [("PF", ["B 2 final"]), ("FC", ["B 2 corrected"]), ("FX", [])]
+)
+def test_versions_under_two_numbers_give_one_result_whenever_the_merge_arrives(
+    first: str, second: str, statuses: str, valid: list[str]
+) -> None:
+    lines = [] if statuses[1] == "X" else [obx("2", statuses[1])]
+    versions = [
+        oru(obx("1", statuses[0]), patient=first, obr={25: statuses[0]}),
+        oru(*lines, patient=second, obr={25: statuses[1]}, sent=1),
+    ]
+    for at in range(3):
+        results = after(*versions[:at], merge("A", "B"), *versions[at:]).valid()
+        assert [result for result in results if not result.endswith("cancelled")] == valid, at

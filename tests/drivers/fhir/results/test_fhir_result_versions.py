@@ -115,7 +115,9 @@ def test_a_report_presents_its_valid_text_in_one_piece() -> None:
         (report,) = records.resources_of_type("DiagnosticReport")
         return [b64decode(form["data"]).decode() for form in report.get("presentedForm", ())]
 
-    records = after(oru(obx("Größe:"), obx(""), obx("2 cm"), obx("5", code="N", more={2: "NM"})))
+    records = after(
+        oru(obx("Größe:"), obx(""), obx("2 cm", more={2: "ST"}), obx("5", code="N", more={2: "NM"}))
+    )
     assert texts(records) == ["Größe:\n\n2 cm"]
     records.send(oru(obx("3 cm", "C"), obx("Benign", code="IMP^Impression"), sent=1))
     assert texts(records) == ["K\n3 cm\n\nImpression\nBenign"]

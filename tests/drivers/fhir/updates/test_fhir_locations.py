@@ -130,3 +130,13 @@ def test_locations_are_tried_again_after_a_pause() -> None:
     assert access.skipped_types(2) == set()
     access.record_locations(is_denied=True, now_s=1)
     assert [access.skipped_types(LOCATION_PAUSE_S + late) for late in (0, 1)] == [{"Location"}, set()]
+
+
+@pytest.mark.parametrize("trigger", ["A42", "A50"])
+def test_a_retired_visit_occupies_no_bed(trigger: str) -> None:
+    change = message(trigger, "MRG|A^^^HOSP||||VA", pv1("V2"), at=1)
+    visits = History(event("A01", "A", "ICU^1"), change).resources_of_type("Encounter")
+    assert [(visit["status"], "location" in visit) for visit in visits] == [
+        ("entered-in-error", False),
+        ("in-progress", True),
+    ]
