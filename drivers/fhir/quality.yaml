@@ -84,6 +84,12 @@ maps: # translation_maps/documents
   "a visit's status, period and beds follow from its events, in any order of arrival": {status: done, proof: [tests/system/hospital/test_visits.py, tests/system/hospital/test_visits_at_hapi.py]}
   one search gives a ward's patients: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_locations.py]}
   "earlier, planned and reserved beds refer to a Location": {status: todo, kind: not-planned, why: "they have only a name"}
+  an equal final value with a new OBX-14:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A final number that is released again with a new `OBX-14` is stored twice, and a correction then changes one copy or is dead-lettered. Conversely, an equal point of a series replaces the previous one if either message also has unfinished or corrected results."
+    remedy: "If `OBX-14` is the time of verification, clear it with an [edit](../hospitals/editing.md). For a series, give each point its own `OBX-4`."
   a cancelled point of a series:
     status: exempt
     risk: lost

@@ -166,7 +166,13 @@ def _repeated_version(group: Group, versions: Sequence[Version]) -> Version:
         return identical_version(group, latest[-1:])
     is_moved = group.time == report.time and not any(_has_time(report, stored) for stored in report.stored)
     is_series = any(other.key == group.key and other is not group for other in report.observations)
-    if group.is_unverified or (is_series and not is_moved):
+    if is_series and not is_moved:
+        return []
+    if len(versions) == 1 and is_final(versions[0][0]) == group.is_unverified == is_older(
+        group, versions[0][0]
+    ):
+        return identical_version(group, versions)  # the final value is the later one, and verifies the other
+    if group.is_unverified:
         return []
     if not (report.repeats_results or identifier_value(group.resource, TEXT)):
         versions = [version for version in versions if may_be_repeated(version[0])]

@@ -81,6 +81,14 @@ def was_sent_before(first: Resource, second: Resource) -> bool:
     return bool(earlier and later and earlier.is_before(later))
 
 
+def ended_by(resource: Resource, cause: Resource, status: str) -> Resource:
+    """Return a resource with a status and the time of its cause, so that no older message undoes it."""
+    times = _times(resource)
+    if time := reported_at(cause):
+        times.record(_LAST, time)
+    return {**_with_times(resource, times), "status": status} if time else {**resource, "status": status}
+
+
 def is_overtaken(group: Group) -> bool:
     """Return whether a newer message has already advanced the stored status at least as far as the group
     would.
@@ -101,7 +109,9 @@ def is_overtaken_by(group: Group, stored: Resource) -> bool:
     is_empty = group.type_ == OBSERVATION and stored.get("status") == "final" and not observed_value(stored)
     if is_empty and not was_corrected:
         return False  # only the status has arrived so far
-    return _stored_rank(stored) >= rank and is_older(group, stored)
+    is_withdrawal = group.resource.get("status") == WITHDRAWN and bool(observed_value(group.resource))
+    names_other_value = is_withdrawal and not group.has_value(stored)
+    return (names_other_value or _stored_rank(stored) >= rank) and is_older(group, stored)
 
 
 def is_at_same_stage(group: Group, stored: Resource) -> bool:

@@ -17,7 +17,13 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
-from drivers.fhir.results.lateness import has_known_stage, is_provisional, lacks_original, was_sent_before
+from drivers.fhir.results.lateness import (
+    ended_by,
+    has_known_stage,
+    is_provisional,
+    lacks_original,
+    was_sent_before,
+)
 from drivers.fhir.updates.pending import PendingState
 
 
@@ -54,6 +60,4 @@ async def _end_replaced(older: Resource, newer: Resource, state: PendingState) -
         return  # it lists the results that the correction does not repeat
     for path in (path_of(older), *(targets(older, "result") if is_cancellation else ())):
         if (current := await state.get(path)) and current.get("status") not in VOID:
-            # With the newer time, the older message does not bring it back.
-            meta = {**current.get("meta", {}), "source": newer["meta"]["source"]}
-            state.put(path, current, {**current, "status": WITHDRAWN, "meta": meta})
+            state.put(path, current, ended_by(current, newer, WITHDRAWN))

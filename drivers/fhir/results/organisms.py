@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.groups import OBSERVATION, REPORT, VOID
+from drivers.fhir.results.groups import CANCELLED, OBSERVATION, REPORT, VOID
 from drivers.fhir.results.identity import (
     KEY,
     WITHDRAWN,
@@ -21,7 +21,7 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
-from drivers.fhir.results.lateness import is_corrected, is_final, is_provisional, was_sent_before
+from drivers.fhir.results.lateness import ended_by, is_corrected, is_final, is_provisional, was_sent_before
 from drivers.fhir.results.numbers import FILLER, PLACER, numbers_of, value_tokens
 from drivers.fhir.results.readings import PANEL_RESULTS_MAX
 from drivers.fhir.updates.pending import PendingState, with_list
@@ -95,18 +95,22 @@ async def link_organisms(state: PendingState) -> None:
             for key, result in omitted
             if set(members).intersection(targets(result, "hasMember"))
         ]
-        if status := _inherited_status(
-            panel, cultures[address], candidates[address] + former, organisms[address]
-        ):
-            await _end([*members, address], status, state)
+        parent = _ending_parent(panel, cultures[address], candidates[address] + former, organisms[address])
+        if parent.get("status") in VOID or is_corrected(parent):
+            await _end([*members, address], parent, state)
+        elif parent:  # a final name may only be more precise, so final results stay
+            await _end(
+                [item for item in members if is_provisional(await state.get(item) or {})], parent, state
+            )
         elif await _has_other_organism(address, panel, organisms[address], state):
-            await _end([member for member in members if not state.is_written(member)], WITHDRAWN, state)
+            await _end([member for member in members if not state.is_written(member)], panel, state)
 
 
-async def _end(addresses: list[str], status: str, state: PendingState) -> None:
+async def _end(addresses: list[str], cause: Resource, state: PendingState) -> None:
+    status = CANCELLED if cause.get("status") == CANCELLED else WITHDRAWN
     for address in addresses:
         if (resource := await state.get(address)) and resource.get("status") not in VOID:
-            state.put(address, resource, {**resource, "status": status})
+            state.put(address, resource, ended_by(resource, cause, status))
 
 
 async def _has_other_organism(address: str, panel: Resource, organism: str, state: PendingState) -> bool:
@@ -118,10 +122,10 @@ async def _has_other_organism(address: str, panel: Resource, organism: str, stat
     return bool(former) and not _may_name(former, result)
 
 
-def _inherited_status(
+def _ending_parent(
     panel: Resource, cultures: list[Resource], candidates: list[_Candidate], organism: str
-) -> str:
-    """Return the status with which a panel's culture or organism ends it, or an empty string.
+) -> Resource:
+    """Return the culture or organism that ends a panel, or an empty resource.
 
     That is a cancellation or withdrawal, or the correction to another organism. It ends no newer panel.
     """
@@ -131,10 +135,10 @@ def _inherited_status(
     is_cancelled = all(culture.get("status") in VOID for culture in cultures)
     for ended in (*(cultures if is_cancelled else ()), parent):
         if ended.get("status") in VOID and not was_sent_before(ended, panel):
-            return str(ended["status"])
+            return ended
     renamed = {} if parent else results.get(_organism(panel, candidates, ignores_text=True), {})
     is_replaced = is_corrected(renamed) or (is_final(renamed) and is_provisional(panel))
-    return WITHDRAWN if is_replaced and was_sent_before(panel, renamed) else ""
+    return renamed if is_replaced and was_sent_before(panel, renamed) else {}
 
 
 def _require_same_panel(panel: Resource, organism: str) -> None:

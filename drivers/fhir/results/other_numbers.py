@@ -41,8 +41,10 @@ async def require_no_original(report: Group, lookup: ResultLookup, claims: Claim
     is_revision = bool(revisions) or report.cancels_results
     if report.stored or not report.subject or not (is_revision or is_final(report.resource)):
         return
-    if is_revision:
-        _require_no_foreign_report(report, lookup)
+    if report.cancels_results or (
+        revisions and any(item.resource.get("status") not in VOID for item in added)
+    ):
+        await _require_no_foreign_report(report, lookup)
     has_filler = bool(order_numbers(report.resource, FILLER))
     others = await _similar(report, lookup.with_identifiers(REPORT, *value_tokens(report.resource)), claims)
     if revisions and not has_filler and not others and report.time:
@@ -66,14 +68,17 @@ async def require_no_original(report: Group, lookup: ResultLookup, claims: Claim
             )
 
 
-def _require_no_foreign_report(report: Group, lookup: ResultLookup) -> None:
+async def _require_no_foreign_report(report: Group, lookup: ResultLookup) -> None:
     """Reject an unmatched revision that has both numbers and the time of another patient's report."""
     token = KEY_AND_TIME, identifier_value(report.resource, KEY_AND_TIME)
     for stored in lookup.with_identifiers(REPORT, token):
         shared = [
             order_numbers(stored, kind) & order_numbers(report.resource, kind) for kind in (PLACER, FILLER)
         ]
-        if report.time and all(shared) and report.is_at_time_of(stored) and stored.get("status") not in VOID:
+        is_same = report.time and all(shared) and report.is_at_time_of(stored)
+        paths = result_paths([stored])[:PANEL_RESULTS_MAX] if is_same else []
+        lines = [await lookup.read(path) for path in paths]
+        if any(line and line.get("status") not in VOID for line in lines):
             raise UpdateRejectedError(
                 "the server has the report of this correction or cancellation under another patient: correct "
                 "PID-3, merge the patients, or cancel that report first"

@@ -41,6 +41,8 @@ from drivers.fhir.updates.visit_lookup import (
 from drivers.fhir.updates.visits import as_new_visit, for_stored_visit, patient_of_visit
 from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
+_PRESENT: Final = frozenset({"in-progress", "onleave"})
+_COURSE: Final = ("status", "_status", "period", "location")  # a merge ends no stay
 _NOT_INHERITED: Final = frozenset({"id", "identifier", "partOf", "subject", "text"})
 
 
@@ -186,9 +188,7 @@ class _VisitChange:
         else:
             address = await self._replace(source, target, entry)
             retired = _merge(source, {"status": WITHDRAWN}, self._time)
-            retired = {
-                name: value for name, value in retired.items() if name != "location"
-            }  # it has left its bed
+            retired = {name: value for name, value in retired.items() if name != "location"}
             self._write(source, {**retired, "status": WITHDRAWN, "partOf": {"reference": address}})
         if is_moved or address != path_of(source):
             self._data.add(source, address, is_moved=is_moved)
@@ -205,7 +205,9 @@ class _VisitChange:
             self._entries[self._entries.index(entry)] = {**new, "resource": resource, "request": request}
             return str(entry.get("fullUrl"))
         if not is_retired(target):
-            return self._update(target, target, entry)
+            is_continued = source.get("status") in _PRESENT and target.get("status") not in _PRESENT
+            course = {name: source[name] for name in _COURSE if name in source} if is_continued else {}
+            return self._update(target, {**target, **course}, entry)
         self._require_current(target, "status")  # the visit gets an earlier number back
         return self._update(
             target, {**inherited, "id": target["id"], "identifier": target["identifier"]}, entry

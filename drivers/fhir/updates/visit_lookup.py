@@ -99,6 +99,11 @@ def with_number(number: Number, visits: Iterable[Resource]) -> Resource | None:
         compared.append((compare_number(number, numbers), visit))
     current = {match for match, visit in compared if not is_retired(visit)}
     compared = [(match, visit) for match, visit in compared if not (is_retired(visit) and match in current)]
+    live = {
+        match for match, visit in compared if visit.get("status") != "cancelled" and not is_retired(visit)
+    }
+    if Match.SAME in live:  # merged patients can each have a visit with the number
+        compared = [(match, visit) for match, visit in compared if visit.get("status") != "cancelled"]
     return select_match(compared, noun="visit")
 
 
@@ -119,7 +124,7 @@ async def find_visits(entry: BundleEntry, patient: str, lookup: ResultLookup) ->
     numbers, accounts = visit_numbers(resource), accounts_of(resource)
     if numbers or period_bound(resource, "start") or not accounts:  # an account can have several visits
         exact = await lookup.filter_by_patient(patient, await holders_of(unique_of(resource), lookup))
-        if exact and not is_retired(exact[0]):
+        if exact and not is_retired(exact[0]) and not (numbers and exact[0].get("status") == "cancelled"):
             return exact[:1]
     visits = await visits_of(patient, lookup)
     if not numbers:

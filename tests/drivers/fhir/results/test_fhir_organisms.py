@@ -177,7 +177,7 @@ def valid_codes(history: History) -> list[str]:
 def test_a_corrected_organism_does_not_inherit_the_results_of_its_former_panel() -> None:
     other = [obr("MIC", {26: "600-7^2^Proteus", 29: "P1^F1"}), "OBX||NM|CIP||1|||S|||F"]
     assert valid_codes(
-        History(*messages(culture() + panel("2"), culture({"2": "Proteus"}, "C") + other))
+        History(*messages(culture() + panel("2"), culture({"2": "Proteus"}, "C") + other) * 2)
     ) == ["CIP"]
 
 
@@ -188,4 +188,10 @@ def test_a_preliminary_panel_ends_with_its_preliminary_organism(names: dict[str,
         panel("2", {25: "P"})[0],
         "OBX||NM|MEM||1|||R|||P",
     ]
-    assert valid_codes(History(*messages(draft, culture(names)))) == []
+    assert valid_codes(History(*messages(draft, culture(names)) * 2)) == []
+
+
+def test_a_final_susceptibility_stays_if_the_final_culture_names_its_organism() -> None:
+    named = panel("2", {25: "P", 26: "600-7^2^Gram-negative rods"})
+    draft = culture({"2": "Gram-negative rods"}, "P", {25: "P"}) + named
+    assert valid_codes(History(*messages(draft, culture({"2": "Klebsiella"})))) == ["MEM"]

@@ -58,12 +58,14 @@ def test_a_late_cancellation_with_another_time_leaves_a_newer_result() -> None:
 
 
 def test_a_correction_of_another_patients_report_is_dead_lettered() -> None:
-    rejections = after(oru(obx("1"), obr=PLACED)).send(oru(obx("2", "C"), patient="B", obr=PLACED, sent=1))
-    assert "under another patient" in str(rejections)
+    records, refiled = after(oru(obx("1"), obr=PLACED)), oru(obx("2", "C"), patient="B", obr=PLACED, sent=2)
+    assert "under another patient" in str(records.send(refiled))
+    assert records.send(oru(obx("", "W"), obr=PLACED, sent=1), refiled) == [None, None]
+    assert records.valid() == ["B 2 corrected"]
 
 
-@pytest.mark.parametrize(("specimen", "values"), [({}, "12"), ({15: "BLD"}, "2")])
-def test_preliminary_values_of_a_device_are_a_series_unless_it_has_a_specimen(
+@pytest.mark.parametrize(("specimen", "values"), [({}, "12"), ({15: "BLD"}, "2"), ({25: "P"}, "2")])
+def test_preliminary_values_of_a_device_are_a_series_unless_they_are_a_report(
     specimen: Any, values: str
 ) -> None:
     times = enumerate((MONDAY, FRIDAY), 1)
@@ -175,3 +177,13 @@ def test_a_correction_may_add_or_omit_the_first_sub_id(
 def test_cancelled_report_without_results_cancels_its_earlier_results(at: str) -> None:
     records = after(oru(obx("1"), obx("2", code="NA")), oru(at=at, obr={25: "X"}, sent=1))
     assert records.valid() == ["A 1 cancelled", "A 2 cancelled"]
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_final_value_verifies_an_equal_one_with_another_time(step: int) -> None:
+    messages = oru(point("1", "R", MONDAY)), oru(point("1", "F", FRIDAY), sent=1)
+    assert after(*messages[::step]).valid() == ["A 1 final"]
+
+
+def test_a_late_withdrawal_of_another_value_leaves_the_newer_result() -> None:
+    assert after(oru(obx("1")), oru(obx("2"), sent=2), oru(obx("1", "D"), sent=1)).valid() == ["A 2 final"]

@@ -140,3 +140,25 @@ def test_a_retired_visit_occupies_no_bed(trigger: str) -> None:
         ("entered-in-error", False),
         ("in-progress", True),
     ]
+
+
+def occupied(history: History) -> list[str]:
+    visits = [visit for visit in history.resources_of_type("Encounter") if visit["status"] == "in-progress"]
+    return [visit["location"][0]["location"]["display"] for visit in visits]
+
+
+@pytest.mark.parametrize("triggers", [["A05"], ["A04", "A03"]], ids=["planned", "finished"])
+def test_a_stay_continues_in_the_visit_that_it_is_merged_into(triggers: list[str]) -> None:
+    history = History(*(message(trigger, pv1("V2"), at=at) for at, trigger in enumerate(triggers)))
+    history.accept(event("A01", "A", "ICU", 2), message("A42", "MRG|A^^^HOSP||||VA", pv1("V2"), at=3))
+    assert occupied(history) == ["ICU"]
+
+
+def test_after_a_merge_a_transfer_reaches_the_visit_that_was_not_cancelled() -> None:
+    wrong = [
+        message(trigger, pv1("VA", f3="W1"), patient="B^^^HOSP", at=at)
+        for at, trigger in enumerate(["A01", "A11"])
+    ]
+    history = History(*wrong, event("A01", "A", "W1", 2), message("A40", "MRG|B^^^HOSP", at=3))
+    history.accept(event("A02", "A", "ICU", 4))
+    assert occupied(history) == ["ICU"]
