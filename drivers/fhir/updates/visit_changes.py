@@ -42,7 +42,7 @@ from drivers.fhir.updates.visits import as_new_visit, for_stored_visit, patient_
 from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
 _PRESENT: Final = frozenset({"in-progress", "onleave"})
-_COURSE: Final = ("status", "_status", "period", "location")  # a merge ends no stay
+_COURSE: Final[tuple[str, ...]] = ("status", "_status", "period", "location")  # a merge ends no stay
 _NOT_INHERITED: Final = frozenset({"id", "identifier", "partOf", "subject", "text"})
 
 
