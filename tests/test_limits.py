@@ -22,6 +22,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "drivers.text.driver.TextDriver._held": "HELD_MAX; further lines are counted and reported",
     "gateway.kit.writes.pulses.Pulses._errors": "the first internal error, which restarts the driver",
     "gateway.pipeline.flow.scans.scan_rows.RowReporter._parts": "the parts of one scan, at most one per tag",
+    "gateway.pipeline.flow.times.repeats._LastEvents.pending": "the last EVENTS_KEPT events, for comparison",
     "gateway.pipeline.delivery.served.relay.Relay._files": "names of files, whose records count as set aside",
     "gateway.pipeline.delivery.served.relay.Relay._ready": "the records of one such file",
     "gateway.kit.mqtt.subscriptions.Subscriptions._unsent": "the configured and the removed filters",
