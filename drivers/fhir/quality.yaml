@@ -90,6 +90,14 @@ maps: # translation_maps/documents
     risk: wrong
     when: "A final number that is released again with a new `OBX-14` is stored twice, and a correction then changes one copy or is dead-lettered. Conversely, an equal point of a series replaces the previous one if either message also has unfinished or corrected results."
     remedy: "If `OBX-14` is the time of verification, clear it with an [edit](../hospitals/editing.md). For a series, give each point its own `OBX-4`."
+  versions of a report that the identity does not relate:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If the final report has another `OBR-4`, the preliminary one stays valid. `ORC-1` `OC` without `OBR-25` `X` cancels no result. Two senders with the same facility, patient, order number and time replace each other's results."
+    remedy: "Correct these fields with an [edit](../hospitals/editing.md), and give each sender's numbers their own authority."
+  addenda in the order in which they were sent: {status: todo, kind: defect, why: "`presentedForm` has them in the order of arrival"}
+  every finished visit and bed has an end: {status: todo, kind: defect, why: "an A03 without `PV1-45` gives none, and neither does an A08 that names the new bed before its A02"}
   a cancelled point of a series:
     status: exempt
     risk: lost

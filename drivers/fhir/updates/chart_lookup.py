@@ -24,7 +24,7 @@ class LenientState:
     """
 
     def __init__(self, server: ServerState, *, optional: set[str], skipped: Collection[str]) -> None:
-        """Those of the `optional` types that are `skipped` are not searched at all."""
+        """Types that are both `optional` and `skipped` are not searched."""
         self._server: Final = server
         self._optional: Final = optional
         self._skipped: Final = optional.intersection(skipped)

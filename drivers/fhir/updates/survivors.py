@@ -32,7 +32,7 @@ _ORDER: Final = sorted(
 
 
 class RecordMove(NamedTuple):
-    """What a transaction moves beyond the resources of its message."""
+    """The part of a merged record that a transaction moves, besides its message's resources."""
 
     types: set[str]
     continuation: list[BundleEntry]  # the entries of a transaction that moves more; empty if nothing is left

@@ -27,7 +27,7 @@ _CANCELS: Final = {"cancel": ("move",), "cancel-discharge": ("discharge",), "can
 
 
 class VisitEvent(Struct, frozen=True, omit_defaults=True):
-    """What a message says about the course of a visit. None means nothing, and an empty value deletes."""
+    """One message's event of a visit. None leaves a field unchanged, and an empty value deletes it."""
 
     kind: str
     occurred: str = ""

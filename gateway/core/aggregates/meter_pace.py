@@ -21,7 +21,7 @@ _RESTART_FACTOR: Final = 4  # after a restart, a meter may count this many times
 
 
 class Climb(NamedTuple):
-    """What a meter has counted since its last restart, or else since its first reading.
+    """A meter's increase since its last restart, or else since its first reading.
 
     Its pace tells whether a rise after a drop is counting, as in the next day or batch, or a dropout's end.
     """

@@ -89,7 +89,7 @@ class _LastEvents:
         return digests.endswith(digest) or (digest in digests and event[0] != self.last_ns)
 
     def has_lost_its_time(self, batch: Batch, value: Value) -> bool:
-        """Return whether a value from before the outage has returned, and `Timeline` has dated it anew."""
+        """Return whether a value from before the outage has returned, and `Timeline` has changed its time."""
         if batch.monotonic_ns >= self.returning_ns or self.is_station or batch.kind is _SCAN:
             return False
         return value is not None and value in (self.newest, self.returned)

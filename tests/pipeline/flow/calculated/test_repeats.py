@@ -1,4 +1,4 @@
-"""What a device or a broker sends again after an outage changes no total and no window."""
+"""Readings that a device or broker repeats after an outage change no total and no window."""
 
 import random
 
