@@ -17,6 +17,7 @@ from gateway.config.parsing.scalars import format_choices
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.values.conversion import WireForm
+from gateway.core.values.raw_conversion import integers_of
 
 _COUNTER_VARIATIONS: Final = (1, 2, 5, 6)
 VARIATIONS: Final[Mapping[int, tuple[int, ...]]] = MappingProxyType(
@@ -51,6 +52,8 @@ _DEFAULT_VARIATIONS: Final = MappingProxyType(
     }
 )  # default variations: with flags, and with time for events
 _FLOAT_VARIATIONS: Final = MappingProxyType({30: 5, 31: 7, 40: 3, 32: 7, 33: 7, 42: 7, 43: 7})
+# The analog variations below these are integers: the odd ones have 32 bits, and the even ones 16.
+_FIRST_FLOAT_VARIATIONS: Final = MappingProxyType({30: 5, 31: 7, 40: 3, 32: 5, 33: 5, 42: 5})
 _CLASSES: Final = MappingProxyType({"bi": 1, "dbi": 1, "bo": 1, "os": 1, "ai": 2, "ao": 2, "fai": 2})
 FROZEN: Final = "frozen"  # kind of extra event for counters
 COMMANDED: Final = "commanded"  # kind of extra event for outputs
@@ -201,6 +204,16 @@ class Dnp3Exposed(Exposed):
 
     def wire_form(self, value_type: ValueType) -> WireForm:  # noqa: ARG002 - `at` alone decides
         return self.at.family.wire_form(self.scale)
+
+    @property
+    def integers(self) -> range | None:
+        family = self.at.family
+        sizes = [
+            32 if variation % 2 else 16
+            for group, variation in ((family.static, self.variation), (family.events, self.event_variation))
+            if variation is not None and variation < _FIRST_FLOAT_VARIATIONS.get(group, 0)
+        ]
+        return integers_of(min(sizes), is_signed=True) if sizes else None
 
     @property
     def effective_class(self) -> int:

@@ -24,9 +24,16 @@ from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.values.conversion import WireForm
+from gateway.core.values.raw_conversion import integers_of
 
 CONNECTIONS_MAX: Final = 256
 CLIENTS_MAX: Final = 16  # client groups; each has its own position in the journal
+_INTEGERS: Final = {
+    "normalized": integers_of(16, is_signed=True),
+    "scaled": integers_of(16, is_signed=True),
+    "step": integers_of(7, is_signed=True),
+    "bitstring": integers_of(32, is_signed=False),
+}
 DEFAULT_GROUP: Final = "all"  # name of the default group, used if none is configured
 
 
@@ -287,6 +294,10 @@ class Iec104Exposed(Information, Exposed):
 
     def wire_form(self, value_type: ValueType) -> WireForm:  # noqa: ARG002 - `type` alone decides
         return self.type.family.wire_form(self.scale)
+
+    @property
+    def integers(self) -> range | None:
+        return _INTEGERS.get(self.type.family.name)
 
     @property
     def has_events(self) -> bool:

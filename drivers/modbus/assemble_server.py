@@ -29,6 +29,7 @@ from gateway.aio.tasks.backoff import Backoff
 from gateway.aio.transport.rs485 import make_rs485
 from gateway.aio.transport.serial import SerialOpener
 from gateway.config.resolve.calculated import CalculatedTag
+from gateway.config.section_models.servers import SCALE_EXPECTED
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
@@ -245,8 +246,8 @@ def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
         yield Problem(path, description, expected)
     elif (kind is ValueType.STRING) is not (family in {Family.STRING, Family.TIME}):
         yield Problem(path, description, "string" if kind is ValueType.STRING else "a numeric type")
-    elif kind is ValueType.FLOAT and model.value_type() is ValueType.INT:
-        yield Problem(path, description, "float32 or float64, or a scale that converts it to an integer")
+    elif kind is ValueType.FLOAT and model.value_type() is ValueType.INT and model.scale is None:
+        yield Problem(path, description, f"float32 or float64, or {SCALE_EXPECTED}")
 
 
 def _source_of(site: Site, point: Point) -> Point | None:

@@ -12,7 +12,7 @@ from drivers.modbus import forms
 from drivers.modbus.address import Address
 from drivers.modbus.coding import At, Coding
 from drivers.modbus.encode import encode
-from drivers.modbus.field import DataType
+from drivers.modbus.field import SHAPES, DataType
 from drivers.modbus.link import NETWORK, SERIAL, SERIAL_FRAMING, TransportName
 from drivers.modbus.wire.pdu import Table
 from gateway.config.form_hints import FormHints
@@ -269,6 +269,14 @@ class ModbusExposed(Coding, Exposed):
             is_single=self.data_type is DataType.FLOAT32,
             has_codes=True,
         )
+
+    @property
+    def integers(self) -> range | None:
+        if not self.data_type.is_number or self.data_type.is_float:
+            return None
+        if self.bits is not None:
+            return range(2 << self.bits[1] - self.bits[0])
+        return range(SHAPES[self.data_type].low, SHAPES[self.data_type].high + 1)
 
     def sentinel(self) -> bytes | None:
         """Return the raw registers for `bad: {value: …}`, or None if it is not set.

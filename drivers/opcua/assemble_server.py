@@ -27,6 +27,7 @@ from drivers.opcua.wire.values import BuiltInType
 from gateway.aio.server.listener import EvictionPolicy, Limits, Listener
 from gateway.config.model import uid_of
 from gateway.config.resolve.calculated import CalculatedTag
+from gateway.config.section_models.servers import SCALE_EXPECTED
 from gateway.config.server_events import event_point
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.alarms import link_source
@@ -131,13 +132,14 @@ def _endpoint_settings(model: OpcUaServerLink, application_uri: str) -> Endpoint
 
 
 def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
-    """Yield a problem if `type` is set for a non-numeric point, or is an integer type for a float point."""
+    """Yield a problem if `type` is set for a non-numeric point, or rounds a float without a `scale`."""
     kind, requested_type = exposed.point.type, getattr(exposed.model, "type", "")
     actual = f"{exposed.point.name}, a {kind.value}, as {requested_type}"
     if kind not in {ValueType.INT, ValueType.FLOAT}:
         yield Problem((*exposed.path, "type"), actual, "no type: it can only be set for numeric tags")
-    elif kind is ValueType.FLOAT and not requested_type.startswith("float"):
-        yield Problem((*exposed.path, "type"), actual, "float32 or float64 for a floating-point value")
+    elif kind is ValueType.FLOAT and exposed.model.integers and "scale" not in exposed.model.model_fields_set:
+        expected = f"float32 or float64 for a floating-point value, or {SCALE_EXPECTED}"
+        yield Problem((*exposed.path, "type"), actual, expected)
 
 
 def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> ServerParts:
@@ -248,7 +250,8 @@ class _ExposedPointCollector:
                 kinds[column] = _NUMBERS[exposed.model.type]
                 yield from _type_problems(exposed)
                 if exposed.declared.writable and (wire := exposed.model.wire_form(exposed.declared.type)):
-                    self._conversions[position] = exposed.conversion(wire)
+                    unscaled = msgspec.structs.replace(wire, scale=1.0)  # the point's formula has the scale
+                    self._conversions[position] = exposed.conversion(unscaled)
             elif not kinds[column]:
                 kinds[column] = built_in_type(exposed.declared.type) if native is None else kind_of(native)
             writable[column] |= exposed.model.write

@@ -100,19 +100,23 @@ def built_in_type(kind: ValueType) -> BuiltInType:
     return _TYPES[kind]
 
 
+def _rounded(kind: BuiltInType, value: Value) -> Value:
+    if isinstance(value, float) and kind in _INTEGER_RANGES and math.isfinite(value):
+        return round(value)
+    return value
+
+
 def _fits(kind: BuiltInType, value: Value) -> bool:
     integer_range = _INTEGER_RANGES.get(kind)
     if integer_range is not None:
-        if isinstance(value, float) and value.is_integer():
-            value = int(value)
         return isinstance(value, int) and value in integer_range  # a range searches linearly for other types
     return kind is not BuiltInType.FLOAT or not isinstance(value, int | float) or not abs(value) > _FLOAT_MAX
 
 
 def as_type(kind: int, value: Value) -> Value:
-    """Return a whole float, such as one converted from an earlier unit, as an integer if `kind` is one."""
+    """Return an integer tag's past value, which a change of unit made a float. A fraction fits no integer."""
     if kind in _INTEGER_RANGES and isinstance(value, float) and math.isfinite(value):
-        return round(value) if math.isclose(value, round(value), rel_tol=1e-12) else value
+        return round(value) if math.isclose(value, round(value), rel_tol=1e-12) else math.nan
     return value
 
 
@@ -132,7 +136,7 @@ def data_value(
             variant = to_variant(kind, value)
         except ValueError:
             variant, quality = None, q.worst(quality, _DOES_NOT_FIT)
-    elif _fits(scalar, value):
+    elif _fits(scalar, value := _rounded(scalar, value)):
         variant = Variant(scalar, value)
     else:
         variant, quality = None, q.worst(quality, _DOES_NOT_FIT)

@@ -16,6 +16,7 @@ from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.values.conversion import WireForm
 from gateway.core.values.point_kind import PointKind
+from gateway.core.values.raw_conversion import integers_of
 
 PORT: Final = 4840
 CONNECTIONS_MAX: Final = 1024
@@ -164,6 +165,21 @@ class OpcUaExposed(Exposed):
         )
     )
 
+    scale: float = Field(
+        1.0,
+        description="Value of one count of an integer `type`, in the tag's unit: 0.1 serves 21.5 as 215. A "
+        "float needs it, and 1 rounds it.",
+    )
+
+    @property
+    def integers(self) -> range | None:
+        unsigned, is_integer, bits = (self.type or "").partition("int")
+        return integers_of(int(bits), is_signed=not unsigned) if is_integer else None
+
+    @property
+    def formula(self) -> str | None:
+        return self.expr if self.scale in {0, 1} else f"({self.expr or 'value'}) / {self.scale!r}"
+
     def place(self, tag: str) -> str:
         return f"ns=1;s={tag}"
 
@@ -171,11 +187,16 @@ class OpcUaExposed(Exposed):
         if self.type is None:
             return None
         number = ValueType.FLOAT if self.type.startswith("float") else ValueType.INT
+        is_single = self.type == "float32"
         return WireForm(
-            kind=PointKind.MEASUREMENT, type=number, is_single=self.type == "float32", has_codes=True
+            kind=PointKind.MEASUREMENT, type=number, scale=self.scale, is_single=is_single, has_codes=True
         )
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
+        if not self.scale:
+            yield Problem(("scale",), "0", "the value of one count, such as 0.1")
+        elif self.scale != 1 and (self.integers is None or self.result not in {None, "float"}):
+            yield Problem(("scale",), "scale", "it only with an integer type such as int16, and no result")
         if self.stride:
             yield Problem(("stride",), "stride", "no stride: OPC UA tags have names, not addresses")

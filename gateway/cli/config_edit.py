@@ -19,6 +19,7 @@ from gateway.config.plugins.features import features
 from gateway.core.errors import GatewayError
 from gateway.disk.durable import replacing
 from gateway.disk.state_directory import configuration_change
+from gateway.pipeline.plan.advice.served_numbers import require_scales
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.text import echo
@@ -44,7 +45,8 @@ class ConfigEdit:
             raise GatewayError(f"{place}{error}") from error
         instead = {directory / name: data for name, data in files.items()}
         try:
-            compile_site(load(self._file, kinds(state=self._state, instead=instead)))
+            compile_site(site := load(self._file, kinds(state=self._state, instead=instead)))
+            require_scales(self.site, site)
         except ConfigErrors as error:
             raise ConfigErrors(
                 [*error.errors, "the result would be invalid, so nothing was written"]

@@ -32,6 +32,7 @@ from gateway.config.values import is_name
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.core.formatting import format_count
 from gateway.disk.state_directory import default_state_dir
+from gateway.pipeline.plan.advice.served_numbers import require_scales
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.text import echo
@@ -145,6 +146,7 @@ class SiteImport:
             if reason := self._files.read_only(name):
                 raise GatewayError(f"{self._directory / name} cannot be changed: {reason}")
         result = self._load(files)
+        require_scales(site, result)
         used = {spec.template for spec in site.devices.values()}
         unused = {item.file.document.name: item for item in mine.maps if item.name not in used}
         check_outputs(

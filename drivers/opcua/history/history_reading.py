@@ -201,7 +201,7 @@ class HistoryReading(ServiceSet):
         point = self._space.point(node_id)
         if point is None or self._history is None or not self._space.points.has_history(point):
             raise SubscriptionError(StatusCode.BadHistoryOperationUnsupported)
-        return Tag(point.point.device, point.point.tag, point.kind)
+        return Tag(point.point.device, point.point.tag, point.kind, point.point.type is ValueType.FLOAT)
 
     def _value_reader(
         self, details: object, now_ns: int

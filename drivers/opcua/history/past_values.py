@@ -28,6 +28,7 @@ class Tag(NamedTuple):
     device: str
     tag: str
     type: int  # `ServedPoint.kind`
+    is_float: bool = False  # an integer `type` then rounds, as its `scale` allows
 
 
 class HistoryReader:
@@ -112,9 +113,8 @@ class HistoryReader:
         if isinstance(row, Gap):
             at_ns = row_time(row)
             return DataValue(None, StatusCode.BadDataLost, at_ns, at_ns)
-        value = data_value(
-            self._tag.type, as_type(self._tag.type, row.value), row.quality, row.time_ns, row.received_ns
-        )
+        number = row.value if self._tag.is_float else as_type(self._tag.type, row.value)
+        value = data_value(self._tag.type, number, row.quality, row.time_ns, row.received_ns)
         return value._replace(source_time_ns=row.time_ns)
 
 

@@ -145,7 +145,7 @@ class Exposures:
 
     def _with_calculated_point(self, exposed_point: ExposedPoint, path: Path_) -> ExposedPoint:
         """Return the entry with its point replaced by the calculated point, if it has an `expr`."""
-        expr, result = exposed_point.model.expr, exposed_point.model.result
+        expr, result = exposed_point.model.formula, exposed_point.model.result
         if expr is None:
             return exposed_point
         point = self._calculated.point(exposed_point.point, expr, result=result, deadband=0, path=path)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import ClassVar, Literal
+from typing import ClassVar, Final, Literal
 
 from pydantic import Field
 
@@ -16,6 +16,8 @@ from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.values.conversion import WireForm
+
+SCALE_EXPECTED: Final = "a scale with the value of one count: scale: 0.1 keeps a decimal, and scale: 1 rounds"
 
 
 class ServerLink(Link):
@@ -146,6 +148,16 @@ class Exposed(Model):
     def wire_form(self, value_type: ValueType) -> WireForm | None:  # noqa: ARG002 - used by subclasses
         """Return the form in which a point of this type is served, or None if it is served unchanged."""
         return None
+
+    @property
+    def integers(self) -> range | None:
+        """The numbers that the point's type can carry, if it is an integer type with the key `scale`."""
+        return None
+
+    @property
+    def formula(self) -> str | None:
+        """The expression that the gateway evaluates for the server."""
+        return self.expr
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -155,8 +155,8 @@ class DraftEditor:
             await self._authorize(caller, proposal)
             dry_run = await self._check(proposal.changes, with_effect=with_effect)
             errors = await self.faults(proposal, dry_run.errors)
-            if errors and proposal.edit.paths:
-                await self._reject_new_errors(proposal, errors)
+            if (errors or dry_run.unscaled) and proposal.edit.paths:
+                await self._reject_new_errors(proposal, errors, dry_run.unscaled)
             if not is_dry_run:
                 self._transaction.require_idle()
                 now_ms = self._clock.wall_ns() // 1_000_000
@@ -281,7 +281,9 @@ class DraftEditor:
 
         return await self._run(convert) if lines else []
 
-    async def _reject_new_errors(self, proposal: Proposal, errors: Sequence[Fault]) -> None:
+    async def _reject_new_errors(
+        self, proposal: Proposal, errors: Sequence[Fault], unscaled: Mapping[str, str]
+    ) -> None:
         dry_run = await self._check(await self._worker.run(lambda: self._with_secrets(proposal.before)))
         earlier = await self._faults(proposal.before, dry_run.errors)
         faults = await self._run(
@@ -289,6 +291,9 @@ class DraftEditor:
                 errors, earlier, proposal.edit, self.drafts.shared_workspace(proposal.after)
             )
         )
+        if not earlier:  # otherwise it is unknown which of them the draft had before
+            new = [line for place, line in unscaled.items() if place not in dry_run.unscaled]
+            faults += await self.faults(proposal, new)
         if faults:
             count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
             raise ApiError(422, f"{count}: {faults[0].text}", faults=tuple(faults[:FAULTS_MAX]))

@@ -13,6 +13,7 @@ from gateway.core.matching.command_topics import is_direct_method
 from gateway.core.point import INTERNAL_PREFIX, ValueType
 from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.plan.advice.overlapping_tags import overlapping_tags
+from gateway.pipeline.plan.advice.served_numbers import unfit_ranges
 from gateway.pipeline.plan.advice.unit_check import unit_problems
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.planners import Planners
@@ -59,6 +60,7 @@ def dead_ends(compiled: CompiledSite) -> Iterator[Problem]:
     yield from site.stopped_mappings()
     yield from undeclared_switches(site)
     yield from unserved_types(site)
+    yield from unfit_ranges(site)
     yield from unqueued_bools(compiled)
     yield from overlapping_tags(compiled)
     yield from unit_problems(site)

@@ -51,6 +51,7 @@ class ConfigDryRunResult(msgspec.Struct, frozen=True, kw_only=True):
 
     errors: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    unscaled: dict[str, str] = {}  # see `unscaled_floats`; formatted like errors
     version: str = ""
     effect: Effect | None = None
     description: bytes = b""  # packed, for the change plan; set together with `effect`
@@ -63,16 +64,16 @@ class ConfigDryRunResult(msgspec.Struct, frozen=True, kw_only=True):
     def relative_to(self, base_dir: Path) -> ConfigDryRunResult:
         """Return a copy with file paths in the messages made relative to `base_dir`."""
         start = f"{base_dir}/"
-        errors, warnings = (
-            tuple(
-                [
-                    line.replace(start, "") if base_dir.is_absolute() else line.removeprefix(start)
-                    for line in lines
-                ]
-            )
-            for lines in (self.errors, self.warnings)
+
+        def relative(line: str) -> str:
+            return line.replace(start, "") if base_dir.is_absolute() else line.removeprefix(start)
+
+        return msgspec.structs.replace(
+            self,
+            errors=tuple(map(relative, self.errors)),
+            warnings=tuple(map(relative, self.warnings)),
+            unscaled={place: relative(line) for place, line in self.unscaled.items()},
         )
-        return msgspec.structs.replace(self, errors=errors, warnings=warnings)
 
 
 class RunningSite(msgspec.Struct, frozen=True, kw_only=True):
@@ -105,6 +106,7 @@ def _dry_run(
     path: Path, kinds: Kinds, running: RunningSite | None, *, with_effect: bool
 ) -> ConfigDryRunResult:
     from gateway.pipeline.plan.advice.dead_ends import dead_ends
+    from gateway.pipeline.plan.advice.served_numbers import unscaled_floats
 
     report = check(path, kinds, before=None if running is None else running.site)
     if report.site is None:
@@ -115,9 +117,11 @@ def _dry_run(
         compiled = compile_site(report.site, known=links, layouts_known=layouts)
     except ConfigErrors as error:
         return ConfigDryRunResult(errors=error.errors, warnings=report.warnings)
+    unscaled = unscaled_floats(report.site)
     effect = _compare(running, compiled) if running is not None and with_effect else None
     return ConfigDryRunResult(
         warnings=(*report.warnings, *report.site.located(dead_ends(compiled))),
+        unscaled={place: report.site.located([problem])[0] for place, problem in unscaled.items()},
         version=report.site.version,
         effect=effect,
         description=b"" if effect is None else describe(compiled),

@@ -209,6 +209,13 @@ def test_configured_type_is_served(tmp_path, kind, expected, value, too_much):
         assert site.read(count) == [DataValue(None, StatusCode.BadOutOfRange, None, NOW)]
 
 
+def test_a_float_with_a_scale_of_one_is_rounded(tmp_path):
+    site = ServedSite(tmp_path, '{"press-1/temp": {type: int16, scale: 1}}')
+    site.put("press-1/temp", 21.6)
+    assert site.read(TEMP)[0].value == Variant(BuiltInType.INT16, 22)
+    assert type(site.read(TEMP)[0].value.value) is int
+
+
 @pytest.mark.parametrize(
     ("points", "expected"),
     [
