@@ -10,10 +10,8 @@ from gateway.uplink.mqtt.uplink import MqttUplink, status_only
 STATUS_EVERY_NS = 60_000_000_000
 
 
-def broker_connection(*, endpoint, session, is_v5, clock, password=lambda: None):
-    return BrokerConnection(
-        name="u", endpoint=endpoint, session=session, is_v5=is_v5, clock=clock, password=password
-    )
+def broker_connection(*, endpoint, session, clock, password=lambda: None):
+    return BrokerConnection(name="u", endpoint=endpoint, session=session, clock=clock, password=password)
 
 
 def uplink_ports(refused=None):

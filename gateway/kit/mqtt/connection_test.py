@@ -25,6 +25,7 @@ from gateway.kit.mqtt.url import BrokerUrl
 from gateway.kit.mqtt.wire.events import Connected, ConnectRejected
 from gateway.kit.mqtt.wire.reasons import ReasonCode
 from gateway.kit.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.terms import Version
 
 
 def temporary_client_id() -> str:
@@ -41,7 +42,7 @@ async def step_log_in(
     password: bytes | None,
     instead_of: str,
 ) -> None:
-    """Log in and out. Raises `LinkError`.
+    """Log in and out. Raises `LinkError`. If `session.is_falling_back` afterwards, call it again.
 
     `instead_of` is "uplink" or "link" if the session has a temporary client id, and otherwise empty.
     """
@@ -61,6 +62,10 @@ async def step_log_in(
     except LinkError as error:
         hint = "" if url.is_tls else f"; it may require {url.tls_scheme}://"
         raise LinkError(f"{error}, before the broker responded{hint}") from error
+    if session.is_falling_back:
+        session.lost(now_ns())
+        test.steps.passed("the broker rejects MQTT 5, so the uplink tries 3.1.1")
+        return
     if isinstance(response, ConnectRejected):
         reason = explain(response.reason, "", client_id=session.client_id)  # without the broker's own text
         if instead_of and response.reason in {
@@ -72,7 +77,8 @@ async def step_log_in(
     session.disconnect()
     connection.send(b"".join(session.to_send(now_ns())))
     user = f"the user {model.username}" if model.username else "the connection"
-    test.steps.passed(f"the broker accepted {user} with MQTT {model.version}; nothing was published")
+    version = "5" if session.version is Version.V5 else "3.1.1"
+    test.steps.passed(f"the broker accepted {user} with MQTT {version}; nothing was published")
 
 
 def login_claims(

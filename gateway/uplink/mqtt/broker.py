@@ -28,6 +28,10 @@ from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl
 # More than the commands that can be in progress. The rest of a burst would wait in the broker, which hides
 # their age and drops what it cannot queue.
 _RECEIVE_MAXIMUM: Final = 8192
+FALLEN_BACK: Final = (
+    "uses MQTT 3.1.1, because the broker rejects version 5: it cannot report a rejected message, and "
+    "commands have no expiry for `age_proof: live_delivery`"
+)
 
 
 class BrokerConnection(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,7 +41,6 @@ class BrokerConnection(msgspec.Struct, frozen=True, kw_only=True):
     endpoint: Endpoint
     session: ClientSession
     clock: Clock
-    is_v5: bool
     password: Callable[[], bytes | None]  # called for each CONNECT; None keeps the session's password
 
 
@@ -78,7 +81,8 @@ def create_session(
     return ClientSession(
         Settings(
             client_id=client_id,
-            version=Version.V5 if model.version == "5" else Version.V311,
+            version=Version.V311 if model.version == "3.1.1" else Version.V5,
+            may_fall_back=model.version is None,
             clean_start=True,  # so that the broker does not queue commands that would go stale
             keep_alive_s=model.keep_alive_ns // 1_000_000_000,
             username=model.username or username,
@@ -137,7 +141,7 @@ def build_report(
         reason="" if is_connected else refusal or endpoint.reason_down,
         refusal=refusal,
         restrictions=restrictions,
-        remark=remark,
+        remark="; ".join(filter(None, (FALLEN_BACK if session.has_fallen_back else "", remark))),
         error=endpoint.last_error,
         in_flight=in_flight,
         in_flight_max=in_flight_max,

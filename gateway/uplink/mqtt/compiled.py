@@ -167,7 +167,6 @@ class CompiledMqtt:
                 will=will if has_will else None,
                 username=username,
             ),
-            is_v5=model.version == "5",
             clock=clock,
             password=password,
         )

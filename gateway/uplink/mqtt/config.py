@@ -83,7 +83,9 @@ class BrokerUplink(UplinkModel):
         "WebSockets: ws://HOST[:80][/mqtt] or wss://HOST[:443][/mqtt]."
     )
     proxy: HttpProxy | None = Field(None, description="An HTTP proxy through which the broker is reached.")
-    version: MqttVersion = Field("5", description="MQTT version.")
+    version: MqttVersion | None = Field(
+        None, description="MQTT version. Default: 5, or 3.1.1 if the broker rejects version 5."
+    )
     client_id: str | None = Field(
         None, min_length=1, max_length=256, description="Client identifier. Default: gateway-NAME."
     )

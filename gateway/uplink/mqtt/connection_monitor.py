@@ -84,6 +84,10 @@ class ConnectionMonitor:
         If a forbidden topic was already found (`has_forbidden`), the uplink then reconnects without a delay:
         each further one costs connections, and the allowed topics wait meanwhile.
         """
+        if self._session.is_falling_back:
+            if not self.refusal:  # otherwise the broker rejects 3.1.1 too, so the backoff must grow
+                self._endpoint.reopen(Reopen.AT_ONCE, made_progress=True)
+            return
         if self._accepted_ns is None:
             self._unanswered_links = self._unanswered_links + 1 if cause.is_by_peer else 0
             if self._unanswered_links >= UNANSWERED_CONNECTIONS_MAX and not self.refusal:
@@ -111,7 +115,9 @@ class ConnectionMonitor:
         """Drop the connection on a `ConnectRejected`, `Disconnected` or `NoResponse` event. Ignore other
         events.
         """
-        if isinstance(event, ConnectRejected | Disconnected):
+        if isinstance(event, ConnectRejected) and self._session.is_falling_back:
+            self._endpoint.drop("the broker rejects MQTT 5: trying 3.1.1")
+        elif isinstance(event, ConnectRejected | Disconnected):
             explanation = explain(
                 event.reason,
                 event.reason_string,

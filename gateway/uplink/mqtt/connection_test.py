@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.aio.connection_steps import RawConnection, describe_opened, raw_connection
+from gateway.aio.connection_steps import describe_opened, raw_connection
 from gateway.config.site import Site
 from gateway.core.contracts.connection_test import Claim, ConnectionTest, Tester
 from gateway.core.errors import ConfigError, LinkError
@@ -34,21 +34,15 @@ async def _test(test: ConnectionTest) -> None:
         )
     for url in urls:
         suffix = f" ({url.address})" if len(urls) > 1 else ""
-        steps.begin(f"Connect{suffix}")
         try:
-            async with raw_connection(test, create_opener(model, url, access)) as connection:
-                steps.passed(describe_opened(connection.address, "tls" if url.is_tls else "tcp", model.proxy))
-                steps.begin(f"Login{suffix}")
-                await _log_in(test, connection, url, access)
+            await _test_broker(test, url, access, suffix)
         except LinkError as error:
             steps.failed(str(error))
 
 
-async def _log_in(
-    test: ConnectionTest, connection: RawConnection, url: BrokerUrl, access: Credentials
-) -> None:
+async def _test_broker(test: ConnectionTest, url: BrokerUrl, access: Credentials, suffix: str) -> None:
     model: BrokerUplink = test.model
-    host = url.address.host
+    steps, host = test.steps, url.address.host
     is_fixed = model.cloud in FIXED_CLIENT_ID
     client_id = (
         model.own_client_id(test.site.public_name, test.site.site) if is_fixed else temporary_client_id()
@@ -65,9 +59,15 @@ async def _log_in(
         password = sas.token(
             access.sas_key, host=host, client_id=client_id, now_s=test.clock.wall_ns() // 10**9
         )
-    await step_log_in(
-        test, connection, session, url=url, password=password, instead_of="" if is_fixed else "uplink"
-    )
+    instead_of = "" if is_fixed else "uplink"
+    for attempt in (suffix, f" with MQTT 3.1.1{suffix}"):
+        steps.begin(f"Connect{attempt}")
+        async with raw_connection(test, create_opener(model, url, access)) as connection:
+            steps.passed(describe_opened(connection.address, "tls" if url.is_tls else "tcp", model.proxy))
+            steps.begin(f"Login{attempt}")
+            await step_log_in(test, connection, session, url=url, password=password, instead_of=instead_of)
+        if not session.is_falling_back:
+            return
 
 
 def _claims(model: BrokerUplink, site: Site) -> list[Claim]:

@@ -16,6 +16,14 @@ STABLE_NS: Final = 60 * NS_PER_S  # a connection of this age ends a series of ha
 QUIET_NS: Final = 10 * NS_PER_S  # the search ends after this long without progress
 RETRY_NS: Final = 15 * NS_PER_S
 RETRY_MAX_NS: Final = 300 * NS_PER_S
+_PACKET_LIMIT_MIN_BYTES: Final = 1_000  # the lowest `max_packet`
+
+
+def hang_up_reason(size_bytes: int) -> str:
+    """Return why a message is rejected at which the broker hangs up. Its size may be the cause."""
+    if size_bytes < _PACKET_LIMIT_MIN_BYTES:
+        return HANG_UP
+    return f"{HANG_UP}, which has {size_bytes} bytes: if the broker limits the size, set `max_packet`"
 
 
 class Hangups:

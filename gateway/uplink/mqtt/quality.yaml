@@ -23,6 +23,7 @@ transports:
 session:
   both protocol versions: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_packets.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
   arbitrary bytes produce events or a protocol error: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_packets.py, tests/kit/mqtt/wire/test_mqtt_session_streams.py]}
+  MQTT 3.1.1 if the broker rejects version 5: {status: done, proof: [tests/simulation/gateway/test_mqtt_fallback.py, tests/uplink/mqtt/test_moquette.py]}
   MQTT 5.0 properties and reason codes: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_packets.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
   keep alive and an unresponsive broker: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_session.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
   round trips after QoS 0 messages (PINGREQ, PINGRESP): {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_session.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}

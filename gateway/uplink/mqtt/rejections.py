@@ -16,7 +16,7 @@ from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
 from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, RejectedStore, Rejection, RejectionScope
 from gateway.uplink.mqtt.document_messages import DocumentMessage
-from gateway.uplink.mqtt.hangups import HANG_UP, Denials, Hangups
+from gateway.uplink.mqtt.hangups import HANG_UP, Denials, Hangups, hang_up_reason
 from gateway.uplink.mqtt.record_sender import RecordSender
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 
@@ -51,8 +51,7 @@ class RejectionHandler:
         store: RejectedStore | None,
         hang_up_cause: str = "",
     ) -> None:
-        reason = f"{HANG_UP}; {hang_up_cause}" if hang_up_cause else HANG_UP
-        self._hang_up: Final = Rejection(reason, RejectionScope.UNKNOWN, is_disruptive=True)
+        self._hang_up_cause: Final = hang_up_cause
         self.hangups: Final = Hangups()
         self.internal_denials: Final = Denials[bytes]()
         self._uplink: Final = uplink
@@ -183,8 +182,10 @@ class RejectionHandler:
     def _withdraw(self, culprit: PendingPublish, same_topic: list[PendingPublish]) -> None:
         """Remove the cause of a hang-up from the session, and the messages that have to wait behind it."""
         self._session.withdraw([culprit])
-        self.handle_rejected(culprit, self._hang_up, in_flight=len(same_topic))
-        topic = culprit[2]
+        _, _, topic, _, payload, _ = culprit
+        reason = "; ".join(filter(None, (hang_up_reason(len(topic) + len(payload)), self._hang_up_cause)))
+        rejection = Rejection(reason, RejectionScope.UNKNOWN, is_disruptive=True)
+        self.handle_rejected(culprit, rejection, in_flight=len(same_topic))
         is_held = self.internal_denials.is_disruptive(topic) or (
             self._store is not None and self._store.holds(topic)
         )

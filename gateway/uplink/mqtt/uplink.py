@@ -25,6 +25,7 @@ from gateway.kit.mqtt.wire.events import (
 from gateway.kit.mqtt.wire.packets import Subscription
 from gateway.kit.mqtt.wire.reasons import ReasonCode
 from gateway.kit.mqtt.wire.session import State
+from gateway.kit.mqtt.wire.terms import Version
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.outboxes.rejected import RejectedMessage
@@ -93,7 +94,7 @@ class MqttUplink:
     __slots__ = (
         "__dict__", "__weakref__", "_announcements", "_announcing", "_check_timer", "_clock",
         "_command_subscriptions", "_connect_sent_ns", "_documents", "_feed", "_flow", "_hangups",
-        "_idle_check_ns", "_is_connected", "_is_v5", "_messages", "_monitor", "_on_command", "_password",
+        "_idle_check_ns", "_is_connected", "_messages", "_monitor", "_on_command", "_password",
         "_password_ends_ns", "_ports", "_records", "_rejections", "_retained", "_scheduler",
         "_send_timer", "_store", "_subscriptions", "_undeliverable", "_values", "connections", "counters",
         "endpoint", "name", "rule_counts", "session",
@@ -177,7 +178,6 @@ class MqttUplink:
         )
         self._connect_sent_ns = 0  # when CONNECT was sent
         self._is_connected = False
-        self._is_v5 = connection.is_v5
         self._check_timer: DeadlineTimer | None = None  # timer for the periodic check of messages in flight
         self._idle_check_ns = 0  # the earliest time at which an acknowledgement triggers that check
         self._send_timer: DeadlineTimer | None = None  # timer for deferred sending
@@ -338,7 +338,7 @@ class MqttUplink:
             return
         if not self._messages.status_topic or self._messages.publish_status("offline", reason="stopped"):
             self.session.disconnect()
-        elif self._is_v5:
+        elif self.session.version is Version.V5:
             self.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
 
     def link_down(self, reason: str) -> None:
@@ -446,7 +446,7 @@ class MqttUplink:
 
     def _adapt_subscriptions(self, subscriptions: Sequence[Subscription]) -> Sequence[Subscription]:
         """Remove the options that MQTT 3.1.1 lacks. Retained commands then arrive and are rejected."""
-        if self._is_v5:
+        if self.session.version is Version.V5:
             return subscriptions
         return [
             Subscription(filter=subscription.filter, qos=subscription.qos) for subscription in subscriptions

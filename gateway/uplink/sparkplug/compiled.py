@@ -103,7 +103,6 @@ class CompiledSparkplug:
             endpoint=create_endpoint(name, model, BdSeqOpener(opener, bd_seq), ports.clock),
             session=create_session(model, access, client_id=client_id, will=None),
             clock=ports.clock,
-            is_v5=model.version == "5",
             password=lambda: opener.access.password,
         )
         return SparkplugUplink(
@@ -166,7 +165,7 @@ class CompiledSparkplug:
         """Return a warning if the settings leave delivery unverified, or an empty string."""
         if self._model.echo is False:
             return UNVERIFIED
-        if self._model.echo == "births" and self._model.version != "5":
+        if self._model.echo == "births" and self._model.version == "3.1.1":
             return (
                 "with MQTT 3.1.1, delivery is not verified unless the broker lets this client read its own"
                 ' topics; `version: "5"` checks write access, and `echo: true` verifies all data'

@@ -146,7 +146,7 @@ class MessageSender:
             if not self._session.publish(topic, payload, qos=0, retain=False, token=None):
                 return False
             if self._forbidden.is_one_at_a_time:
-                self._forbidden.alone = topic
+                self._forbidden.alone, self._forbidden.alone_bytes = topic, len(topic) + len(payload)
             if (entry is None or self._is_data_echoed) and self._echoes is not None:
                 self._echoes.sent(topic, payload)
             self.out.popleft()

@@ -15,7 +15,7 @@ from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.outboxes.outbox_entry import EntrySource
 from gateway.pipeline.flow.outboxes.rejected import RejectedMessage, RejectedStore, Rejection
 from gateway.pipeline.journal.layout_codec import Layouts
-from gateway.uplink.mqtt.hangups import HANG_UP, Denials
+from gateway.uplink.mqtt.hangups import Denials, hang_up_reason
 from gateway.uplink.sparkplug.dead_store import decode_records, encode_records
 from gateway.uplink.sparkplug.undefined import UndefinedValues
 
@@ -35,6 +35,7 @@ class ForbiddenDevices:
         self.denied: Final = Denials[str]()
         self.is_one_at_a_time = False  # each message is followed by a round trip
         self.alone = b""  # the topic of the only message in flight, while messages are sent one at a time
+        self.alone_bytes = 0  # its size
         self._uplink: Final = uplink
         self._devices: Final = devices
         self._series = 0
@@ -62,9 +63,10 @@ class ForbiddenDevices:
         topic, self.alone, self._online_ns = self.alone, b"", None
         if not is_hang_up:
             return False
+        reason = hang_up_reason(self.alone_bytes)
         if self._retried is not None:
             device, self._retried = self._retried, None
-            self._deny(device, now_ns)
+            self._deny(device, now_ns, self.denied.reasons.get(device, reason))
             return True
         self._series += 1
         self.is_one_at_a_time = self._series >= ONE_AT_A_TIME_AFTER
@@ -77,11 +79,11 @@ class ForbiddenDevices:
         if self._suspect[1] == REJECTED_AFTER:
             _log.error(
                 "broker rejects a Sparkplug topic; its values stay on disk and are retried",
-                extra={"uplink": self._uplink, "topic": topic.decode(), "reason": HANG_UP},
+                extra={"uplink": self._uplink, "topic": topic.decode(), "reason": reason},
             )
             if is_of_device:
                 self._suspect = (b"", 0)
-                self._deny(levels[_DEVICE_LEVEL], now_ns)
+                self._deny(levels[_DEVICE_LEVEL], now_ns, reason)
         return is_of_device and suspect in {topic, b""}  # hang-ups at changing topics have another cause
 
     def on_dropped(self, topics: Iterable[str], reason: str, now_ns: int) -> None:
@@ -100,7 +102,7 @@ class ForbiddenDevices:
         """Return the forbidden devices for the status, or an empty string."""
         return self.denied.describe("the topics of the device", str)
 
-    def _deny(self, device: str, now_ns: int, reason: str = HANG_UP) -> None:
+    def _deny(self, device: str, now_ns: int, reason: str) -> None:
         self.denied.deny(device, reason, now_ns, is_disruptive=True)
         self._devices.add(device)
 

@@ -30,6 +30,7 @@ from gateway.kit.mqtt.wire.events import (
 from gateway.kit.mqtt.wire.packets import Subscription, Will
 from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
 from gateway.kit.mqtt.wire.session import State
+from gateway.kit.mqtt.wire.terms import Version
 from gateway.kit.sparkplug.wire.columns import NO_NAMES
 from gateway.kit.sparkplug.wire.commands import MetricCommand, RejectedMetric
 from gateway.kit.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
@@ -116,7 +117,6 @@ class SparkplugUplink:
         self.counters: Final = Counters()
         self.in_flight_max: Final = settings.in_flight_max
         self._monitor: Final = ConnectionMonitor(name, endpoint, session, clock)
-        self._is_v5 = connection.is_v5
         self._clock = clock
         self._next_bd_seq = (
             storage.next_bd_seq if pair is None else lambda: pair.bd_seq(storage.next_bd_seq())
@@ -278,7 +278,9 @@ class SparkplugUplink:
         self._connecting_ns = self._clock.monotonic_ns()
         topic, payload = self.node.start_session(self._next_bd_seq(), self._now_ms())
         will = Will(topic=topic.decode(), payload=payload, qos=1, retain=False)
-        self.session.connect(self._clock.monotonic_ns(), will=will, password=self._password())
+        self.session.connect(
+            self._clock.monotonic_ns(), will=will, password=self._password(), server_name=self._broker()
+        )
 
     def link_closing(self) -> None:
         """Publish NDEATH and disconnect
@@ -296,7 +298,7 @@ class SparkplugUplink:
         topic, payload = self.node.death(self._now_ms())
         if self.session.publish(topic, payload, qos=0, retain=False, token=None):
             self.session.disconnect()
-        elif self._is_v5:  # the window is full, so let the broker publish the will
+        elif self.session.version is Version.V5:  # the window is full, so let the broker publish the will
             self.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
 
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint logs it
@@ -357,7 +359,7 @@ class SparkplugUplink:
             now_ns = self._clock.monotonic_ns()
             self._sender.congestion_window.reset(now_ns - self._connecting_ns)
             if self._echoes is not None:
-                has_reason_codes = self._is_v5 and event.server.maximum_qos > 0
+                has_reason_codes = self.session.version is Version.V5 and event.server.maximum_qos > 0
                 self._echoes.on_connected(self._broker(), has_reason_codes=has_reason_codes)
             subscriptions = [Subscription(filter=name, qos=1) for name in self._filters]
             self._is_accepted = True

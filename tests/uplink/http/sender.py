@@ -99,9 +99,9 @@ class Sender:
         return sends
 
 
-def last_step(folder, uplink):
+def last_step(folder, uplink, rule=None):
     """Run the console's Test, and describe its last step."""
-    site, steps = load(folder, uplink, [{}]), connection_test.Steps()
+    site, steps = load(folder, uplink, [rule or {}]), connection_test.Steps()
     test = connection_test.ConnectionTest(
         name="out", model=site.uplinks["out"].model, site=site, state=folder, clock=SystemClock(), steps=steps
     )

@@ -107,7 +107,6 @@ def uplink_with(outbox: FakeOutbox, *, payload: bytes = b"1", parts: int = 1, qo
     connection = broker_connection(
         endpoint=FakeEndpoint(),
         session=ClientSession(Settings(client_id="gw", clean_start=True, keep_alive_s=0)),
-        is_v5=True,
         clock=FakeClock(),
     )
     uplink = mqtt_uplink(connection)

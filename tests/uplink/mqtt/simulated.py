@@ -357,7 +357,6 @@ class Rig:
                 "u", self.line, clock=Clock(), open_timeout_s=10, backoff=backoff, back=RestoredWhen.OWNER
             ),
             session=session,
-            is_v5=version is Version.V5,
             clock=Clock(),
             password=password,
         )

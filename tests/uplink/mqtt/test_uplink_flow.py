@@ -38,7 +38,7 @@ def uplink_with(
             outgoing_packet_size_max=packet_max,
         )
     )
-    connection = broker_connection(endpoint=FakeEndpoint(), session=session, is_v5=False, clock=FakeClock())
+    connection = broker_connection(endpoint=FakeEndpoint(), session=session, clock=FakeClock())
     uplink = mqtt_uplink(connection)
     uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]  # a stand-in
     return uplink

@@ -158,7 +158,7 @@ class UplinkRig:
         self.commands = RecordedCommands()
         session = ClientSession(Settings(client_id="n", clean_start=True, keep_alive_s=0))
         self.uplink = SparkplugUplink(
-            broker_connection(endpoint=self.endpoint, session=session, is_v5=True, clock=FakeClock()),
+            broker_connection(endpoint=self.endpoint, session=session, clock=FakeClock()),
             SparkplugSettings(
                 in_flight_max=in_flight_max,
                 packet_bytes_max=PACKET_BYTES_MAX,
@@ -275,7 +275,6 @@ async def node(
                 back=RestoredWhen.OWNER,
             ),
             session=ClientSession(Settings(client_id="n", version=Version.V311, clean_start=True)),
-            is_v5=False,
             clock=Clock(),
         )
         uplink = SparkplugUplink(

@@ -15,6 +15,7 @@ from gateway.kit.mqtt.wire.decode import decode, parse_fixed_header
 from gateway.kit.mqtt.wire.events import (
     Acknowledged,
     Connected,
+    ConnectRejected,
     Disconnected,
     Event,
     NoResponse,
@@ -72,12 +73,14 @@ class ClientConnection:
         "_incoming",
         "_keep_alive",
         "_need",
+        "_old_servers",
         "_out",
         "_outgoing",
         "_partial_ns",
         "_reading_since_ns",
         "_requests",
         "_server",
+        "_server_name",
         "_settings",
         "_skip",
         "_state",
@@ -90,7 +93,9 @@ class ClientConnection:
 
     def __init__(self, settings: Settings) -> None:
         self._settings: Final = settings
-        self._version: Final = settings.version
+        self._version = settings.version
+        self._server_name = ""
+        self._old_servers: Final[set[str]] = set()  # those whose next connection uses 3.1.1
         self._timeout_ns: Final = int(settings.response_timeout_s * NS_PER_S)
         # bounded by in_flight_max and by the responses that our limits let the server request
         self._out: Final[list[bytes]] = []
@@ -124,6 +129,21 @@ class ClientConnection:
         return self._state
 
     @property
+    def version(self) -> Version:
+        """The version of the current or last connection."""
+        return self._version
+
+    @property
+    def is_falling_back(self) -> bool:
+        """Whether the server has just rejected 5.0, so that the next connection to it uses 3.1.1."""
+        return self._server_name in self._old_servers
+
+    @property
+    def has_fallen_back(self) -> bool:
+        """Whether the current or last connection uses 3.1.1 because the server rejected 5.0."""
+        return self._version is not self._settings.version
+
+    @property
     def client_id(self) -> str:
         """Our Client Identifier, or the one the server assigned."""
         return self._client_id
@@ -140,17 +160,25 @@ class ClientConnection:
 
     # Connecting and disconnecting
 
-    def connect(self, now_ns: int, *, will: Will | None = None, password: bytes | None = None) -> None:
+    def connect(
+        self, now_ns: int, *, will: Will | None = None, password: bytes | None = None, server_name: str = ""
+    ) -> None:
         """Queue CONNECT on a new connection. Raises LocalProtocolError unless `lost` ended the previous one.
 
-        `will` and `password` override the settings for this connection.
+        `will` and `password` override the settings for this connection. `server_name` distinguishes several
+        servers, for `Settings.may_fall_back`.
         """
         if self._state is not State.DOWN:
             raise LocalProtocolError(
                 f"connect: found a connection that is {self._state.value}, expected lost() first"
             )
         clean_start = self._settings.clean_start or not self._has_state
-        settings = self._settings if will is None else msgspec.structs.replace(self._settings, will=will)
+        self._server_name = server_name
+        version = Version.V311 if self.is_falling_back else self._settings.version
+        self._old_servers.discard(server_name)
+        settings = msgspec.structs.replace(self._settings, version=version, will=will or self._settings.will)
+        self._version = self._incoming.version = self._requests.version = version
+        self._outgoing.use_version(settings)
         if password is not None:
             settings = msgspec.structs.replace(settings, password=password)
         self._out.append(
@@ -369,7 +397,7 @@ class ClientConnection:
         may_be_old = self._state is State.CONNECTING and self._version is Version.V5
         rejection = handshake.parse_v311_rejection(body) if may_be_old else None
         if rejection is not None:
-            self._end(rejection)
+            self._on_rejected(rejection)
         else:
             packet = decode(data[position], body, self._version)
             if isinstance(packet, Publish):
@@ -445,7 +473,7 @@ class ClientConnection:
     def _connack(self, packet: Connack, now_ns: int) -> None:
         rejection = handshake.parse_rejection(packet, self._version)
         if rejection is not None:
-            self._end(rejection)
+            self._on_rejected(rejection)
             return
         if packet.session_present and (self._settings.clean_start or not self._has_state):
             raise protocol_error(
@@ -463,6 +491,14 @@ class ClientConnection:
         )
         self._incoming.open(session_present=packet.session_present)
         self._outgoing.open(self._server, session_present=packet.session_present)
+
+    def _on_rejected(self, rejection: ConnectRejected) -> None:
+        is_too_new = (
+            self._version is Version.V5 and rejection.reason == ReasonCode.UNSUPPORTED_PROTOCOL_VERSION
+        )
+        if is_too_new and self._settings.may_fall_back:
+            self._old_servers.add(self._server_name)
+        self._end(rejection)
 
     # Disconnects and timeouts
 

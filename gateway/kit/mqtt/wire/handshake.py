@@ -14,6 +14,7 @@ from gateway.kit.mqtt.wire.settings import Settings
 from gateway.kit.mqtt.wire.terms import Version
 
 _RECEIVE_MAXIMUM_DEFAULT: Final = 65_535  # MQTT 5.0 §3.1.2.11.3 and §3.2.2.3.3
+_UNACCEPTABLE_VERSION: Final = 1  # MQTT 3.1.1 §3.2.2.3
 
 
 def connect_bytes(settings: Settings, *, client_id: str, clean_start: bool) -> bytes:
@@ -39,7 +40,8 @@ def parse_rejection(packet: Connack, version: Version) -> ConnectRejected | None
     Raises `MqttProtocolError`.
     """
     reason = packet.reason
-    if version is Version.V311:
+    # Some 3.1.1 servers reject the version with their own code 1 in the frame of 5.0, which has no such code.
+    if version is Version.V311 or reason == _UNACCEPTABLE_VERSION:
         if reason not in CONNECT_RETURN_CODES:
             raise malformed_error(
                 "CONNACK (MQTT 3.1.1 section 3.2.2.3)", found=f"code {reason}", expected="0 to 5"

@@ -50,9 +50,19 @@ class Incoming:
     identifiers in 3.1.1.
     """
 
-    __slots__ = ("_aliases", "_known_properties", "_lanes", "_on_this_link", "_out", "_received", "_settings")
+    __slots__ = (
+        "_aliases",
+        "_known_properties",
+        "_lanes",
+        "_on_this_link",
+        "_out",
+        "_received",
+        "_settings",
+        "version",
+    )
 
     def __init__(self, settings: Settings, *, out: list[bytes]) -> None:
+        self.version = settings.version  # of the current connection
         self._settings: Final = settings
         self._out: Final = out
         self._lanes: Final = {1: _Lane(), 2: _Lane()}
@@ -120,7 +130,7 @@ class Incoming:
         """
         settings, lane, known = self._settings, self._lanes[1], self._known_properties
         order, held, end = lane.order, lane.held, len(data)
-        is_v5, size_max = settings.version is Version.V5, settings.maximum_packet_size
+        is_v5, size_max = self.version is Version.V5, settings.maximum_packet_size
         room = settings.receive_maximum + settings.receive_overrun_max - len(self._on_this_link)
         while end - position > 4 and (flags := _PLAIN_FLAGS.get(data[position])) is not None:
             length, at = data[position + 1], position + 2
@@ -161,11 +171,7 @@ class Incoming:
     def remember(self, packet: Publish, body: bytes) -> None:
         """Let `read_plain` reuse a decoded packet's properties. `body` follows the Remaining Length."""
         start = 2 + int.from_bytes(body[:2]) + (2 if packet.qos else 0)
-        if (
-            self._settings.version is Version.V5
-            and body[start] < 128
-            and packet.properties.topic_alias is None
-        ):
+        if self.version is Version.V5 and body[start] < 128 and packet.properties.topic_alias is None:
             if len(self._known_properties) >= _KNOWN_PROPERTIES:
                 self._known_properties.clear()
             self._known_properties[body[start : start + 1 + body[start]]] = packet.properties
@@ -181,7 +187,7 @@ class Incoming:
             raise LocalProtocolError(
                 f"message on {message.topic}: found a second acknowledgement, expected one"
             )
-        lane.decided[message.packet_id] = reason if self._settings.version is Version.V5 else 0
+        lane.decided[message.packet_id] = reason if self.version is Version.V5 else 0
         self._send_acknowledgements(message.qos)
         return True
 
@@ -209,7 +215,7 @@ class Incoming:
         self._received.discard(packet.packet_id)
         self._on_this_link.discard(packet.packet_id)
         reason = 0
-        if not is_known and self._settings.version is Version.V5:
+        if not is_known and self.version is Version.V5:
             reason = ReasonCode.PACKET_IDENTIFIER_NOT_FOUND
         self._reply(PacketType.PUBCOMP, packet.packet_id, reason)
         return is_known
@@ -235,10 +241,10 @@ class Incoming:
 
     def _reply(self, packet_type: PacketType, packet_id: int, reason: int) -> None:
         reply = Acknowledgement(type=packet_type, packet_id=packet_id, reason=reason)
-        self._out.append(encode.acknowledgement(reply, self._settings.version))
+        self._out.append(encode.acknowledgement(reply, self.version))
 
     def _check_receive_maximum(self) -> None:
-        if self._settings.version is Version.V311:
+        if self.version is Version.V311:
             return
         waiting = len(self._lanes[1].order) + len(self._on_this_link)
         if waiting > self._settings.receive_maximum + self._settings.receive_overrun_max:

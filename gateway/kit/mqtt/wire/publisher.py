@@ -69,9 +69,8 @@ class Publisher:
     )
 
     def __init__(self, settings: Settings, *, out: list[bytes], events: list[Event]) -> None:
-        self._is_v5: Final = settings.version is Version.V5
+        self.use_version(settings)
         self._in_flight_max: Final = settings.in_flight_max
-        self._qos_2_max: Final = IN_FLIGHT_MAX if self._is_v5 else settings.qos_2_in_flight_max
         self._qos_2: Final[set[int]] = set()  # identifiers of QoS 2 publishes in flight
         self._out = out  # output buffer shared with the session
         self._events: Final = events  # rejection events for the session to return
@@ -93,6 +92,11 @@ class Publisher:
         self._packet_bytes_max = PACKET_BYTES_MAX
         self._fast_path_bytes = 0
         self._limit = 0  # send window; pending retransmissions count as in flight
+
+    def use_version(self, settings: Settings) -> None:
+        """Encode for `settings.version`, also the publishes that are resent. Call it between connections."""
+        self._is_v5 = settings.version is Version.V5
+        self._qos_2_max = IN_FLIGHT_MAX if self._is_v5 else settings.qos_2_in_flight_max
 
     @property
     def quota(self) -> int:

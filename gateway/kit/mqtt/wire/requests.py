@@ -31,10 +31,10 @@ class _Request(msgspec.Struct):
 class Requests:
     """The pending requests of one connection, oldest first, at most `REQUESTS_MAX`."""
 
-    __slots__ = ("_open", "_out", "_outgoing", "_version")
+    __slots__ = ("_open", "_out", "_outgoing", "version")
 
     def __init__(self, *, version: Version, outgoing: Outgoing, out: list[bytes]) -> None:
-        self._version: Final = version
+        self.version = version  # of the current connection
         self._outgoing: Final = outgoing  # allocates the packet identifiers
         self._out: Final = out
         self._open: Final[dict[int, _Request]] = {}
@@ -95,7 +95,7 @@ class Requests:
                 expected="the identifier of a pending request",
             )
         reasons, count = packet.reasons, request.results.count(None)
-        if packet_name == "UNSUBACK" and self._version is Version.V311:
+        if packet_name == "UNSUBACK" and self.version is Version.V311:
             reasons = (0,) * count
         if len(reasons) != count:
             raise protocol_error(
@@ -128,7 +128,7 @@ class Requests:
         return self._outgoing.new_id()
 
     def _encode(self, packet: Subscribe | Unsubscribe, server: Server) -> bytes:
-        encoded = encode(packet, self._version)
+        encoded = encode(packet, self.version)
         limit = server.maximum_packet_size
         if limit is not None and len(encoded) > limit:
             raise LocalProtocolError(

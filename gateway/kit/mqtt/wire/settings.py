@@ -26,6 +26,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
 
     client_id: str  # "": the server assigns one (5.0), or the session is clean (3.1.1)
     version: Version = Version.V5
+    # After a server has rejected 5.0, the next connection to it uses 3.1.1. The caller must follow
+    # `ClientSession.version`, and publish no properties.
+    may_fall_back: bool = False
     clean_start: bool = False
     resumes_stored_session: bool = False
     session_expiry_s: int = 0  # 0: the session ends with the connection

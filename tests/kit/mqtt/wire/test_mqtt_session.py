@@ -163,7 +163,7 @@ def test_3_1_1_connack_in_response_to_a_5_0_connect_is_understood() -> None:
     [
         ("d0 00", "expected CONNACK"),
         ("20 03 01 00 00", "3.2.2.1.1"),  # Session Present on the first, clean connection
-        ("20 03 00 01 00", "3.2.2.2"),
+        ("20 03 00 02 00", "3.2.2.2"),
         ("20 03 00 00 00 20 03 00 00 00", "CONNACK"),  # a second CONNACK
         ("20 03 00 00 00 f0 00", "AUTH"),  # the client sent no Authentication Method, §4.12
         ("20 03 00 00 00 82 06 00 01 00 00 01 61 00", "2.1.3|SUBSCRIBE|bytes"),
