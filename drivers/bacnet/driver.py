@@ -13,7 +13,7 @@ import msgspec
 
 from drivers.bacnet.link_plan import LinkPlan, Target
 from drivers.bacnet.neighbours import Neighbours
-from drivers.bacnet.network import Network
+from drivers.bacnet.network import AcknowledgeLater, Network
 from drivers.bacnet.reader import Reader, RequestSize, first_problem
 from drivers.bacnet.remote import RemoteDevice, make_network
 from drivers.bacnet.routed_line import RoutedLines
@@ -220,11 +220,14 @@ class BacnetDriver:
             elif name in self._subscriptions and remote.is_source(address):
                 self._subscriptions[name].on_i_am()
 
-    def _on_notification(self, address: Address, notification: Notification, invoke_id: int | None) -> bool:
-        names = (name for name in self._names.get(notification.device, ()) if name in self._subscriptions)
-        return any(
-            self._subscriptions[name].on_notification(address, notification, invoke_id) for name in names
-        )
+    def _on_notification(
+        self, address: Address, notification: Notification, invoke_id: int | None
+    ) -> AcknowledgeLater | bool:
+        for name in self._names.get(notification.device, ()):
+            subscriptions = self._subscriptions.get(name)
+            if subscriptions is not None and subscriptions.on_notification(address, notification, invoke_id):
+                return subscriptions.values.acknowledge_when_stored
+        return False
 
     def _on_change(self, device: str) -> None:
         remote = self.remotes[device]

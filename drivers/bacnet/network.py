@@ -50,6 +50,7 @@ from gateway.kit.parse_error_log import ParseErrorLog
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 Binding: TypeAlias = tuple[Address, IAm]
+AcknowledgeLater: TypeAlias = Callable[[Callable[[], None]], None]  # takes the function that acknowledges
 # Limit (BACnet): Devices that one Who-Is request collects.
 # Beyond: The discovery fails, and asks for a narrower range of instances.
 DISCOVERED_MAX: Final = 65_536
@@ -90,7 +91,9 @@ class Network:
         self.counters: Final[Counter[str]] = Counter()
         self.on_i_am: Callable[[Address, IAm], object] = lambda *_: None
         # returns False for an unknown subscription, so that the device drops it; the int is the invoke ID
-        self.on_notification: Callable[[Address, Notification, int | None], bool | None] = lambda *_: False
+        self.on_notification: Callable[
+            [Address, Notification, int | None], AcknowledgeLater | bool | None
+        ] = lambda *_: False
         self._listen_address, self._broadcast, self._clock = address, broadcast, clock
         self._timeout_ns, self._retries = timeout_ns, retries
         self._registration: Final = None if bbmd is None else Registration(Address(*bbmd), ttl_s)
@@ -337,9 +340,7 @@ class Network:
 
     def _apdu(self, source: Address, apdu: Apdu, now_ns: int) -> None:
         if apdu.type is Pdu.CONFIRMED:
-            self._send_or_drop(
-                encode_frame(self._respond(source, apdu).encode(), destination=source.station), source
-            )
+            self._respond(source, apdu)
         elif apdu.type is not Pdu.UNCONFIRMED:
             outcome = self._transactions.receive(source, apdu, now_ns)
             self._finish([outcome] if outcome else [])
@@ -352,21 +353,28 @@ class Network:
                     watcher((source, i_am))
             self.on_i_am(source, i_am)
 
-    def _notify(self, source: Address, apdu: Apdu) -> bool:
+    def _notify(self, source: Address, apdu: Apdu) -> AcknowledgeLater | bool | None:
         notification = Notification.decode(apdu.data)
         self.counters["notifications"] += 1
         invoke_id = apdu.invoke_id if apdu.type is Pdu.CONFIRMED else None
-        return self.on_notification(source, notification, invoke_id) is not False
+        return self.on_notification(source, notification, invoke_id)
 
-    def _respond(self, source: Address, request: Apdu) -> Apdu:
+    def _respond(self, source: Address, request: Apdu) -> None:
+        def send(response: Apdu) -> None:
+            self._send_or_drop(encode_frame(response.encode(), destination=source.station), source)
+
+        accepted = Apdu(Pdu.SIMPLE_ACK, request.service, request.invoke_id)
         if request.is_segmented:
-            return Apdu(Pdu.ABORT, AbortReason.SEGMENTATION_NOT_SUPPORTED, request.invoke_id, is_server=True)
-        if request.service != Service.CONFIRMED_COV_NOTIFICATION:
-            return Apdu(Pdu.REJECT, RejectReason.UNRECOGNIZED_SERVICE, request.invoke_id)
-        if self._notify(source, request):
-            return Apdu(Pdu.SIMPLE_ACK, request.service, request.invoke_id)
-        error = PropertyError(ErrorClass.SERVICES, ErrorCode.UNKNOWN_SUBSCRIPTION)
-        return Apdu(Pdu.ERROR, request.service, request.invoke_id, error.encode())
+            send(Apdu(Pdu.ABORT, AbortReason.SEGMENTATION_NOT_SUPPORTED, request.invoke_id, is_server=True))
+        elif request.service != Service.CONFIRMED_COV_NOTIFICATION:
+            send(Apdu(Pdu.REJECT, RejectReason.UNRECOGNIZED_SERVICE, request.invoke_id))
+        elif (result := self._notify(source, request)) is False:
+            error = PropertyError(ErrorClass.SERVICES, ErrorCode.UNKNOWN_SUBSCRIPTION)
+            send(Apdu(Pdu.ERROR, request.service, request.invoke_id, error.encode()))
+        elif callable(result):
+            result(lambda: send(accepted))
+        else:
+            send(accepted)
 
 
 def describe_duplicate(instance: int, addresses: Iterable[Address]) -> str:

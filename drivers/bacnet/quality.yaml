@@ -32,12 +32,7 @@ reading:
   COV with renewal, restart detection and polling as a fallback: {status: done, proof: [tests/drivers/bacnet/test_bacnet_subscriptions.py]}
   a repeated or late notification does not overwrite a newer value: {status: done, proof: [tests/drivers/bacnet/test_bacnet_subscriptions.py]}
   first values for the other tags while an unresponsive object is searched for: {status: todo, kind: defect, why: "they arrive when the search ends, within a minute"}
-  notifications acknowledged only once they are on disk:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "The gateway acknowledges a COV notification before it is on disk, so a crash can lose the last changes. It reads the current values again at the next start."
-    remedy: "There is no remedy in the gateway. If every change counts, read a counter that the device keeps."
+  notifications acknowledged only once they are on disk: {status: done, proof: [tests/drivers/bacnet/test_bacnet_subscriptions.py::test_a_notification_is_acknowledged_only_once_it_is_on_disk]}
   cancelling subscriptions when the gateway stops: {status: todo, kind: not-planned, why: "they expire after cov_lifetime"}
   dates, times, whole arrays and structures as tags: {status: todo, kind: not-planned, why: "not implemented"}
   alarms, trend logs, schedules, MS/TP, BACnet/SC, a BACnet server: {status: todo, kind: not-planned, why: "not implemented"}

@@ -14,7 +14,7 @@ from gateway.core import quality as q
 from gateway.core.batch import PART_NS, Batch, BatchCause
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
-from gateway.core.ports import Sink
+from gateway.core.ports import Receipt, Sink
 from gateway.kit.event_batcher import COMM_LOST, EventBatcher
 
 # Limit (BACnet): COV notifications of one device that wait while the storage accepts nothing.
@@ -34,6 +34,7 @@ class SubscribedValues:
         self.batcher: Final = EventBatcher(group.layout, limits=group.limits, starts_with_state=True)
         self.samples: Final = [_UNREAD] * len(group.items)
         self.waiting: Final[deque[Batch]] = deque(maxlen=WAITING_MAX)
+        self._receipt: Receipt | None = None  # of the last batch
         self.discarded = 0
         self.notifications = 0
         self.last_notification: Final = [0] * len(group.items)  # the count when each column was notified
@@ -95,7 +96,17 @@ class SubscribedValues:
     def flush(self) -> None:
         """Pass on the waiting batches that the storage accepts."""
         while self.waiting and not self._sink.is_blocked():
-            self._sink.put(self.waiting.popleft())
+            self._receipt = self._sink.put(self.waiting.popleft())
+
+    def acknowledge_when_stored(self, acknowledge: Callable[[], None]) -> None:
+        """Call back once the values so far are on disk, but never if some wait: the device then retries."""
+        if self.waiting:
+            return
+        if self._receipt is None or self._receipt.is_committed():
+            acknowledge()
+        else:
+            self._receipt.on_commit(acknowledge)
+            self._sink.commit_soon()
 
     def _publish(self, cause: BatchCause, updates: dict[int, Sample], at_ns: int | None = None) -> None:
         if not updates:

@@ -5,6 +5,7 @@ from asyncio import sleep
 import pytest
 
 from drivers.bacnet.subscribed_values import WAITING_MAX
+from drivers.bacnet.wire.apdu import Pdu
 from drivers.bacnet.wire.names import Property, Service
 from drivers.bacnet.wire.values import Enumerated
 from tests.drivers.bacnet.bacnet_site import FaultyDevice, in_virtual_time
@@ -165,6 +166,29 @@ async def test_a_shorter_lifetime_is_renewed_in_time(site):
         await sleep(7)
         assert await is_notified(site, sensor)
     assert "20 s instead of 300 s" in site.report.warning
+
+
+@in_virtual_time
+async def test_a_notification_is_acknowledged_only_once_it_is_on_disk(site):
+    device, sensor, _ = await subscribed(site)
+    send, receive, sent, received = device.send, device.receive, [], []
+    device.send = lambda *message: (sent.append(message), send(*message))
+    device.receive = lambda apdu, peer: (received.append(apdu.type), receive(apdu, peer))
+
+    async def acknowledgements():
+        await sleep(0.3)
+        return received.count(Pdu.SIMPLE_ACK)
+
+    site.sink.commits, site.sink.blocked = False, True
+    sensor.set(2.0)
+    assert await acknowledgements() == 0
+    site.sink.blocked = False
+    assert (await acknowledgements(), site["t"]) == (0, 2.0)
+    send(*sent[0])  # the device's retry
+    assert await acknowledgements() == 0
+    site.sink.commit()
+    assert await acknowledgements() == 1
+    assert [value for value, _ in site.sink.for_tag("t")].count(2.0) == 1
 
 
 @in_virtual_time
