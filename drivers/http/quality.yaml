@@ -26,12 +26,13 @@ webhooks:
   limits on size, rate and time: {status: done, proof: *webhook}
   GET requests, forms and HMAC signatures: {status: todo, kind: not-planned, why: "not implemented"}
   dropping the duplicates of a retried request: {status: done, proof: [tests/drivers/http/test_http_webhook.py::test_a_retry_with_an_idempotency_key_continues_after_the_stored_records, tests/drivers/http/test_http_webhook.py::test_readings_are_marked_if_their_body_is_known_or_they_precede_the_start]}
-  duplicates of a retry without a key, or across a restart:
+  a retry across a restart is dropped or marked: {status: done, proof: [tests/simulation/gateway/test_repeated_messages.py::test_a_webhook_request_is_recognised_after_a_restart]}
+  duplicates of a retry without a key, after a lost response:
     status: exempt
     risk: wrong
-    when: "If a sender repeats a webhook request without an `Idempotency-Key`, or across a restart of the link, its values are passed on twice. Only an SQL database drops them, and only if the device has `time`."
-    remedy: "Send a running total, or a serial number for a [unique column](../send/databases.md#one-row-per-message)."
-    why: "without a key, a retry looks like a second event; keys are kept in memory"
+    when: "If the network loses a webhook's response, and the sender repeats the request without an `Idempotency-Key`, its values are passed on twice without a mark. Only an SQL database drops them, and only if the device has `time`."
+    remedy: "Send an `Idempotency-Key`, or a serial number for a [unique column](../send/databases.md#one-row-per-message)."
+    why: "without a key, the retry of an answered request looks like a second event"
 
 commissioning:
   probe, simulate, browse, explain, test cases and the connection test: {status: done, proof: *tools}

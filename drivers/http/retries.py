@@ -1,55 +1,87 @@
-"""Recognises webhook requests that their sender repeats after status 503 or a lost response."""
+"""Recognises webhook requests that their sender repeats after status 503, a lost response or a restart.
+
+A request is saved as a resume position before its values. That it was answered is saved with the next
+request, or at a stop, so that it costs no commit.
+"""
 
 from __future__ import annotations
 
 import hashlib
+import struct
 from collections import OrderedDict
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from gateway.core.batch import Batch
-from gateway.kit.messages.redeliveries import Redeliveries
+from gateway.core.contracts.resume import ResumePositions
+from gateway.kit.messages.redeliveries import Redeliveries, mark_possible_repeats
 
 # Limit (HTTP driver): Webhook requests of one link that are remembered to recognise retries.
 # Beyond: The retry of an older request is stored again.
 REMEMBERED_MAX: Final = 4096
+# Limit (HTTP driver): Webhook requests of one link that are remembered across a restart.
+# Beyond: The retry of an older request is stored again.
+SAVED_MAX: Final = 256
+_POSITION: Final = struct.Struct("<Q12si")  # number, identity, and the stored records or `_UNANSWERED`
+_UNANSWERED: Final = -1
+_ALL: Final = 1 << 62
 
 
+@dataclass(slots=True)
 class Progress:
-    """The progress of one request, across its attempts."""
+    """The progress of one request, across its attempts. A reading is a pair of a record and a device."""
 
-    __slots__ = ("readings", "stored_records")
-
-    def __init__(self) -> None:
-        self.readings = 0  # pairs of a record and a device, in the order of the body
-        self.stored_records = 0
+    readings: int = 0  # taken so far, in the order of the body
+    doubtful: int = 0  # the first readings, which may have been stored without a response
+    stored_records: int = 0
 
 
 class Attempt:
     """One attempt to deliver a request."""
 
-    def __init__(self, progress: Progress, *, may_repeat: bool, started_ns: int) -> None:
-        """`started_ns` is the wall clock time since which requests are remembered."""
+    def __init__(self, identity: bytes, progress: Progress, *, may_repeat: bool, started_ns: int) -> None:
+        """`started_ns` is the wall clock time since which all requests are remembered."""
+        self.identity: Final = identity
         self.progress: Final = progress
+        self.number = 0  # of its position, once it has one
         self._may_repeat: Final = may_repeat
         self._started_ns: Final = started_ns
         self._redeliveries: Final = Redeliveries()
 
     def mark(self, batches: Sequence[Batch]) -> None:
-        """Mark the values that an earlier attempt may have delivered, also to an earlier run."""
-        self._redeliveries.mark([batch for batch in batches if self._may_repeat or self._is_old(batch)])
+        """Mark the values of the next reading if an earlier attempt may have delivered them."""
+        if is_doubtful := self.progress.readings < self.progress.doubtful:
+            mark_possible_repeats(batches)
+        may_repeat = is_doubtful or self._may_repeat
+        self._redeliveries.mark([batch for batch in batches if may_repeat or self._is_old(batch)])
 
     def _is_old(self, batch: Batch) -> bool:
         times = batch.source_time_ns
         return any(ns and ns < self._started_ns for ns in (times if isinstance(times, tuple) else (times,)))
 
 
+def _key(number: int) -> str:
+    return f"request {number % SAVED_MAX}"
+
+
 class Retries:
-    """The recent requests of one link, in memory."""
+    """The recent requests of one link."""
 
     def __init__(self, started_ns: int) -> None:
         self._started_ns: Final = started_ns
         self._recent: Final[OrderedDict[bytes, Progress]] = OrderedDict()
+        self._positions: ResumePositions | None = None
+        self._unsaved: dict[str, bytes] = {}
+        self._number = 0
+
+    def restore(self, positions: ResumePositions) -> None:
+        """Continue from the requests of the previous run."""
+        self._positions = positions
+        saved = filter(None, (positions.get(_key(number)) for number in range(SAVED_MAX)))
+        for number, identity, stored in sorted(map(_POSITION.unpack, saved)):
+            is_answered, self._number = stored != _UNANSWERED, number
+            self._recent[identity] = Progress(_ALL, 0, stored) if is_answered else Progress(doubtful=_ALL)
 
     def attempt(self, path: str, key: str, body: bytes) -> Attempt:
         """Return the attempt for a request. `key` is its `Idempotency-Key`, or empty.
@@ -59,13 +91,43 @@ class Retries:
         """
         digest = hashlib.sha256(repr((path, key)).encode())
         digest.update(body)
-        earlier = self._recent.get(identity := digest.digest())
-        progress = self._recent[identity] = earlier if key and earlier else Progress()
+        earlier = self._recent.get(identity := digest.digest()[:12])
+        progress = earlier if key and earlier else Progress(doubtful=earlier.doubtful if earlier else 0)
+        self._recent[identity] = progress
         if len(self._recent) > REMEMBERED_MAX:
             self._recent.popitem(last=False)
-        return Attempt(progress, may_repeat=earlier is not None and not key, started_ns=self._started_ns)
+        may_repeat = earlier is not None and not key
+        return Attempt(identity, progress, may_repeat=may_repeat, started_ns=self._started_ns)
+
+    def begin(self, attempt: Attempt) -> None:
+        """Save an attempt, unless that is done. Call it before its values are put."""
+        if not attempt.number:
+            attempt.number = self._number = self._number + 1
+            self._note(attempt, _UNANSWERED)
+            self.save()
+
+    def end(self, attempt: Attempt, *, is_answered: bool) -> None:
+        """Note whether an attempt has had status 200."""
+        progress = attempt.progress
+        if not is_answered:
+            progress.doubtful = max(progress.doubtful, progress.readings)
+            return
+        progress.readings, progress.doubtful = _ALL, 0
+        if attempt.number:
+            self._note(attempt, progress.stored_records)
+
+    def _note(self, attempt: Attempt, stored: int) -> None:
+        if self._number - attempt.number < SAVED_MAX:
+            self._unsaved[_key(attempt.number)] = _POSITION.pack(attempt.number, attempt.identity, stored)
+
+    def save(self) -> None:
+        """Save the changes so far."""
+        changes, self._unsaved = self._unsaved, {}
+        if changes and self._positions is not None:
+            self._positions.put_all((), changes)
 
     def forget_progress(self) -> None:
-        """Let retries start at their first record, because a reload has changed who reads the records."""
-        for identity in self._recent:
-            self._recent[identity] = Progress()
+        """Let unanswered requests start again, because a reload has changed who reads the records."""
+        for identity, progress in self._recent.items():
+            if 0 < progress.readings < _ALL:
+                self._recent[identity] = Progress(doubtful=_ALL)

@@ -28,6 +28,7 @@ from gateway.aio.transport.pump import Traffic
 from gateway.config.parsing.scalars import clip
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.contracts.resume import ResumePositions
 from gateway.core.driver import CompiledLink, LinkReport, LinkState
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.ports import Receipt, Sink
@@ -40,7 +41,7 @@ from gateway.kit.messages.pushing_device import PushingDevice
 from gateway.kit.messages.selection import TooLargeError
 
 # Limit (HTTP driver): Time that a webhook request waits for its values to reach the disk.
-# Beyond: Status 503, with Retry-After. The values may be stored twice.
+# Beyond: Status 503, with Retry-After. The values may be stored twice, the second time with a mark.
 COMMIT_TIMEOUT_S: Final = 20.0
 _IDLE_NS: Final = 300 * NS_PER_S
 _WARNING_NS: Final = 300 * NS_PER_S  # how long the status shows a rejected request
@@ -92,6 +93,7 @@ class Webhook(ReadOnlyDriver):
         self._counts: Final = Counter[str]()
         self._receipts: dict[int, Receipt] = {}  # those of all requests that may be uncommitted, by identity
         self._retries: Final = Retries(clock.wall_ns())
+        self._positions: ResumePositions | None = None
         self._ignored: Final = IgnoredInput(parts.link.name, clock)
         self._rejections: Final = Counter[str]()
         self._warning = "", 0  # the text, and the monotonic time until which it is shown
@@ -127,18 +129,29 @@ class Webhook(ReadOnlyDriver):
         for path in self.bodies.keys() - self._paths:
             del self.bodies[path]
 
+    def use_positions(self, positions: ResumePositions) -> None:
+        """Set the link's resume positions. Implements `ResumingDriver`."""
+        self._positions = positions
+        self._retries.restore(positions)
+
     async def run(self) -> None:
         """Serve, and mark stale tags, until cancelled."""
         self._tasks = asyncio.TaskGroup()
-        async with self._tasks:
-            self._tasks.create_task(self._listener.serve())
-            while True:
-                await asyncio.sleep(1)
-                if not self._sink.is_blocked():
-                    wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
-                    for device in self._devices.values():
-                        for batch in device.expire(wall_ns=wall_ns, now_ns=now_ns):
-                            self._sink.put(batch)
+        try:
+            async with self._tasks:
+                self._tasks.create_task(self._listener.serve())
+                await self._mark_stale_tags()
+        finally:
+            self._retries.save()
+
+    async def _mark_stale_tags(self) -> None:
+        while True:
+            await asyncio.sleep(1)
+            if not self._sink.is_blocked():
+                wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
+                for device in self._devices.values():
+                    for batch in device.expire(wall_ns=wall_ns, now_ns=now_ns):
+                        self._sink.put(batch)
 
     # Status
 
@@ -231,9 +244,12 @@ class Webhook(ReadOnlyDriver):
             self.bodies[path] = body, self._clock.monotonic_ns()
             router = self._parts.routers.get(path)  # None if the path's devices have no tags yet
             attempt = self._retries.attempt(path, head.headers.get("idempotency-key", ""), body)
-            if router is None:
-                return await self._store([(None, (), False)], attempt, peer)
-            return await self._store(router.route(body, self._note_missing_records), attempt, peer)
+            records = (
+                [(None, (), False)] if router is None else router.route(body, self._note_missing_records)
+            )
+            response = await self._store(records, attempt, peer)
+            self._retries.end(attempt, is_answered=response.status == HTTPStatus.OK)
+            return response
         except PayloadError as error:
             return self.reject(413 if isinstance(error, TooLargeError) else 400, f"{path}: {error}", peer)
         finally:
@@ -281,8 +297,10 @@ class Webhook(ReadOnlyDriver):
         wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
         batches = device.read(record, is_listed=is_listed, wall_ns=wall_ns, now_ns=now_ns)
         attempt.mark(batches)
+        self._retries.begin(attempt)
         for batch in batches:
-            receipt = self._sink.put(batch)
+            # With positions, it is not sent before it is on disk, so a retry of an unknown request is new.
+            receipt = self._positions.put_all([batch], {}) if self._positions else self._sink.put(batch)
             self._receipts[id(receipt)] = receipt
             self._counts["values"] += len(batch.values)
         return True

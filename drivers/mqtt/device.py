@@ -10,13 +10,14 @@ from drivers.mqtt.duplicates import Duplicates
 from drivers.mqtt.gateway_format import GatewayReader
 from drivers.mqtt.gateway_payload import GATEWAY, parse_message, parse_status
 from drivers.mqtt.link_plan import DevicePlan, Feed
+from drivers.mqtt.taken_messages import TakenMessages
 from gateway.core.batch import Batch
 from gateway.core.driver import DeviceState
 from gateway.core.quality import COMM_LOST, NOT_YET_READ, is_bad
 from gateway.kit.messages.dry_run import has_field, read_case
 from gateway.kit.messages.models import STALE_AFTER_NS
 from gateway.kit.messages.reader import Age, MessageReader
-from gateway.kit.messages.redeliveries import Redeliveries
+from gateway.kit.messages.redeliveries import Redeliveries, mark_possible_repeats
 from gateway.kit.mqtt.subscriber import Delivery
 from gateway.kit.watches import Watches
 
@@ -56,11 +57,16 @@ class Input:
             age = Age.QUEUED  # a bridge may repeat the last state of an offline device
         else:
             age = Age.LISTED if is_listed else _LIVE
+        is_taken = delivery.is_duplicate and delivery in device.taken
+        if is_taken and self.reader.has_own_time(decoded, delivery.received_ns):
+            device.duplicates.count += 1
+            return []
         batches = self.reader.read_decoded(
             decoded, received_ns=delivery.received_ns, monotonic_ns=delivery.monotonic_ns, age=age
         )
-        if delivery.is_duplicate:
+        if is_taken or (delivery.is_duplicate and not device.taken.is_complete):
             device.redeliveries.mark(batches)
+            mark_possible_repeats(batches)
         if device.offline_ns:
             if batches and _is_older(batches[-1], max(device.offline_ns.values())):
                 batches += self.reader.lose(
@@ -149,13 +155,21 @@ class Device:
     identity: Final[Mapping[str, str]] = {}
 
     def __init__(
-        self, plan: DevicePlan, *, now_ns: int, timestamps: str, duplicates: Duplicates | None = None
+        self,
+        plan: DevicePlan,
+        *,
+        now_ns: int,
+        timestamps: str,
+        duplicates: Duplicates | None = None,
+        taken: TakenMessages | None = None,
     ) -> None:
-        """`now_ns` is the monotonic time. `timestamps` and `duplicates` are the link's."""
+        """`now_ns` is the monotonic time. `timestamps`, `duplicates` and `taken` are the link's."""
         self.plan: Final = plan
         self.name: Final = plan.spec.name
+        self.duplicates: Final = duplicates or Duplicates(plan.spec.link)
+        self.taken: Final = taken or TakenMessages(plan.spec.link)
         self.inputs: Final = [
-            GatewayInput(self, feed, now_ns, duplicates or Duplicates(plan.spec.link))
+            GatewayInput(self, feed, now_ns, self.duplicates)
             if feed.format == GATEWAY
             else Input(self, feed, self._make_reader(feed, now_ns, timestamps))
             for feed in plan.feeds

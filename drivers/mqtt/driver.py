@@ -14,10 +14,12 @@ from drivers.mqtt.duplicates import Duplicates
 from drivers.mqtt.gateway_format import GatewayReader
 from drivers.mqtt.link_plan import LinkPlan, Target
 from drivers.mqtt.routing import Router
+from drivers.mqtt.taken_messages import TakenMessages
 from gateway.core.batch import Batch
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
+from gateway.core.contracts.resume import ResumePositions
 from gateway.core.driver import AddDevices, CompiledLink, LinkReport, PastValues
 from gateway.core.ports import Receipt, Sink
 from gateway.kit.messages.reader import MessageReader, expire_all
@@ -65,6 +67,7 @@ class MqttDriver:
             peer="broker",
         )
         self._duplicates: Final = Duplicates(parts.link.name)
+        self._taken: Final = TakenMessages(parts.link.name)
         self._readers: list[MessageReader | GatewayReader] = []
         self._lost_reason = "not connected to the broker yet"
         self._is_loss_pending = False  # the tags are not marked as lost yet, because the storage is full
@@ -90,7 +93,11 @@ class MqttDriver:
             device = known.get(name)
             if device is None or device.plan is not plan:
                 device = Device(
-                    plan, now_ns=now_ns, timestamps=parts.link.model.timestamps, duplicates=self._duplicates
+                    plan,
+                    now_ns=now_ns,
+                    timestamps=parts.link.model.timestamps,
+                    duplicates=self._duplicates,
+                    taken=self._taken,
                 )
                 device.lost_reason = self._lost_reason
                 if name in known:
@@ -120,6 +127,10 @@ class MqttDriver:
         self._duplicates.set_state_dir(state)
         self._discovery.set_state_dir(state)
 
+    def use_positions(self, positions: ResumePositions) -> None:
+        """Set the link's resume positions. Implements `ResumingDriver`."""
+        self._taken.positions = positions
+
     def recall_from(self, history: PastValues) -> None:
         """Set the history, which shows what was stored before a crash. Implements `ReadsHistory`."""
         self._duplicates.history = history
@@ -132,7 +143,11 @@ class MqttDriver:
             group.create_task(self._discovery.run())
             group.create_task(self._mark_stale_tags())
             group.create_task(self._duplicates.run())
-            await self._subscriber.run()
+            self._taken.restore()
+            try:
+                await self._subscriber.run()
+            finally:
+                self._taken.save()
 
     def report(self, now_ns: int) -> LinkReport:
         """Return the link's status."""
@@ -169,16 +184,20 @@ class MqttDriver:
         self._discovery.release()
         self._duplicates.begin()
         held: list[Receipt] = []
+        taken: list[Delivery] = []
         batches = self._loss_batches()
         read = self._router.read
         for delivery in deliveries:
             found = read(delivery)
             if found is not None:
                 batches += found
+                if delivery.qos:
+                    taken.append(delivery)
             elif (receipt := self._discovery.offer(delivery)) is not None:  # no device has this topic yet
                 held.append(receipt)
         self._points_read += sum([len(batch.values) for batch in batches])
-        return self._duplicates.finish([self._sink.put_all(batches)]) + held
+        stored = self._sink.put_all(batches)
+        return self._duplicates.finish([*self._taken.add(taken, stored)] if taken else [stored]) + held
 
     def _on_skipped(self, topic: str, reason: str) -> None:
         self._router.skip(topic, reason)

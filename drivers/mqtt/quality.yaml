@@ -35,12 +35,7 @@ reading:
   several records in one message: {status: done, proof: [tests/kit/messages/test_message_model.py]}
   a path that selects an item by two keys: {status: todo, kind: not-planned, why: "probe suggests positions; use `records` and `where`"}
   redelivered readings with a device time are recognised: {status: done, proof: [tests/drivers/mqtt/test_mqtt_driver.py::test_redelivered_and_retained_readings_are_marked_but_not_their_equal_successors]}
-  duplicates after a crash, from devices other than a gateway:
-    status: exempt
-    risk: wrong
-    when: "After a crash or a lost connection, the broker repeats unacknowledged messages, and their values are passed on twice. An SQL database drops them if the device has `time`. With `format: gateway`, [most duplicates](../gateways/collecting.md#duplicates) are dropped for all receivers."
-    remedy: "Send a running total, or a serial number for a [unique column](../send/databases.md#one-row-per-message)."
-    why: "their messages have no identity"
+  a redelivery is dropped, or has its device time or a mark: {status: done, proof: [tests/simulation/gateway/test_repeated_messages.py::test_a_redelivery_is_dropped_with_proof_and_marked_in_doubt]}
   detecting messages that the broker dropped:
     status: exempt
     risk: lost

@@ -93,6 +93,7 @@ class Batch(msgspec.Struct, kw_only=True, gc=False):
     is_retained: bool = False  # a stored copy, which confirms nothing: it never gets the time of its arrival
     is_repeated: bool = False  # earlier values with a new quality: windows do not count them as readings
     is_message: bool = False  # the values of exactly one message of a `MessageLink`; not stored
+    is_redelivered: bool = False  # that message may have been taken before an interruption; not stored
     part: ScanPart | None = None  # set on the way to the hub; neither stored nor passed to uplinks
     is_copy: bool = False  # the history has these values in other records, and ignores this one
     # by column, for events that are mere readings: the hub does not report changes up to this size

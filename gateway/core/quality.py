@@ -1,7 +1,7 @@
 """Quality of a value: a level and its reasons, as one integer.
 
 Good is 0, so that one comparison shows whether a whole block is good. The level is in bits 16 and 17, the
-reasons are in bits 0 to 15. A plain integer is much faster than an `enum.IntFlag`, and every value has one.
+reasons are in the others. A plain integer is much faster than an `enum.IntFlag`, and every value has one.
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ DATED_LATER: Final = 1 << 12
 DISAGREE: Final = 1 << 13  # redundant sensors report different values
 PARTIAL: Final = 1 << 14  # an aggregate's interval is only partly covered by data
 SPAN_START: Final = 1 << 15  # time quality: the timestamp is the start of the value's aggregation interval
+POSSIBLE_REPEAT: Final = 1 << 18  # the value is correct, but its event may have been delivered before
 
 DISABLED: Final = BAD | COMM_LOST | BLOCKED  # the quality of a disabled device's tags
 REPLACED: Final = UNCERTAIN | SUBSTITUTED | PARTIAL  # an expression has replaced or omitted an input
@@ -58,8 +59,10 @@ REASON_NAMES: Final[dict[int, str]] = {
     DISAGREE: "disagree",
     PARTIAL: "partial",
     SPAN_START: "span-start",
+    POSSIBLE_REPEAT: "possible-repeat",
 }
 _LEVEL_NAMES: Final[dict[int, str]] = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
+_NOT_OF_VALUE: Final = CLOCK_NOT_SYNCHRONISED | POSSIBLE_REPEAT
 
 
 def level(quality: Quality) -> Quality:
@@ -70,12 +73,20 @@ def level(quality: Quality) -> Quality:
 def of_value(quality: Quality) -> Quality:
     """Return the quality of the value alone, for receivers that get no timestamp.
 
-    An unsynchronised device clock makes only the time uncertain, not the value.
+    An unsynchronised device clock makes only the time uncertain, and a possible repeat only the event.
     """
-    if not quality & CLOCK_NOT_SYNCHRONISED:
+    if not quality & _NOT_OF_VALUE:
         return quality
-    rest = quality & ~CLOCK_NOT_SYNCHRONISED
+    rest = quality & ~_NOT_OF_VALUE
     return GOOD if rest == UNCERTAIN else rest
+
+
+def as_possible_repeat(quality: Quality) -> Quality:
+    """Return the quality of a value that may have been delivered before.
+
+    Plain `UNCERTAIN` is unchanged, because `of_value` would make it good.
+    """
+    return quality if quality == UNCERTAIN else worst(quality, UNCERTAIN | POSSIBLE_REPEAT)
 
 
 def is_good(quality: Quality) -> bool:

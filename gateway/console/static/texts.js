@@ -4,14 +4,15 @@ const LEVELS = ["good", "uncertain", "bad"];
 const REASONS = [
   "comm-lost", "out-of-range", "invalid", "substituted", "blocked", "overflow", "stale", "clock-not-synchronised",
   "no-such-address", "device-failure", "config-fault", "not-yet-read", "dated-later", "disagree", "partial", "span-start",
-]; // indexed by bit, as in gateway/core/quality.py
+  null, null, "possible-repeat",
+]; // indexed by bit, as in gateway/core/quality.py; two bits are the level
 
 /** "good", "uncertain" or "bad". */
 export const levelOf = (quality) => LEVELS[(quality >> 16) & 3];
 
 /** "bad/comm-lost" */
 export function qualityText(quality) {
-  const reasons = REASONS.filter((_, bit) => quality & (1 << bit));
+  const reasons = REASONS.filter((name, bit) => name && quality & (1 << bit));
   return levelOf(quality) + (reasons.length ? `/${reasons.join("+")}` : "");
 }
 

@@ -63,7 +63,9 @@ class _Acknowledger(Recorder):
     def on_stored(self, record: WaitingRecord) -> None:
         """Note that a record is on disk."""
         if record is self.standing:
-            self._is_complete, self._last_record = _is_complete(self.plan, record), record.samples
+            self._is_complete = _is_complete(self.plan, record)
+            if self._is_complete and self.last_record.has_level(self.level):
+                self.last_record.confirm(self.level, record.samples)
             self._wake.set()
 
     def on_repeated(self) -> None:
@@ -151,6 +153,7 @@ class MessageHandshake(MessageRecorder):
         self._acknowledger: Final = _Acknowledger(plan, ports, progress)
         self._acknowledger.is_open = self._is_saved_open = self._state.is_unacknowledged
         self._is_newest = False  # the message that is being processed has changed the current level
+        self._of_level: WaitingRecord | None = None  # the record of that level, even after an interruption
         self._failed: list[ReadResult] = []  # the last failed reads of `_retried`
         self._retried: WaitingRecord | None = None
         self._may_be_idle = False  # that message has a first or reset counter
@@ -247,7 +250,8 @@ class MessageHandshake(MessageRecorder):
         if not self._is_newest:  # a late message that shows the acknowledgement has had its record
             return fires and not self._is_acknowledged(message, trigger)
         self._acknowledger.expect(None)
-        self._state.recorded = self._held = None
+        self._acknowledger.last_record.follow(self.level)
+        self._state.recorded = self._held = self._of_level = None
         if self._retried is not None:  # the device may overwrite the values now
             self._add(self._retried, dict(zip(self._polled, self._failed[-1].samples, strict=True)))
             self._retried = None
@@ -303,8 +307,10 @@ class MessageHandshake(MessageRecorder):
         self._held = self._open if self._is_newest and self._may_be_idle and not message.is_past else None
         if self._held is not None:
             self._wake.set()
-        if self._is_newest:
-            self._acknowledger.expect(self._open)
+        if self._is_newest and (record := self._open) is not None:
+            record.may_repeat |= self._acknowledger.last_record.has_level(self.level)
+            self._acknowledger.expect(record)
+            self._of_level = record
             self._failed = []
 
     def _time_out(self) -> None:
@@ -343,5 +349,8 @@ class MessageHandshake(MessageRecorder):
             and _is_complete(self.plan, record)
         ):
             self._state.recorded = {column.key: sample.value for column, sample in record.inputs.items()}
+        if record is self._of_level and _is_complete(self.plan, record):
+            self._acknowledger.last_record.announce(self.level)
+            record.is_saved = True
         super()._store(record, reason)
         self._file.receipt.on_commit(lambda: self._acknowledger.on_stored(record))

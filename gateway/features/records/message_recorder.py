@@ -49,7 +49,8 @@ class WaitingRecord(msgspec.Struct, eq=False, kw_only=True):
     since_ns: int  # monotonic
     time_ns: int | None  # the message's own time
     later: Collection[int] = ()  # the fields whose values are not from the time of the message
-    is_saved: bool = False  # the trigger file may have it
+    is_saved: bool = False  # a restart may store it again, so it is not sent before it is on disk
+    may_repeat: bool = False
 
 
 class MessageRecorder:
@@ -145,12 +146,14 @@ class MessageRecorder:
         return state
 
     def _restore(self, saved: SavedRecord) -> WaitingRecord:
-        """Return a record of an earlier run. It is too late to read its other tags."""
+        """Return a record of an earlier run. It may have been sent, and it is too late to read its tags."""
         doubt = UNCONFIRMED if saved.time_ns is None else q.GOOD
         samples: list[Sample | None] = [
             Sample(*saved.samples.get(field.column.key, ABSENT)).degraded(doubt) for field in self.plan.fields
         ]
-        return WaitingRecord(samples=samples, inputs={}, since_ns=0, time_ns=saved.time_ns, is_saved=True)
+        return WaitingRecord(
+            samples=samples, inputs={}, since_ns=0, time_ns=saved.time_ns, is_saved=True, may_repeat=True
+        )
 
     # Messages
 
@@ -261,6 +264,7 @@ class MessageRecorder:
             inputs=samples,
             since_ns=self._ports.clock.monotonic_ns(),
             time_ns=None if doubt else time_ns,
+            may_repeat=message.is_redelivered or self._may_repeat_state(message, trigger),
         )
         is_old = message.received_ns - (record.time_ns or message.received_ns) > self.plan.spec.timeout_ns
         if is_old or message.is_past or trigger.quality & q.STALE:
@@ -270,6 +274,14 @@ class MessageRecorder:
         self._file.count_waiting(1)
         if None in record.samples:
             self._wake.set()
+
+    def _may_repeat_state(self, message: Message, trigger: Sample) -> bool:
+        """Return whether a historical counter has a record from a state, though with other values."""
+        time_ns = newest_time(message.fields.values())[0] or 0
+        return (message.is_past and not message.is_state and not self.plan.spec.is_on_rise) and any(
+            record.after_ns <= time_ns <= record.upto_ns and record.values[0] == trigger.value
+            for record in self._state.from_states
+        )
 
     def _later_fields(self, message: Message) -> set[int]:
         """Return the fields whose values may be much newer than a delayed message."""
@@ -356,7 +368,7 @@ class MessageRecorder:
 
     def _store(self, record: WaitingRecord, reason: str) -> None:
         samples = [sample or ABSENT for sample in record.samples]
-        batch = record_batch(self.plan, samples, self._ports.clock)
+        batch = record_batch(self.plan, samples, self._ports.clock, may_repeat=record.may_repeat)
         if record.time_ns is not None and batch.received_ns - record.time_ns > self.plan.spec.timeout_ns:
             batch.source_time_ns = record.time_ns
         receipt = self._ports.hub.put_withheld(batch) if record.is_saved else self._ports.hub.put(batch)

@@ -53,6 +53,7 @@ class RecordPlan(msgspec.Struct, frozen=True, kw_only=True):
     trigger: Source
     trigger_key: tuple[str, str, str]  # the identity, station and address of the trigger
     acknowledge: Source | None
+    handshake: str  # identifies `acknowledge` by its address, so that it survives a rename
     within_ns: int  # the time in which the device shows a write to `acknowledge`; 0 without that tag
     fields: tuple[Source, ...]  # in the order of `layout`
     pushed: frozenset[Layout]  # the layouts of its device tags that arrive in messages
@@ -95,6 +96,7 @@ def plan_records(compiled: CompiledSite) -> tuple[RecordPlan, ...] | None:
             trigger=trigger,
             trigger_key=_trigger_key(points, spec.trigger),
             acknowledge=acknowledge,
+            handshake=_handshake(points, spec.acknowledge) if spec.acknowledge else "",
             within_ns=_within_ns(compiled.site, spec.acknowledge) if spec.acknowledge else 0,
             fields=fields,
             pushed=read & pushed,
@@ -111,6 +113,11 @@ def _within_ns(site: Site, name: str) -> int:
     write = site.devices[device].tags[tag].model.write
     assert write is not None, name  # validation requires a writable tag
     return write.within_ns
+
+
+def _handshake(points: FieldPoints, name: str) -> str:
+    identity, station, address = _trigger_key(points, name)
+    return f"{station} {address}" if address else identity
 
 
 def _trigger_key(points: FieldPoints, name: str) -> tuple[str, str, str]:

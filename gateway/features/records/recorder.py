@@ -1,8 +1,8 @@
 """The state machine of one record: observe the trigger, read, store, acknowledge.
 
-Nothing is saved across a restart. With an acknowledgement, the device holds the state of the handshake: a
-trigger that differs from its acknowledgement still needs a record. The acknowledgement is written only for a
-record that this run has stored since the trigger last changed or was lost. A confirmed write is not trusted:
+With an acknowledgement, the device holds the state of the handshake: a trigger that differs from its
+acknowledgement is read again after each interruption. If `last_record` shows that it has a record already,
+the new one is dropped if a counter proves that, and is marked otherwise. A confirmed write is not trusted:
 the two tags are compared at every scan.
 The handshake pauses while the acknowledgement has a foreign value; see `acknowledgement_guard`.
 """
@@ -22,10 +22,12 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, all_columns
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import CommandResult
-from gateway.core.point import Point, Value, ValueType
+from gateway.core.contracts.resume import ResumePositions
+from gateway.core.point import Point, Priority, Value, ValueType
 from gateway.features.records.acknowledgement_guard import AcknowledgementGuard
 from gateway.features.records.acknowledgement_writes import AcknowledgementWrites
 from gateway.features.records.fresh_read import Sample, rows_of
+from gateway.features.records.last_record import LastRecord
 from gateway.features.records.plan import RecordPlan, Source
 from gateway.features.records.progress import Progress
 from gateway.features.records.reader import Moment, Reader, ReadResult, watch
@@ -48,25 +50,23 @@ class RecorderPorts(msgspec.Struct, frozen=True, kw_only=True):
     write: Callable[[str, str, Value, str], Awaitable[CommandResult]]  # (device, tag, value, issuer)
     journal_failure: Callable[[], str]  # why the journal no longer stores anything, or ""
     triggers: TriggerFile
+    positions: ResumePositions
     may_write: Callable[[], bool] = lambda: True  # False on a gateway of a pair that is not active
 
 
-def record_batch(plan: RecordPlan, samples: Sequence[Sample], clock: Clock) -> Batch:
+def record_batch(plan: RecordPlan, samples: Sequence[Sample], clock: Clock, *, may_repeat: bool) -> Batch:
     """Return a record with the current time."""
+    qualities = [q.of_value(sample.quality) for sample in samples]
     return Batch(
         layout=plan.layout,
         values=tuple([sample.value for sample in samples]),
-        quality=tuple([q.of_value(sample.quality) for sample in samples]),
+        quality=tuple(map(q.as_possible_repeat, qualities) if may_repeat else qualities),
         columns=all_columns(len(samples)),
         kind=BatchKind.EVENT,  # events pass every deadband and rate limit
         cause=BatchCause.EVENT,
         received_ns=clock.wall_ns(),
         monotonic_ns=clock.monotonic_ns(),
     )
-
-
-def _values(samples: Sequence[Sample | None]) -> list[Value]:
-    return [None if sample is None else sample.value for sample in samples]
 
 
 class Recorder:
@@ -90,8 +90,7 @@ class Recorder:
         self._writable = -1  # the version that can be acknowledged without reading the acknowledgement first
         self._settled = -1  # the version that needs no step, unless a reading shows that the tags differ
         self._writes = AcknowledgementWrites()  # for the current version
-        self._last_record: Sequence[Sample | None] = ()  # the last one that is on disk
-        self._is_count_recorded = False  # that record is of the counter's present value
+        self.last_record: Final = LastRecord(ports.positions, plan.handshake)
         self._failures = 0  # successive failures
         self._guard: Final = AcknowledgementGuard(is_on_rise=plan.spec.is_on_rise)
         self._wake: Final = asyncio.Event()
@@ -159,7 +158,6 @@ class Recorder:
         if self._address.has_moved():
             if self._due is not None:
                 self._due, self.level = None, self._level_before_due
-            self._is_count_recorded = False
             self._interrupt("")
         if self._due is None:
             self._level_before_due = self.level
@@ -167,7 +165,7 @@ class Recorder:
         level = bool(sample.value) if spec.is_on_rise else sample.value
         if was_observed and level == before:
             return
-        self._is_count_recorded &= level == before
+        self.last_record.follow(level)
         self.level, self._is_observed, self.progress.interruption = level, True, ""
         self._advance()
         self._guard.expect_earlier_writes(level)
@@ -305,6 +303,7 @@ class Recorder:
                 # The partner serves the trigger. After a takeover, the acknowledgement shows whether it did.
                 self.progress.resume()
                 self._guard.restart()
+                self.last_record.assume(self.level if self._is_observed else None)
                 await self._suspend()
             elif self.progress.is_paused:
                 await self._suspend()
@@ -333,7 +332,6 @@ class Recorder:
     async def _suspend(self) -> None:
         """Wait briefly without serving the trigger. The handshake resumes by comparing the two tags."""
         self._due, self._writable, self._settled = None, -1, -1
-        self._is_count_recorded = False
         self._writes.allow_more()
         self.progress.counts.step, self.progress.obstacle = "idle", ""
         self._is_between_steps.set()
@@ -362,23 +360,20 @@ class Recorder:
             progress.counts.incomplete_total += 1
             progress.lose("a record is incomplete", result.failure)
         self._due, progress.obstacle = None, ""
-        samples = result.samples[: len(plan.fields)]
-        may_repeat = writes.may_have_arrived or self._is_count_recorded
-        if not (may_repeat and _values(samples) == _values(self._last_record)):
-            level = self.level
-            if not await self._store(samples):
-                return
-            self._last_record, writes.is_counted = samples, False
-            # After an outage, a set bit or a count of 1 can also be the first cycle of a restarted device.
-            self._is_count_recorded = self._has_handshake and level == self.level != 1
-        self._stored = self._writable = version
+        if await self._store(result.samples[: len(plan.fields)]):
+            self._stored = self._writable = version
 
     async def _store(self, samples: Sequence[Sample]) -> bool:
-        """Put a record into the journal, and return whether it is on disk."""
-        hub, clock, progress = self._ports.hub, self._ports.clock, self.progress
+        """Put a record into the journal unless that has it, and return whether it is on disk."""
+        hub, progress, last, level = self._ports.hub, self.progress, self.last_record, self.level
         progress.counts.step = "storing"
         self._is_between_steps.clear()
-        batch = record_batch(self.plan, samples, clock)
+        writes, is_equal = self._writes, last.has_values(level, samples)
+        # A set bit or a count of 1 identifies no cycle: it can also be the first of a restarted device.
+        is_new = not is_equal or level == 1
+        # A device holds its values until the acknowledgement, so other values after it are another cycle's.
+        may_repeat = is_equal or (last.has_level(level) and not writes.confirmed)
+        batch = record_batch(self.plan, samples, self._ports.clock, may_repeat=may_repeat)
         try:
             while hub.is_blocked():
                 progress.fail("cannot store a record", "the journal is full")
@@ -387,7 +382,13 @@ class Recorder:
             progress.miss("the record was stopped before it could be stored")
             raise
         committed = asyncio.Event()
-        hub.put(batch).on_commit(committed.set)
+        if not self._has_handshake:
+            hub.put(batch).on_commit(committed.set)
+        elif is_new:
+            last.put(level, batch, samples).on_commit(committed.set)
+            last.follow(self.level)  # it may have changed while the journal was full
+        else:
+            hub.on_commit(Priority.NORMAL, committed.set)
         hub.commit_soon()
         while not (failure := self._ports.journal_failure()) and not committed.is_set():
             await wait_at_most(STORAGE_CHECK_S, committed)
@@ -396,7 +397,8 @@ class Recorder:
         if failure:  # the record was delivered live at most; repeating it would not store it
             self._withhold(failure)
             return False
-        progress.counts.stored_total += 1
+        progress.counts.stored_total += is_new
+        writes.is_counted &= not is_new
         progress.obstacle = ""
         return True
 
@@ -428,8 +430,6 @@ class Recorder:
             if writes.confirmed:
                 progress.note("the acknowledgement differs from the trigger after a confirmed write")
             if not is_reset and self._stored != version:
-                if not writes.may_have_arrived:
-                    progress.note("found an unacknowledged trigger; its record may repeat the previous one")
                 self._due = self._now()
                 return
         await self._write_acknowledgement(tag.column.point, is_reset=is_reset)

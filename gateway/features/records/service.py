@@ -15,6 +15,7 @@ from gateway.aio.tasks.supervisor import Supervisor
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.ports import Devices, Ports
 from gateway.core.command import Command, CommandResult
+from gateway.core.contracts.resume import ResumePositions
 from gateway.core.errors import StorageError
 from gateway.core.health.components import Component
 from gateway.core.health.metrics import MetricFamily, MetricSample
@@ -206,6 +207,7 @@ def create(ports: Ports) -> Records:
         write=write,
         may_write=lambda: ports.host(OutputGate).allows(Output.WRITE),
         journal_failure=journal_failure,
+        positions=ports.host(ResumePositions),
         triggers=TriggerFile(ports.filesystem, ports.state / TRIGGERS, journal_failure),
     )
     saved = recorder_ports.triggers.read()
@@ -216,7 +218,7 @@ def create(ports: Ports) -> Records:
 def drop_journalled(states: dict[str, TriggerState], journal: Journal) -> None:
     """Remove the waiting records that all their streams have. Blocks.
 
-    Records are stored in order, so these are the first ones. In doubt, a record is kept and may repeat.
+    Records are stored in order, so these are the first ones. In doubt, a record is kept, and is marked.
     """
     marks = {name: state.mark for name, state in states.items() if state.mark is not None}
     if not marks:

@@ -174,6 +174,12 @@ class MessageReader:
             batch.recurrence, self._is_first_scan = Recurrence.PAST, False
         return [batch]
 
+    def has_own_time(self, record: Any, received_ns: int) -> bool:
+        """Return whether a record has one device time for all its values."""
+        if self._time_path is None or self._compiled.items is not None:
+            return False
+        return self._own_time(follow(record, self._time_steps), received_ns) is not None
+
     def set_default_stale_after(self, default_ns: int) -> None:
         """Replace `default_stale_after_ns`, also for the values that were already read."""
         for row, state in enumerate(self._settled_states()):

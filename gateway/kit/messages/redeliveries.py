@@ -6,6 +6,19 @@ from collections.abc import Iterable
 from typing import Final
 
 from gateway.core.batch import Batch, Recurrence
+from gateway.core.quality import as_possible_repeat
+
+
+def mark_possible_repeats(batches: Iterable[Batch]) -> None:
+    """Mark a message that may have been taken before. A value with a device time has that as its identity."""
+    for batch in batches:
+        batch.is_redelivered = True
+        batch.quality = tuple(
+            [
+                quality if time_ns is not None else as_possible_repeat(quality)
+                for _, _, quality, time_ns in batch.rows()
+            ]
+        )
 
 
 class Redeliveries:

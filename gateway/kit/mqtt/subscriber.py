@@ -66,6 +66,7 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     received_ns: int = 0
     monotonic_ns: int = 0
     qos: int = 1
+    packet_id: int = 0  # 0 with QoS 0
 
 
 class Subscriber:
@@ -324,6 +325,7 @@ class Subscriber:
                 wall_ns,
                 now_ns,
                 m.qos,
+                m.packet_id,
             )
             for m in messages
         ]

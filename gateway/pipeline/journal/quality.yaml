@@ -131,32 +131,30 @@ records and rows:
     why: "the values alone cannot be told from those of a working handshake"
   a record's handshake with a device that sends only changes continues by itself after a restart:
     status: exempt
-    risk: wrong
-    when: "If the gateway restarts during the handshake of a record from messages, it waits until the device repeats its state. With `on: rise`, that cycle is then recorded again, which is logged."
-    remedy: "Let the device repeat its state while it waits, and use a counter with `on: change`."
+    risk: lost
+    when: "If the gateway restarts during the handshake of a record from messages, it waits until the device repeats its state, and the record is degraded. A device that gives up waiting can skip cycles."
+    remedy: "Let the device repeat its state while it waits."
     why: "only a new message may cause a write"
-  a waiting record never repeats:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A crash can repeat a record that was waiting for other tags, with `durability: spill`, with two rules, or if the journal was full, had deleted it or had grown by 16 MB meanwhile."
-    remedy: "Include a serial number and a cycle counter, and give the table a `UNIQUE` key of both."
+  a waiting record that a crash may repeat is marked: {status: done, proof: [tests/simulation/gateway/test_message_records.py::test_a_silent_device_stalls_no_message_and_waiting_records_survive_a_kill]}
   a birth and its history give one row in a table: {status: done, proof: [tests/pipeline/flow/test_rows_of_messages.py::test_a_birth_stands_for_one_message_of_the_history]}
   a birth and its history never give two records:
     status: todo
     kind: defect
     risk: wrong
-    when: "A Sparkplug birth and the history that follows it can give two records for one event, if the record's other metrics changed before the birth."
-    remedy: "Include a serial number and a cycle counter, and give the table a `UNIQUE` key of both."
+    when: "A Sparkplug birth and the history that follows it can give two unmarked records for one event, with `on: rise`, if the record's other metrics changed before the birth."
+    remedy: "Use a counter with `on: change`."
   a record from messages is healthy while its device is idle: {status: todo, kind: defect, why: "after a lost connection or stale_after it is degraded until the next message"}
-  a cycle is recorded once although its handshake is interrupted:
-    status: exempt
-    risk: wrong
-    common: "Repeated cycles"
-    when: "A cycle can be recorded twice if a restart, a reload or a lost device interrupts its handshake."
-    remedy: "Include a serial number and a cycle counter, and give the table a `UNIQUE` key of both."
+  a cycle whose handshake is interrupted is recorded once, or its repeat is marked:
+    status: done
     proof:
+      - tests/features/records/test_recorder.py::test_an_interrupted_cycle_is_dropped_only_with_proof_and_otherwise_marked
       - tests/system/test_common_limits.py::test_a_unique_serial_number_stores_an_interrupted_cycle_once
+  calculations mark what includes a possible repeat:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A total, window or calculated tag counts a record that is marked `possible-repeat` like any other, and its result is good. Servers show that record as good too."
+    remedy: "Use a counter with `on: change`, whose repeats are dropped, or count in the receiver."
   every trigger is seen without a handshake:
     status: exempt
     risk: lost

@@ -37,6 +37,7 @@ class QualityCause(enum.StrEnum):
     DISAGREE = "disagree"
     PARTIAL = "partial"
     CLOCK = "clock"
+    POSSIBLE_REPEAT = "possible_repeat"
     UNSPECIFIED = "unspecified"
 
 
@@ -70,6 +71,7 @@ _BY_REASON: Final = {  # the first match counts
     q.DISAGREE: QualityCause.DISAGREE,
     q.PARTIAL: QualityCause.PARTIAL,
     q.CLOCK_NOT_SYNCHRONISED: QualityCause.CLOCK,
+    q.POSSIBLE_REPEAT: QualityCause.POSSIBLE_REPEAT,
 }
 _REASONS_OF_CALCULATIONS: Final = q.OUT_OF_RANGE | q.NOT_YET_READ | q.DISAGREE | q.PARTIAL
 _CHECK_TYPE: Final = "Compare the tag's type, word order and scale with the device's manual."
@@ -169,6 +171,10 @@ TEXTS: Final[dict[QualityCause, tuple[str, ...]]] = {
     QualityCause.CLOCK: (
         "The value's timestamp is not reliable.",
         "Synchronise the clocks of the device and the gateway.",
+    ),
+    QualityCause.POSSIBLE_REPEAT: (
+        "The value is correct, but it may have been delivered before an interruption.",
+        "Compare it with the previous value before you count it.",
     ),
     QualityCause.UNSPECIFIED: (
         "The device marks the value as not good, and gives no known reason.",

@@ -27,8 +27,8 @@ _INVALID: Final = q.BAD | q.INVALID
 _NO_ADDRESS: Final = q.BAD | q.NO_SUCH_ADDRESS
 _NOT_CURRENT: Final = q.COMM_LOST | q.NOT_YET_READ | q.STALE
 _INPUT_MISSING: Final = _NOT_CURRENT | q.BLOCKED | q.SUBSTITUTED
-# These describe the time or the interval of a value, not the value.
-_ABOUT_TIME: Final = q.CLOCK_NOT_SYNCHRONISED | q.DATED_LATER | q.SPAN_START | q.PARTIAL
+# These describe the time, the interval or the delivery of a value, not the value.
+_ABOUT_TIME: Final = q.CLOCK_NOT_SYNCHRONISED | q.DATED_LATER | q.SPAN_START | q.PARTIAL | q.POSSIBLE_REPEAT
 
 
 class TagAssessor:

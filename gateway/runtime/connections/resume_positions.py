@@ -53,16 +53,22 @@ class PositionStore:
         """Return the positions for the driver of a link."""
         return LinkPositions(self, _prefix(link))
 
+    def of_services(self) -> LinkPositions:
+        """Return the positions for services. A pair does not share them."""
+        return LinkPositions(self, "@service ")
+
     def get(self, key: str) -> bytes | None:
         """Return the newest position of a key with its link's prefix."""
         return self._newest.get(key) or None
 
     def put_all(self, prefix: str, batches: Sequence[Batch], positions: Mapping[str, bytes]) -> Receipt:
         """Put the batches of a link, and store the positions, whose keys have its prefix."""
+        if not positions:
+            return self._put_batches(batches)
         store, deferred = self._store, self._deferred.get(prefix)
         with store.journal.commit_lock():
             others = store.ends_of_other_lanes()
-            receipt = self._put_batches(batches)
+            receipt = self._put_batches(batches) if batches else COMMITTED  # it may be called in `Hub.put`
             self._newest.update(positions)
             has_messages = any(batch.is_message for batch in batches)  # their rows are stored elsewhere
             if not (deferred or has_messages) and others == store.ends_of_other_lanes():

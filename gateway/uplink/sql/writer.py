@@ -6,6 +6,7 @@ import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from gateway.core.quality import POSSIBLE_REPEAT, REASON_NAMES
 from gateway.uplink.batching.sink import NotReadyError, Row, RowRejection
 from gateway.uplink.sql.database import ServerError
 from gateway.uplink.sql.dialect import Dialect, Run, Skip
@@ -75,9 +76,15 @@ class Writer:
         return refusals
 
     async def has_equal_row(self, name: bytes, row: WideRow) -> bool:
-        """Return whether the user's table has a row with the same values, and the same source time if any."""
+        """Return whether the user's table has a row with the same values, and the same source time if any.
+
+        The quality of a possible repeat is not compared, because its original has another.
+        """
         table = await self._dialect.describe_table(name.decode())
         [fields] = table.objects([row if row.is_dated else row.without_time()], row.values, row.time_column)
+        if REASON_NAMES[POSSIBLE_REPEAT] in row.context.get("quality", ""):
+            values = table.columns_for(row.values).values()
+            fields = {name: fields[name] for name in fields if name in values or not name.endswith("quality")}
         return await self._dialect.has_row(table, fields)
 
     def committed(self) -> None:

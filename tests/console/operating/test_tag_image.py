@@ -107,4 +107,4 @@ def test_pages_know_every_quality_reason() -> None:
         r"REASONS = \[(.*?)\]", (all_parts().packages[0] / "static/texts.js").read_text(), re.DOTALL
     )
     assert match is not None
-    assert re.findall(r'"([\w-]+)"', match[1]) == [REASON_NAMES[1 << bit] for bit in range(16)]
+    assert re.findall(r'"([\w-]+)"|null', match[1]) == [REASON_NAMES.get(1 << bit, "") for bit in range(19)]

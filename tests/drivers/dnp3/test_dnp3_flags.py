@@ -29,7 +29,7 @@ def test_quality_round_trips_through_flags(kind: Flags) -> None:
 def test_bad_and_uncertain_quality_is_visible_in_flags(kind: Flags) -> None:
     for reason in (0, *q.REASON_NAMES):
         assert not quality_to_flags(q.BAD | reason, kind) & Flag.ONLINE
-        if reason == q.CLOCK_NOT_SYNCHRONISED:  # reported in the event's time, not in the value's flags
+        if reason in {q.CLOCK_NOT_SYNCHRONISED, q.POSSIBLE_REPEAT}:  # they describe the event, not the value
             assert quality_to_flags(q.UNCERTAIN | reason, kind) == Flag.ONLINE
             continue
         assert quality_to_flags(q.UNCERTAIN | reason, kind) & ~Flag.ONLINE, q.describe(q.UNCERTAIN | reason)

@@ -203,8 +203,10 @@ def test_redelivered_and_retained_readings_are_marked_but_not_their_equal_succes
     rig, batches = Rig(tmp_path, {"scale": {"topic": "t", "time": "t", "tags": {"kg": {"at": "kg"}}}}), []
     rig.sink.put = batches.append
     message = {"kg": 25, "t": rig.clock.wall_ns() // 10**9}
-    for flags in ({"is_retained": True}, {"is_duplicate": True}, {"is_duplicate": True}, {}):
-        rig.deliver("t", message, **flags)
+    rig.deliver("t", message, is_retained=True, qos=0)
+    for packet_id, is_duplicate in enumerate([True, True, False], 1):  # as after a crash
+        rig.deliver("t", message, is_duplicate=is_duplicate, packet_id=packet_id)
     rig.driver._on_connected()
-    rig.deliver("t", message, is_duplicate=True)
-    assert [batch.recurrence is Recurrence.PAST for batch in batches] == [True, True, False, False, True]
+    for packet_id in (3, 4):  # only the first was taken before
+        rig.deliver("t", message, is_duplicate=True, packet_id=packet_id)
+    assert [batch.recurrence is Recurrence.PAST for batch in batches] == [True, True, False, False, False]

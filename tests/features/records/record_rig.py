@@ -89,6 +89,17 @@ class Receipt(asyncio.Event):
 
     def on_commit(self, callback):
         self.callback = callback
+        if self.is_set():
+            callback()
+
+
+class Positions(dict):
+    def __init__(self, hub):
+        self._hub = hub
+
+    def put_all(self, batches, positions):
+        self.update(positions)
+        return self._hub.put(*batches) if batches else None
 
 
 class Journal:
@@ -194,6 +205,7 @@ class Rig:
         )
         self.connect(compiled)
         self.plc = Plc(self.hub, compiled.links["plc"].layouts, self.journal)
+        self._positions = Positions(self.hub)
         self.service = self._new_service()
 
     def connect(self, compiled):
@@ -209,6 +221,7 @@ class Rig:
             reader=Reader(hub=self.hub, devices=self.plc, clock=Clock()),
             clock=Clock(),
             write=self.plc.write,
+            positions=self._positions,
             may_write=lambda: self.is_active,
             journal_failure=lambda: self.journal.failure,
             triggers=TriggerFile(RealFileSystem(), self._folder / "triggers", lambda: self.journal.failure),
@@ -241,6 +254,15 @@ class Rig:
     @property
     def records(self):
         return [batch.values for batch in self.journal.batches]
+
+    @property
+    def unmarked(self):
+        batches = self.journal.batches
+        return [
+            batch.values
+            for batch in batches
+            if not all(q.POSSIBLE_REPEAT & bits for bits in batch.quality_column())
+        ]
 
     @property
     def status(self):

@@ -205,15 +205,17 @@ async def test_an_acknowledgement_is_not_repeated_while_the_device_still_shows_t
 @pytest.mark.parametrize("overwrites", [1, 3])
 @pytest.mark.parametrize(
     ("record", "trigger", "write"),
-    [(ACK, {"done": True}, ("ack", True, 1)), (ECHO, {"count": 1}, ("echo", 1, 1))],
+    [(ACK, {"done": True}, ("ack", True)), (ECHO, {"count": 1}, ("echo", 1))],
 )
 def test_an_overwritten_acknowledgement_is_written_again(tmp_path, record, trigger, write, overwrites):
     async def main():
         async with running(tmp_path, **record) as rig:
             rig.plc.overwrites = overwrites
             await rig.set(30, serial=5, **trigger)
-            assert (rig.records, rig.plc.writes) == ([(5, 0)], [write] * (overwrites + 1))
-            assert (rig.status.acknowledged_total, rig.status.problem) == (1, "")
+            count = 1 if record is ECHO else overwrites + 1  # a set bit may be an equal part's
+            assert (rig.records, rig.unmarked) == ([(5, 0)] * count, [(5, 0)])
+            assert [written[:2] for written in rig.plc.writes] == [write] * (overwrites + 1)
+            assert (rig.status.acknowledged_total, rig.status.problem) == (count, "")
 
     run(main())
 
@@ -267,6 +269,7 @@ async def test_a_device_that_never_shows_the_end_of_its_cycles_is_told_to_wait(r
         while not (rig.plc.memory["ack"] or rig.status.problem):
             await rig.set(0.01)
     assert (rig.records, len(rig.plc.writes)) == ([(serial, 0) for serial in range(1, 5)], 4)
+    assert rig.unmarked == rig.records
     assert "sets the trigger again before the gateway has cleared" in rig.status.problem
 
 
@@ -296,6 +299,7 @@ def test_a_crash_at_any_moment_loses_no_cycle_and_acknowledges_none_without_a_re
                 while rig.plc.memory["ack"]:
                     await rig.set(0.01)
             assert 59 < len(rig.records) < 80  # a crash between the disk and the write repeats the record
+            assert rig.unmarked == [(serial, 0) for serial in range(1, 60)]
 
     run(main(), limit_ns=600 * 10**9)
 
@@ -336,6 +340,60 @@ async def test_a_counted_cycle_is_stored_once_if_a_cut_loses_its_acknowledgement
     await rig.set(5)
     assert [serial for serial, _ in rig.records] == serials
     assert rig.plc.writes == [("echo", meanwhile.get("count", count), len(serials))]
+
+
+async def lose_device(rig):
+    rig.plc.is_online = False
+    await rig.set(2)
+    rig.plc.is_online = True
+
+
+async def restart(rig):
+    await rig.restart()
+
+
+@pytest.mark.parametrize("interrupt", [restart, lose_device])
+@pytest.mark.parametrize("force", [0, 9])
+@pytest.mark.parametrize(("record", "trigger"), [(ACK, {"done": True}), (ECHO, {"count": 42})])
+def test_an_interrupted_cycle_is_dropped_only_with_proof_and_otherwise_marked(
+    tmp_path, record, trigger, force, interrupt
+):
+    async def main():
+        async with running(tmp_path, **record) as rig:
+            rig.plc.rejects = True
+            await rig.set(serial=7, **trigger)
+            await rig.set(0, force=force)
+            await interrupt(rig)
+            rig.plc.rejects = False
+            await rig.set(5)
+            assert rig.records[1:] == ([] if record is ECHO and not force else [(7, force)])
+            assert (rig.unmarked, len(rig.plc.writes), rig.status.problem) == ([(7, 0)], 1, "")
+
+    run(main())
+
+
+@pytest.mark.parametrize("interrupt", [restart, lose_device])
+@with_rig(**ACK)
+async def test_an_equal_part_after_a_complete_handshake_is_not_marked(rig, interrupt):
+    await rig.set(serial=7, done=True)
+    await rig.set(done=False)
+    await rig.set(0, done=True)
+    await interrupt(rig)
+    await rig.set(5)
+    assert rig.unmarked == rig.records == [(7, 0)] * 2
+
+
+@pytest.mark.parametrize("is_online", [True, False])
+@with_rig(**ECHO)
+async def test_only_the_cycle_that_waits_at_a_takeover_is_marked(rig, is_online):
+    rig.is_active, rig.plc.is_online = False, is_online
+    await rig.set(2, serial=1, count=1)
+    rig.is_active = True
+    await rig.set()
+    rig.plc.is_online = True
+    await rig.set(2)
+    await rig.set(2, serial=2, count=2)
+    assert (rig.records, rig.unmarked) == ([(1, 0), (2, 0)], [(2, 0)])
 
 
 @with_rig(**ACK)

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 
 from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
 from tests.simulation.gateway.oracle.health import nothing_crashes
+from tests.simulation.gateway.oracle.repetition import is_marked
 from tests.simulation.gateway.oracle.timeline import Timeline
 from tests.simulation.gateway.oracle.transit import messages
 from tests.simulation.gateway.parts.part import Part
@@ -40,6 +41,9 @@ class Line(Part):
 
     def values(self, tag="force"):
         return [(record["v"]["serial"], record["v"][tag]) for record in self.records()]
+
+    def marks(self):
+        return [is_marked(record) for record in self.records()]
 
     async def status(self):
         return (await self.world.get("/v1/status"))["services"]["records"][0]

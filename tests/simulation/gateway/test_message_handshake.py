@@ -291,7 +291,7 @@ def test_a_repeated_counter_is_recorded_again_only_with_other_values(tmp_path, h
     run(story())
 
 
-def test_a_rise_that_may_repeat_a_record_is_logged(tmp_path):
+def test_a_rise_that_may_repeat_a_record_is_marked(tmp_path):
     async def story():
         async with running(tmp_path, kind=Handshake, acknowledge="tool/ack", on="rise") as line:
             await line.send(*parts(0), wait_s=3)
@@ -300,7 +300,7 @@ def test_a_rise_that_may_repeat_a_record_is_logged(tmp_path):
             await asyncio.sleep(20)
             await line.send(*parts(1))
             assert line.values() == [(1, 10), (1, 10)]
-            assert any("may repeat" in log.getMessage() for log in line.world.machine.logs)
+            assert line.marks() == [False, True]
 
     run(story())
 
@@ -355,7 +355,7 @@ def test_a_record_from_a_disabled_device_has_no_problem(tmp_path):
 
 @pytest.mark.parametrize(
     ("on", "force", "values"),
-    [("change", 10, [(1, 10)]), ("rise", 10, [(1, 10)]), ("rise", 11, [(1, 10), (1, 11)])],
+    [("change", 10, [(1, 10)]), ("rise", 10, [(1, 10), (1, 10)]), ("rise", 11, [(1, 10), (1, 11)])],
 )
 def test_a_device_that_still_waits_gets_its_acknowledgement_again(tmp_path, on, force, values):
     async def story():

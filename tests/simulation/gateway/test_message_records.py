@@ -91,6 +91,7 @@ def test_a_silent_device_stalls_no_message_and_waiting_records_survive_a_kill(tm
             await line.restart("kill")
             assert line.values() == [(serial, 10 * serial) for serial in range(63)]
             assert {value for _, value in line.values("a")[3:]} == {None}
+            assert line.marks() == [False] * 3 + [True] * 60
 
     run(story())
 
@@ -237,6 +238,21 @@ def test_each_trigger_of_an_outage_has_one_record_from_the_birth_or_the_history(
             node.publish("NDATA", *history, past_ms=past_ms)
             await asyncio.sleep(1)
             assert sorted(node.values()[before:]) == [(serial, 10 * serial) for serial in serials if serial]
+
+    run(story())
+
+
+def test_a_historical_counter_that_has_a_record_from_the_birth_is_marked(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Node) as node:
+            node.publish("NBIRTH", {"serial": 0, "force": 0})
+            await asyncio.sleep(3)
+            past_ms, node.seq = node.now_ms() - 2000, -1
+            node.publish("NBIRTH", {"serial": 2, "force": 0})
+            await asyncio.sleep(1)
+            node.publish("NDATA", {"serial": 1, "force": 10}, {"serial": 2, "force": 20}, past_ms=past_ms)
+            await asyncio.sleep(1)
+            assert (node.values(), node.marks()) == ([(2, 0), (1, 10), (2, 20)], [False, False, True])
 
     run(story())
 

@@ -7,6 +7,7 @@ from contextlib import nullcontext
 import pytest
 
 from gateway.core.batch import BatchCause, BatchKind, Recurrence
+from gateway.core.quality import GOOD, as_possible_repeat
 from gateway.uplink.batching.sink import BatchRejectedError
 from tests.support.postgres import pgbouncer
 from tests.uplink.postgres.sites import NOW_NS, batch_of, layout_of
@@ -144,6 +145,17 @@ def test_a_current_value_that_overtakes_its_original_is_stored_once(database, ma
     assert database.query(CONTENT) == [([0, 1], [1])]
     driver.write(dated(1.0, 3))
     assert database.query(CONTENT) == [([0, 1, 1], [1])]
+
+
+def test_a_marked_repeat_equals_its_original_in_a_table_with_qualities(database, make_driver):
+    columns = "quality text, air_quality int, count int UNIQUE, count_quality text"
+    database.execute(f"CREATE TABLE runs ({columns})", as_owner=True)
+    driver, layout = make_driver({"table": "runs"}).open(), layout_of(air_quality="int", count="int")
+    driver.write(batch_of(layout, 5, 1))
+    driver.write(batch_of(layout, 5, 1, seq=2, quality=as_possible_repeat(GOOD)))
+    with pytest.raises(BatchRejectedError, match="23505"):
+        driver.write(batch_of(layout, 6, 1, seq=3, quality=as_possible_repeat(GOOD)))
+    assert database.query("SELECT * FROM runs") == [("good", 5, 1, "good")]
 
 
 def test_a_row_that_a_unique_column_rejects_is_no_fault_if_it_equals_the_stored_one(database, make_driver):

@@ -41,6 +41,7 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     is_state: bool  # it repeats the current values for a new subscriber
     is_retained: bool  # a state that is a stored copy of any earlier message, not necessarily the last
     may_repeat: bool = False  # it may have been received before; see `Recurrence`
+    is_redelivered: bool = False  # see `Batch.is_redelivered`
 
     def is_after(self, time_ns: int | None) -> bool | None:
         """Return whether it is newer than this time of its device, or None if that is unknown."""
@@ -82,6 +83,7 @@ def join_message(original: Batch, parts: Sequence[Batch], uncalculated: Collecti
         is_state=original.is_retained or original.cause is BatchCause.INTERROGATION,
         is_retained=original.is_retained and original.cause is BatchCause.EVENT,
         may_repeat=all(expand_column(original.recurrence, len(original.values))),
+        is_redelivered=original.is_redelivered,
     )
 
 

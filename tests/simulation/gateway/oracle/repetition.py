@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import Any
 
 from tests.simulation.gateway.oracle.backlog import Backlog
 from tests.simulation.gateway.oracle.timeline import TRANSIT_S, Timeline, Violation
@@ -32,6 +33,20 @@ def values_arrive_once(timeline: Timeline) -> Iterator[Violation]:
                     else:
                         yield Violation(f"value repeated at {name}", f"{previous[key]} and {arrival}")
                 previous[key] = arrival
+
+
+def is_marked(message: dict[str, Any]) -> bool:
+    """Return whether a message says of each of its values that it may be a repeat."""
+    return all("possible-repeat" in message.get("q", {}).get(tag, "") for tag in message["v"])
+
+
+def count_as_new(messages: Iterable[dict[str, Any]]) -> int:
+    """Return how many events a receiver counts that ignores marked messages and repeated identities.
+
+    The identity of a message is its device's time, or else its number. No failure excuses a second event.
+    """
+    unmarked = [message for message in messages if not is_marked(message)]
+    return len({item["t"] if item["ts"] == "device" else (item["e"], item["n"]) for item in unmarked})
 
 
 def _may_repeat(timeline: Timeline, first: Arrival, second: Arrival) -> bool:

@@ -29,6 +29,7 @@ class Press(RegisterDevice):
         "force": {"at": f"hr:{FORCE}", "type": "uint16"},
     }
     ordered = made = 0
+    ignores_writes = False
 
     @classmethod
     def fits(cls, site: Site) -> bool:
@@ -56,6 +57,8 @@ class Press(RegisterDevice):
 
     def write(self, address: int, word: int) -> bool:
         assert address == ACK, f"{word} was written to the input {address}"
+        if self.ignores_writes:
+            return False
         words = self.words
         is_new, words[ACK] = word != words[ACK], word
         if word and is_new:
@@ -70,8 +73,15 @@ class Press(RegisterDevice):
         self.ordered += int(count)
         self._continue()
 
+    async def do_writes(self, mode: str) -> None:
+        """With `fail`, a cycle stays between its record and its acknowledgement."""
+        self.ignores_writes = mode == "fail"
+        self.world.set_fault(self.name, "reject" if self.ignores_writes else None)
+
     async def heal(self) -> None:
         self.ordered = self.made
+        if self.ignores_writes:
+            await self.do_writes("work")
         await super().heal()
         await self.do_make("1")
 

@@ -1,0 +1,146 @@
+"""Messages that a broker or the sender of a webhook repeats, in a whole simulated gateway."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from contextlib import closing
+
+import pytest
+
+from drivers.http.retries import SAVED_MAX
+from drivers.mqtt.taken_messages import TAKEN_MAX
+from tests.simulation.gateway.message_line import Line, running
+from tests.simulation.gateway.oracle.repetition import is_marked
+from tests.simulation.gateway.oracle.timeline import Timeline
+from tests.simulation.gateway.oracle.transit import messages
+from tests.simulation.gateway.parts.camera import TOKEN
+from tests.simulation.gateway.peers.queueing_broker import Queued
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
+
+pytestmark = [pytest.mark.slow, pytest.mark.simulation]
+PORT = 8091
+
+
+class Scanner(Line):
+    """Each message makes a record, and its serial number is also published by itself."""
+
+    def configure(self, config):
+        super().configure(config)
+        config["records"][0]["on"] = "message"
+        config["publish"].append({"uplink": "cloud", "match": "tool/serial", "topic": "record/raw"})
+
+    def recorded(self):
+        return [(record["v"]["serial"], is_marked(record)) for record in self.records()]
+
+    def marked_values(self):
+        published = [item for _, item in messages(Timeline(self.trace), "record/raw")]
+        return [item["v"]["serial"] for item in published if is_marked(item)]
+
+    def part(self, serial):
+        return {"serial": serial, "force": 1, "time": self.now_ms()}
+
+    def redeliver(self, number, part):
+        """Queue a message whose acknowledgement the broker has not received."""
+        self.session.queue[number] = Queued(json.dumps(part).encode(), connection=object())
+
+    async def interrupt(self, how):
+        if how in {"reset", "retune"}:
+            await getattr(self.world.parts["tool"], f"do_{how}")()
+        else:
+            await self.restart(how)
+        await asyncio.sleep(5)
+
+
+class Poster(Scanner):
+    def configure(self, config):
+        super().configure(config)
+        self.world.write_secret("token", TOKEN)
+        config["links"]["tool"] = {"driver": "http", "listen": f"127.0.0.1:{PORT}", "token_file": "token"}
+        del config["devices"]["tool"]["topic"]
+
+    async def post(self, serial, key=""):
+        body = json.dumps({"serial": serial, "force": 1})
+        head = f"POST /tool HTTP/1.1\r\nHost: gw\r\nX-Api-Key: {TOKEN}\r\nContent-Length: {len(body)}\r\n"
+        head += f"Idempotency-Key: {key}\r\n" if key else ""
+        reader, writer = await asyncio.open_connection("127.0.0.1", PORT)
+        with closing(writer):
+            writer.write(f"{head}\r\n{body}".encode())
+            assert b" 200 " in await reader.readline()
+        await asyncio.sleep(0.05)
+
+
+@pytest.mark.parametrize("how", ["reset", "retune", "stop", "kill"])
+@pytest.mark.parametrize("tool", [(), ("timed",)], ids=["untimed", "timed"])
+def test_a_redelivery_is_dropped_with_proof_and_marked_in_doubt(tmp_path, tool, how):
+    async def story():
+        async with running(tmp_path, tool, kind=Scanner) as line:
+            await line.send(taken := line.part(1))
+            line.redeliver(1, taken)
+            line.redeliver(2, taken)  # an equal part, which was sent but has never arrived
+            await line.interrupt(how)
+            repeats = [] if tool and how != "kill" else [(1, True)]
+            assert line.recorded() == [(1, False), *repeats, (1, how == "kill")]
+            assert set(line.marked_values()) == (set() if tool else {1})
+            assert not line.session.queue
+
+    run(story())
+
+
+def test_the_digests_of_a_stop_are_not_trusted_after_a_later_crash(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Scanner) as line:
+            await line.send(line.part(1))
+            await line.interrupt("stop")
+            await line.send(taken := line.part(2))
+            line.redeliver(2, taken)
+            await line.interrupt("kill")
+            assert line.recorded() == [(1, False), (2, False), (2, True)]
+
+    run(story())
+
+
+@reaches("drivers.mqtt.taken_messages.TAKEN_MAX")
+def test_only_the_last_messages_are_remembered(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Scanner) as line:
+            parts = [line.part(1), line.part(2), *[{"force": 1}] * (TAKEN_MAX - 1)]
+            await line.send(*parts, wait_s=10)
+            line.redeliver(1, parts[0])
+            line.redeliver(2, parts[1])
+            await line.interrupt("stop")
+            assert line.recorded()[2:] == [(1, False), (2, True)]
+
+    run(story())
+
+
+@pytest.mark.parametrize("how", ["stop", "kill"])
+@pytest.mark.parametrize("has_key", [True, False])
+def test_a_webhook_request_is_recognised_after_a_restart(tmp_path, has_key, how):
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            for _ in range(2):
+                await line.interrupt(how)
+                for serial in (1, 2):
+                    await line.post(serial, f"part-{serial}" if has_key else "")
+            # After a kill, nothing shows that the last request was answered.
+            last = [(2, True)] if how == "kill" else [] if has_key else [(2, False)]
+            assert line.recorded()[2:] == ([] if has_key else [(1, False)]) + last
+            assert line.marked_values() == ([2] if how == "kill" else [])
+
+    run(story())
+
+
+@reaches("drivers.http.retries.SAVED_MAX")
+def test_only_the_last_webhook_requests_are_saved(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            for serial in range(SAVED_MAX + 1):
+                await line.post(serial, "key")
+            await line.interrupt("stop")
+            for serial in (1, 0):
+                await line.post(serial, "key")
+            assert line.recorded()[SAVED_MAX + 1 :] == [(0, False)]
+
+    run(story())
