@@ -112,7 +112,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.kit.backpressure_buffer.BackpressureBuffer._items": "`capacity`, a QueueLimit of each driver",
     "drivers.modbus.wire.line_server_session.LineServerSession._slots": "QUEUED_MAX for a connection",
     "drivers.can.wire.j1939.sending.Sender._waiting": "WAITING_MAX command messages",
-    "drivers.iec104.serving.event_encoder.EventEncoder._ready": "the unacknowledged events of one session",
+    "drivers.iec104.serving.asdu_queue.AsduQueue.ready": "the unacknowledged events of one session",
     "drivers.iec104.tools.line_stations.LineStation.class_1": "BUFFER_MAX, its maxlen",
     "drivers.iec104.wire.line.Line._turns": "each link address once",
     "drivers.iec104.wire.remote.Remote.waiting": "queue_max, which the driver checks before it sends",

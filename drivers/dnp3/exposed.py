@@ -231,6 +231,10 @@ class Dnp3Exposed(Exposed):
         return self.at.family.key == "bo"
 
     @property
+    def is_status(self) -> bool:
+        return self.at.family.key in {"bi", "dbi", "bo"}
+
+    @property
     def is_clearable(self) -> bool:
         return self.clear == "accept"
 

@@ -35,6 +35,7 @@ _INTEGERS: Final = {
     "bitstring": integers_of(32, is_signed=False),
 }
 DEFAULT_GROUP: Final = "all"  # name of the default group, used if none is configured
+_MEASUREMENTS: Final = frozenset({"normalized", "scaled", "float", "counter", "bitstring"})
 
 
 def _listen(value: object, info: ValidationInfo) -> HostPort:
@@ -306,6 +307,10 @@ class Iec104Exposed(Information, Exposed):
     @property
     def is_switch(self) -> bool:
         return self.type.family.name in SWITCHES
+
+    @property
+    def is_status(self) -> bool:
+        return self.type.family.name not in _MEASUREMENTS
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
@@ -47,6 +47,13 @@ def server_events(rules: Iterable[ExposeRule]) -> Iterator[ServerEvent]:
                     priority=exposed.point.priority,
                 )
                 yield ServerEvent(exposure=rule.model, exposed=exposed, note=event_kind, point=point)
+
+
+def status_points(rules: Sequence[ExposeRule]) -> frozenset[str]:
+    """Return the journal points whose events these rules send as status events, before all measurements."""
+    changes = (item.point for rule in rules for item in rule.points if item.model.is_status)
+    generated = (event.point for event in server_events(rules) if event.exposed.model.is_status)
+    return frozenset(point.name for point in (*changes, *generated))
 
 
 def event_point(server: str) -> Point:

@@ -55,7 +55,7 @@ class Line:
         self.name: Final = name
         self._server: Final = server
         self._wire: Final = wire
-        self._host: Final = host
+        self.host: Final = host
         self._masters: Final = {master.session: master for master in masters}
         self._possible_masters: Final = tuple(perhaps)
         self.session: Final = Channel(
@@ -115,7 +115,7 @@ class Line:
         """
         server = self._server
         master = server.masters.get((local, remote))
-        if master is None or not master.allows_host(self._host):
+        if master is None or not master.allows_host(self.host):
             server.exceptions["unknown address"] += 1
             return None
         if master.line is not None:

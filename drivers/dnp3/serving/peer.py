@@ -98,6 +98,7 @@ class Master:
         self.freezer: Final = station.freezer
         self.remote: Final = remote
         self.line: Line | None = None  # its current connection
+        self.last_host = ""  # the address of its last connection, unless `networks` lists its addresses
         self.quiet_ns = 0  # reconnects are not logged until this monotonic time
         self._networks: Final = tuple(networks)
         self._station: Final = station
@@ -106,7 +107,7 @@ class Master:
         self._is_load_due = False
         self._auth_quiet_ns = 0  # authentication failures are not logged until this time
         buffer = EventBuffer((WINDOW, WINDOW, WINDOW))
-        buffer.refill = self._refill
+        buffer.refill, buffer.refill_status = self._refill, self._refill_status
         classes = Classes(station.data)
         self.session: Final = make_session(buffer)
         self._reporters: Final = {
@@ -175,8 +176,19 @@ class Master:
         """Attach the master to a connection."""
         self.line = line
         self.check_clock()
+        if line.host and not self._networks:
+            self._start_for(line.host)
         for reporter in self._reporters.values():
             reporter.feed.online()
+
+    def _start_for(self, host: str) -> None:
+        self.last_host = host
+        # all classes have had the same addresses, and share the buffer
+        rewound = [reporter.feed.start_for(host) for reporter in self._reporters.values()]
+        if any(rewound):
+            self.session.buffer.clear()
+            for reporter in self._reporters.values():
+                reporter.clear()
 
     def offline(self) -> None:
         """Detach the master.
@@ -184,6 +196,8 @@ class Master:
         Unconfirmed events stay in its buffer, and those that do not fit stay on disk.
         """
         self.line = None
+        for reporter in self._reporters.values():
+            reporter.feed.host = ""
         self.wake()
         if self._file_server is not None:
             self._file_server.close()
@@ -205,6 +219,10 @@ class Master:
     def _refill(self) -> None:
         for reporter in self._reporters.values():
             reporter.fill()
+
+    def _refill_status(self) -> None:
+        for reporter in self._reporters.values():
+            reporter.fill_status()
 
     # Session events
 

@@ -1,7 +1,8 @@
 """Converts journal entries into DNP3 events of one class and fills one master's event buffer.
 
 An entry is acknowledged once the master has confirmed all its events. A class that the master does not poll
-fills its buffer and then waits on disk, without blocking the other classes.
+fills its buffer and then waits on disk, without blocking the other classes. Status events have their own room
+in the buffer, so that measurements of the same class do not block them either.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from drivers.dnp3.serving.blocks import Block, split_into_blocks
 from drivers.dnp3.serving.served_point import ServedPoint
 from drivers.dnp3.timestamps import Zone
-from drivers.dnp3.wire.event_buffer import EventBuffer, Events
+from drivers.dnp3.wire.event_buffer import EventBuffer, Events, Rank
 from drivers.dnp3.wire.terms import Flag
 from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchKind, columns_of
@@ -97,7 +98,9 @@ class Reporter:
         self._changes: Final = changes
         self._zone: Final = zone
         self._now_ns: Final = now_ns
-        self._pending: deque[_PendingEvents] = deque()  # remaining events of the current entry
+        self._rank: Final = Rank.FIRST if event_class == 1 else Rank.OTHER  # of what is not urgent
+        # by rank: the remaining events of the current entry
+        self._pending: Final[list[deque[_PendingEvents]]] = [deque() for _ in Rank]
         # last reported (value, flags) of points with a deadband
         self._last: dict[ServedPoint, tuple[object, int]] = {}
         # cached for the last batch of each layout
@@ -108,15 +111,25 @@ class Reporter:
 
     def level(self, consumer: str) -> QueueLevel:
         """Return the number of events in memory."""
-        pending = sum(len(item.events.points) for item in self._pending)
-        depth = WINDOW - self._buffer.capacity(self._class) + pending
+        depth = max(
+            WINDOW
+            - self._buffer.capacity(self._class, rank)
+            + sum(len(item.events.points) for item in self._pending[rank])
+            for rank in (Rank.STATUS, self._rank)
+        )
         return EVENTS.at(depth, WINDOW, 0, consumer)
+
+    def clear(self) -> None:
+        """Discard the events that were taken, because the feed starts again."""
+        for pending in self._pending:
+            pending.clear()
 
     def load(self) -> None:
         """Preload the buffer while the master is offline, and leave the remaining events on disk."""
         if may_preload := all(outbox.may_preload for outbox in self.feed.outboxes()):
             self.fill()
-        if not may_preload or self._pending or self._buffer.capacity(self._class) <= 0:
+        is_full = any(self._buffer.capacity(self._class, rank) <= 0 for rank in Rank)
+        if not may_preload or is_full or any(self._pending):
             self.feed.offline()
 
     def fill(self) -> None:
@@ -126,39 +139,46 @@ class Reporter:
             if lost > self._lost:
                 buffer.record_loss(number)
             self._lost = lost
-        now_ns = self._now_ns()
-        while True:
-            if not self._pending:
-                entry = self.feed.take() if buffer.capacity(number) > 0 else None
-                if entry is None:
-                    break
-                if self.feed.is_new_period:
-                    self._last.clear()
-                self._queue_entry(entry)
-                continue
-            events, event_class, only_last = self._pending.popleft()
-            free = buffer.capacity(event_class)
-            if free < len(events.points):
-                self._pending.appendleft(_PendingEvents(events.part(max(0, free)), event_class, only_last))
-                if free <= 0:
-                    break
-                events = events.part(0, free)
-                _entry(events).waiting += 1  # for the remainder
-            if only_last:
-                release_events(buffer.replace(event_class, events, now_ns), DropReason.THINNED)
-            else:
-                buffer.add(event_class, (events,), now_ns)
-        if self._pending or self.feed.is_behind or self.feed.window:
+        self.fill_status()
+        self._fill(self._rank, self.feed.take_other)
+        if any(self._pending) or self.feed.is_behind or self.feed.window:
             buffer.elsewhere.add(number)
         else:
             buffer.elsewhere.discard(number)
 
-    def _queue_entry(self, entry: DeliveryEntry) -> None:
-        """Queue the events of an entry. An entry that yields no events is finished immediately."""
+    def fill_status(self) -> None:
+        """Like `fill`, for status events only."""
+        self._fill(Rank.STATUS, self.feed.take_urgent)
+
+    def _fill(self, rank: Rank, take: Callable[[], DeliveryEntry | None]) -> None:
+        buffer, pending = self._buffer, self._pending[rank]
+        while True:
+            if not pending:
+                entry = take() if buffer.capacity(self._class, rank) > 0 else None
+                if entry is None:
+                    return
+                if self.feed.is_new_period:
+                    self._last.clear()
+                self._queue_entry(entry, pending)
+                continue
+            events, event_class, only_last = pending.popleft()
+            free = buffer.capacity(event_class, rank)
+            if free < len(events.points):
+                pending.appendleft(_PendingEvents(events.part(max(0, free)), event_class, only_last))
+                if free <= 0:
+                    return
+                events = events.part(0, free)
+                _entry(events).waiting += 1  # for the remainder
+            if only_last:
+                release_events(buffer.replace(event_class, events, self._now_ns(), rank), DropReason.THINNED)
+            else:
+                buffer.add(event_class, (events,), self._now_ns(), rank)
+
+    def _queue_entry(self, entry: DeliveryEntry, pending: deque[_PendingEvents]) -> None:
+        """Put the events of an entry into the empty `pending`. Without any, it is finished immediately."""
         if entry.is_historical and not self._serves_all(entry.batch):
             entry.drop_part(DropReason.NOT_CONFIGURED)
-        pending = list(self._events_of_entry(entry))
-        self._pending += pending
+        pending += self._events_of_entry(entry)
         entry.waiting = len(pending) + 1
         release_events((entry,))
 

@@ -192,13 +192,14 @@ class Dnp3Server:
         """Return the `Line` for a new connection, or the reason to reject it.
 
         If only one master may connect from this host and it is not connected yet, it is attached immediately.
+        At a new address it must first send a frame, so that a port scan does not count as the master.
         """
         host, peer_name = connection.peer.host, str(connection.peer)
         candidates = [master for master in self.masters.values() if master.allows_host(host)]
         if not candidates:
             return "not in the `allow` list of any master"
         if len({master.remote for master in candidates}) == 1 and all(
-            master.line is None for master in candidates
+            master.line is None and master.last_host in {"", host} for master in candidates
         ):
             return Line(self, connection, name=peer_name, host=host, masters=candidates)
         return Line(self, connection, name=peer_name, host=host, perhaps=candidates)

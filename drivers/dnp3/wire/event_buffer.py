@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache
@@ -55,6 +56,14 @@ class Events(NamedTuple):
         )  # fmt: skip
 
 
+class Rank(enum.IntEnum):
+    """The order in which a response takes events. All events of a point must have the same rank."""
+
+    STATUS = 0  # has its own room in each class
+    FIRST = 1
+    OTHER = 2
+
+
 class Choice(msgspec.Struct):
     """A selection of events for a response.
 
@@ -74,10 +83,11 @@ class _BufferedEvents:
     CONFIRM.
     """
 
-    __slots__ = ("event_class", "events", "number", "reported", "since_ns", "size", "start")
+    __slots__ = ("event_class", "events", "number", "rank", "reported", "since_ns", "size", "start")
 
-    def __init__(self, number: int, event_class: int, since_ns: int, events: Events) -> None:
+    def __init__(self, number: int, event_class: int, rank: Rank, since_ns: int, events: Events) -> None:
         self.number = number
+        self.rank = rank
         self.event_class = event_class
         self.since_ns = since_ns
         self.events = events
@@ -95,7 +105,7 @@ class EventBuffer:
 
     An owner that stores further events lists their classes in `elsewhere`, so that the master sees that
     events are pending. Its `refill` callback is called before a response is built, to `add` events that fit.
-    It is not called between the fragments of one READ, which could otherwise never end.
+    Between the fragments of one READ, which must end, only `refill_status` is called.
     """
 
     def __init__(self, limits: tuple[int, int, int] = (1000, 1000, 1000)) -> None:
@@ -104,24 +114,27 @@ class EventBuffer:
         self.limits: Final = dict(zip(CLASSES, limits, strict=True))
         self.lost = 0  # total number of dropped events
         self.refill: Callable[[], None] = lambda: None
+        self.refill_status: Callable[[], None] = lambda: None
         self.elsewhere: set[int] = set()  # classes for which the owner has further events
-        self._entries: Final[dict[int, dict[int, _BufferedEvents]]] = {
-            event_class: {} for event_class in CLASSES
-        }  # oldest first
-        self._count: Final = dict.fromkeys(CLASSES, 0)  # number of events by class
+        self._entries: Final[dict[int, list[dict[int, _BufferedEvents]]]] = {
+            event_class: [{} for _ in Rank] for event_class in CLASSES
+        }  # by class and rank, oldest first
+        self._counts: Final = {event_class: [0 for _ in Rank] for event_class in CLASSES}  # of events
         self._number = 0
         self._reported: list[_BufferedEvents] = []  # entries in the response that awaits a CONFIRM
         self._overflowed: set[int] = set()  # classes that have overflowed and are still full
         self._latest: dict[tuple[int, int], int] = {}  # entry number by (group, point), for `replace`
 
-    def add(self, event_class: int, events: Iterable[Events], now_ns: int) -> list[object]:
+    def add(
+        self, event_class: int, events: Iterable[Events], now_ns: int, rank: Rank = Rank.OTHER
+    ) -> list[object]:
         """Add events of class 1, 2 or 3, oldest first. Return the tokens of any entries lost to overflow.
 
         Check `capacity` first to avoid losses. Raises LocalProtocolError for any other class.
         """
-        entries = self._entries.get(event_class)
-        if entries is None:
+        if event_class not in self._entries:
             raise LocalProtocolError(f"event of class {event_class}: expected 1, 2 or 3")
+        entries, counts = self._entries[event_class][rank], self._counts[event_class]
         for group_events in events:
             if (
                 group_events.group not in OCTETS_BY_VARIATION
@@ -131,22 +144,22 @@ class EventBuffer:
                     f"event g{group_events.group}v{group_events.variation}: there is no such variation"
                 )
             self._number += 1
-            entries[self._number] = _BufferedEvents(self._number, event_class, now_ns, group_events)
-            self._count[event_class] += len(group_events.points)
+            entries[self._number] = _BufferedEvents(self._number, event_class, rank, now_ns, group_events)
+            counts[rank] += len(group_events.points)
         dropped = []
-        while (excess := self._count[event_class] - self.limits[event_class]) > 0:
+        while (excess := -self.capacity(event_class, rank)) > 0:
             oldest = next(iter(entries.values()))
             count = min(excess, oldest.size - oldest.start)
             oldest.start += count
             oldest.reported = max(oldest.reported, oldest.start)
-            self._count[event_class] -= count
+            counts[rank] -= count
             self.lost += count
             self._overflowed.add(event_class)
             if oldest.start == oldest.size:
                 dropped.append(entries.pop(oldest.number).events.token)
         return dropped
 
-    def replace(self, event_class: int, event: Events, now_ns: int) -> list[object]:
+    def replace(self, event_class: int, event: Events, now_ns: int, rank: Rank = Rank.OTHER) -> list[object]:
         """Add one event that supersedes the point's previous one, unless that is already in a response.
 
         Return the tokens of the events that were superseded or lost to overflow.
@@ -155,11 +168,11 @@ class EventBuffer:
         older = self._latest.get(key)
         superseded = []
         if older is not None and all(entry.number != older for entry in self._reported):
-            previous = self._entries[event_class].pop(older, None)
+            previous = self._entries[event_class][rank].pop(older, None)
             if previous is not None:
-                self._count[event_class] -= 1
+                self._counts[event_class][rank] -= 1
                 superseded = [previous.events.token]
-        dropped = self.add(event_class, (event,), now_ns)
+        dropped = self.add(event_class, (event,), now_ns, rank)
         self._latest[key] = self._number
         return superseded + dropped
 
@@ -169,21 +182,33 @@ class EventBuffer:
         """
         self._overflowed.add(event_class)
 
-    def capacity(self, event_class: int) -> int:
-        """Return how many more events of this class fit in the buffer."""
-        return self.limits[event_class] - self._count[event_class]
+    def clear(self) -> None:
+        """Discard all events without returning their tokens. No response may be awaiting its CONFIRM."""
+        for event_class in CLASSES:
+            self._entries[event_class] = [{} for _ in Rank]
+            self._counts[event_class] = [0 for _ in Rank]
+
+    def capacity(self, event_class: int, rank: Rank = Rank.OTHER) -> int:
+        """Return how many more events of this class and rank fit in the buffer."""
+        status, first, other = self._counts[event_class]
+        return self.limits[event_class] - (status if rank is Rank.STATUS else first + other)
+
+    def has_status(self, classes: Iterable[int]) -> bool:
+        """Return whether one of these classes has status events."""
+        return any(self._counts[event_class][Rank.STATUS] for event_class in classes)
 
     def waiting(self, classes: Iterable[int]) -> int:
         """Return the number of events of these classes that are not yet in a response."""
-        return sum(self._count[event_class] - self._reported_count(event_class) for event_class in classes)
+        return sum(sum(self._counts[number]) - self._reported_count(number) for number in classes)
 
     def oldest_ns(self, classes: Iterable[int]) -> int | None:
         """Return when the oldest event of these classes was buffered, or None."""
         return min(
             (
-                next(iter(self._entries[event_class].values())).since_ns
+                next(iter(entries.values())).since_ns
                 for event_class in classes
-                if self._entries[event_class]
+                for entries in self._entries[event_class]
+                if entries
             ),
             default=None,
         )
@@ -192,12 +217,14 @@ class EventBuffer:
         """Return the indications for classes with unreported events and for overflow."""
         result = Indications(0)
         for event_class in CLASSES:
-            if self._count[event_class] > self._reported_count(event_class) or event_class in self.elsewhere:
+            if event_class in self.elsewhere or sum(self._counts[event_class]) > self._reported_count(
+                event_class
+            ):
                 result |= HAS_EVENTS[event_class]
         return result | Indications.EVENTS_LOST if self._overflowed else result
 
     def report(self, choices: list[Choice], free: int) -> tuple[list[bytes], bool]:
-        """Encode the selected events, oldest first, and return the octets and whether all events fitted.
+        """Encode the selected events by rank and age, and return the octets and whether all events fitted.
 
         `choices` is updated in place: counts are reduced, and completed choices are removed.
         """
@@ -254,9 +281,10 @@ class EventBuffer:
         for buffered in self._reported:
             count = buffered.reported - buffered.start
             buffered.start = buffered.reported
-            self._count[buffered.event_class] -= count
+            self._counts[buffered.event_class][buffered.rank] -= count
             if count and buffered.start == buffered.size:
-                tokens.append(self._entries[buffered.event_class].pop(buffered.number).events.token)
+                del self._entries[buffered.event_class][buffered.rank][buffered.number]
+                tokens.append(buffered.events.token)
         self._reported.clear()
         self._overflowed = {
             event_class for event_class in self._overflowed if self.capacity(event_class) <= 0
@@ -289,16 +317,13 @@ class EventBuffer:
             choice.left -= count
 
     def _chosen(self, choice: Choice) -> Iterator[_BufferedEvents]:
-        queues = [
-            self._entries[event_class].values()
-            for event_class in choice.classes
-            if self._entries[event_class]
-        ]
-        for entry in queues[0] if len(queues) == 1 else heapq.merge(*queues, key=_event_order):
-            if choice.left == 0:
-                return
-            if entry.reported < entry.size and choice.group in (0, entry.events.group):
-                yield entry
+        for by_class in zip(*[self._entries[event_class] for event_class in choice.classes], strict=True):
+            queues = [entries.values() for entries in by_class if entries]
+            for entry in queues[0] if len(queues) == 1 else heapq.merge(*queues, key=_event_order):
+                if choice.left == 0:
+                    return
+                if entry.reported < entry.size and choice.group in (0, entry.events.group):
+                    yield entry
 
 
 def _event_order(buffered: _BufferedEvents) -> tuple[int, int]:

@@ -49,23 +49,31 @@ class FragmentContents(NamedTuple):
 class ReadResponseBuilder:
     """The data still to be sent in response to a READ.
 
-    Static values are a snapshot from the time of the request.
+    Status events that occur meanwhile join the response's events. Static values are a snapshot that is not
+    older than any of these.
     """
 
     def __init__(self, request: Sequence[Objects], database: Database) -> None:
         self.error_bits = Indications(0)
         self._choices: list[Choice] = []
         self._blocks: deque[Objects] = deque()  # bounded by the size of the database
-        static: list[Objects] = []
+        self._database: Final = database
+        self._static: Final[list[Objects]] = []
+        self._is_first = True
+        self._is_outdated = False  # the response has events that may be newer than `_blocks`
         for header in request:
             if header.group == CLASS_GROUP and header.variation != 1:
                 self._choose_class(header)
             elif header.group in _EVENT_GROUPS:
                 self._choose_group(header)
             else:
-                static.append(header)
+                self._static.append(header)
+        self._read_static()
+
+    def _read_static(self) -> None:
+        self._blocks.clear()
         count = 0
-        for header in static:
+        for header in self._static:
             if count > VALUES_MAX:
                 self.error_bits |= Indications.PARAMETER_ERROR
                 break
@@ -73,7 +81,9 @@ class ReadResponseBuilder:
             if not everything and not header.indexes:  # a count of zero
                 self.error_bits |= Indications.PARAMETER_ERROR
                 continue
-            result = database.read(header.group, header.variation, None if everything else header.indexes)
+            result = self._database.read(
+                header.group, header.variation, None if everything else header.indexes
+            )
             if isinstance(result, Indications):
                 self.error_bits |= result
             else:
@@ -82,9 +92,17 @@ class ReadResponseBuilder:
 
     def fill(self, buffer: EventBuffer, room: int) -> FragmentContents:
         """Return the objects of the next fragment, events first. `room` is the space available in octets."""
+        # Only after the earlier status events, so that other events get room too and the response ends.
+        if self._choices and not self._is_first and not buffer.has_status(self._choices[0].classes):
+            buffer.refill_status()
+            self._is_outdated |= buffer.has_status(CLASSES)
+        self._is_first = False
         out, all_events_fit = buffer.report(self._choices, room)
         events = bool(out)
         if all_events_fit:
+            if self._is_outdated:
+                self._is_outdated = False
+                self._read_static()
             room -= sum(map(len, out))
             fits = True
             while self._blocks and fits:
@@ -103,7 +121,7 @@ class ReadResponseBuilder:
         limit = len(header.indexes) if header.qualifier & 0x0F in _COUNTS else None
         last = self._choices[-1] if self._choices else None
         if limit is None and last is not None and last.left is None and not last.group:
-            last.classes |= chosen  # merge the classes so that events are reported in chronological order
+            last.classes |= chosen  # merge the classes, so that the buffer decides the order
         else:
             self._choices.append(Choice(chosen, left=limit))
 

@@ -1,17 +1,19 @@
 """A control centre's connection and its redundancy group.
 
-Events are sent in order, interleaved with responses.
+Status events are sent before measurements, each in order, and both are interleaved with responses.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from drivers.iec104.serving.event_encoder import EventAsdu, EventEncoder
+from drivers.iec104.serving.asdu_queue import AsduQueue, EventAsdu
+from drivers.iec104.serving.event_encoder import EventEncoder
 from drivers.iec104.serving.file_server import FileServer
 from drivers.iec104.serving.inbox import Inbox
 from drivers.iec104.serving.mirrors import Mirrors
@@ -38,6 +40,7 @@ from gateway.core.bounded import QueueLimit
 from gateway.core.health.admission import Phase
 from gateway.core.point import Value
 from gateway.core.quality import Quality
+from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
 
 if TYPE_CHECKING:
@@ -103,13 +106,16 @@ class Group:
                 return False
             before.hand_over(f"replaced by {client.name}, another connection of {self.name}")
         self.started = client
+        if not self.networks and self.feed.start_for(client.host):
+            self.encoder.urgent.clear()
+            self.encoder.other.clear()
         self.feed.online()
         return True
 
     def stop(self, client: Client) -> None:
         """Stop sending events to `client`, if it is the active one."""
         if self.started is client:
-            self.started = None
+            self.started, self.feed.host = None, ""
             self.feed.offline()
 
     def _wake(self) -> None:
@@ -131,7 +137,6 @@ class Client:
         )
         self._fill_below: Final = server.settings.k + SEND_AHEAD
         self._answers: deque[PendingResponse] = deque()  # at most ANSWERS_MAX
-        self._taken = 0  # number of entries taken from the feed
         self._is_fill_due = False
         self._mirrors: Final = Mirrors(self, read=self._read, zone=server.state.zone, clock=server.clock)
         self.operator: Final = CommandHandler(
@@ -179,8 +184,8 @@ class Client:
     @property
     def has_waiting_events(self) -> bool:
         """Whether events of the group remain to be sent."""
-        feed = self._group.feed
-        return bool(len(self._group.encoder) or feed.window or feed.is_behind)
+        feed, encoder = self._group.feed, self._group.encoder
+        return bool(feed.window) or feed.is_behind or not (encoder.urgent.is_empty and encoder.other.is_empty)
 
     def _read(self, served: ServedObject) -> tuple[Value, Quality, int | None]:
         moment = self._server.state.snapshot((served.layout,), self._server.clock.monotonic_ns())
@@ -204,7 +209,7 @@ class Client:
             if isinstance(event, Confirmed):
                 for token in event.tokens:
                     if isinstance(token, EventAsdu):
-                        EventEncoder.on_confirm(token)
+                        token.confirm()
             elif isinstance(event, Received) and not event.fault:
                 self._server.requests += 1
                 self._requests.handle(event.asdu)
@@ -270,8 +275,9 @@ class Client:
 
         The next started client gets them first.
         """
-        events = [token for token in (*unconfirmed, *unsent) if isinstance(token, EventAsdu)]
-        self._group.encoder.requeue(events)
+        for token in reversed((*unconfirmed, *unsent)):
+            if isinstance(token, EventAsdu):
+                token.requeue()
 
     def _send_end_of_init(self) -> None:
         if not self._group.end_of_init_sent:
@@ -297,15 +303,15 @@ class Client:
     def queue_response(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
         """Queue a response built from current values; return False if too many are pending.
 
-        Earlier events are sent before it and later events after it.
+        Later events are sent after it. Earlier ones go first, unless they are on disk or would delay a
+        later status event.
         """
         if len(self._answers) >= ANSWERS_MAX:
             self._server.state.refused[TOO_MANY_RESPONSES] += 1
             return False
-        feed = self._group.feed
-        self._answers.append(
-            PendingResponse(asdus, self._taken + (0 if feed.is_behind else feed.window), name)
-        )
+        encoder, (urgent, other) = self._group.encoder, self._group.feed.windows()
+        after = encoder.urgent.taken + urgent, encoder.other.taken + other
+        self._answers.append(PendingResponse(asdus, after, name))
         return True
 
     def end(self, name: tuple[int, ...]) -> bool:
@@ -347,14 +353,14 @@ class Client:
             event = self._next_events()
             if event is not None:
                 if not self._mirrors.admit(event.asdu):
-                    self._group.encoder.requeue([event])
+                    event.requeue()
                     return
                 session.send(event.asdu, token=event)
                 continue
             if not self._answers:
                 return
             response = self._answers[0]
-            response.after = 0  # events wait until the response is complete
+            response.after = (0, 0)  # events wait until the response is complete
             asdu = next(response.asdus, None)
             if asdu is None:
                 self._answers.popleft()
@@ -364,14 +370,22 @@ class Client:
     def _next_events(self) -> EventAsdu | None:
         """Return the next event ASDU, or None if there is none or a response is due first."""
         encoder, feed = self._group.encoder, self._group.feed
-        while not len(encoder):
-            is_response_due = bool(self._answers) and self._taken >= self._answers[0].after
-            entry = None if is_response_due else feed.take()
+        urgent_max, other_max = self._answers[0].after if self._answers else (math.inf, math.inf)
+        event = self._next_of(encoder.urgent, feed.take_urgent, urgent_max)
+        if event is not None or (self._answers and feed.has_urgent):
+            return event
+        return self._next_of(encoder.other, feed.take_other, other_max)
+
+    def _next_of(
+        self, queue: AsduQueue, take: Callable[[], DeliveryEntry | None], taken_max: float
+    ) -> EventAsdu | None:
+        encoder = self._group.encoder
+        while not queue.ready:
+            entry = take() if queue.taken < taken_max else None
             if entry is None:
-                encoder.close()
-                break
-            self._taken += 1
-            if feed.is_new_period:
+                queue.close()
+                return queue.ready.popleft() if queue.ready else None
+            if self._group.feed.is_new_period:
                 encoder.parameters.forget_reports()
-            encoder.add(entry)
-        return encoder.pop_asdu()
+            encoder.add(entry, queue)
+        return queue.ready.popleft()

@@ -1,25 +1,22 @@
-"""Encode journal events as ASDUs, in order, with as many objects per ASDU as fit.
+"""Encode journal events as information objects, each with its type, cause and time tag.
 
-One ASDU holds consecutive objects of the same station and type, even from several entries. The changes of one
-scan share a timestamp, so they may be reordered to share an ASDU.
+The changes of one scan share a timestamp, so they may be reordered to share an ASDU.
 """
 
 from __future__ import annotations
 
-from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
-import msgspec
-
-from drivers.iec104.information import FAMILY_OF
+from drivers.iec104.serving.asdu_queue import AsduQueue, Fields, Header
 from drivers.iec104.serving.group_clock import GroupClock
 from drivers.iec104.serving.parameters import Parameters
 from drivers.iec104.serving.served import ServedObject, can_carry_quality, has_time
 from drivers.iec104.timestamps import Zone
-from drivers.iec104.wire.asdu import Asdu, Codec
+from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.terms import Cause
 from drivers.iec104.wire.timetag import CP24_SIZE
 from gateway.core import quality as q
@@ -33,31 +30,12 @@ Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
 """Layout column → the information objects that expose the point."""
 Returns: TypeAlias = dict[tuple[int, int], int]
 """(common address, address) of a commanded object → monotonic time of the command"""
-_Key: TypeAlias = tuple[int, int, int]
-"""(common address, type, cause): the header that all objects of an ASDU share"""
-_Object: TypeAlias = tuple[Any, ...]
-"""An information object's address followed by its fields"""
-_Row: TypeAlias = tuple[_Key, _Object]
+_Row: TypeAlias = tuple[Header, Fields]
 RETURN_NS: Final = 10_000_000_000  # a change later than this after a command is not its return information
 
 
-class EventAsdu(msgspec.Struct, eq=False, gc=False):
-    """An ASDU of events, used as the session's token.
-
-    Its entries are not acknowledged until it is confirmed.
-    """
-
-    asdu: Asdu
-    entries: list[DeliveryEntry]
-
-
 class EventEncoder:
-    """Encodes journal entries as ASDUs for one client group, and acknowledges each entry once all its ASDUs
-    are confirmed.
-
-    Only the ASDUs that a client did not confirm are kept for the next client: at most the windows of one
-    session plus the remainder of one entry.
-    """
+    """Encodes journal entries as ASDUs for one client group."""
 
     def __init__(
         self, *, objects_of: Callable[[Layout], Objects], codec: Codec, zone: Zone, returns: Returns
@@ -69,68 +47,22 @@ class EventEncoder:
         self._returns: Final = returns
         self._returned: Returns = {}  # commands whose return information has been sent
         self._objects_of: Final = objects_of
-        self._capacity: Final = {type_id: codec.capacity(type_id) for type_id in FAMILY_OF}
         self._zone: Final = zone
-        self._ready: deque[EventAsdu] = deque()
-        self._key: _Key = (0, 0, 0)  # header of the ASDU that is being filled
-        self._rows: list[_Object] = []
-        self._entries: list[DeliveryEntry] = []
+        self.urgent: Final = AsduQueue(codec)
+        self.other: Final = AsduQueue(codec)
         self.parameters: Final = Parameters()  # parameters loaded by the group's clients
         self.clock: Final = GroupClock()
         self.freezes: Final = Counter[tuple[int, int]]()  # by common address and counter group
-        self.values = 0  # number of values encoded, excluding retransmissions
 
-    def __len__(self) -> int:
-        """Return the number of ASDUs that are ready to send."""
-        return len(self._ready)
-
-    def add(self, entry: DeliveryEntry) -> None:
-        """Encode an entry as ASDUs. An entry with nothing to send is finished immediately."""
+    def add(self, entry: DeliveryEntry, queue: AsduQueue) -> None:
+        """Encode an entry into `urgent` or `other`. An entry with nothing to send is finished immediately."""
         if entry.is_historical:  # it may have been recorded under another configuration
             objects = self._objects_of(entry.batch.layout)
             if not all(map(objects.__contains__, columns_of(entry.batch))):
                 entry.drop_part(DropReason.NOT_CONFIGURED)
-        entry.waiting = 1  # prevents acknowledgement until the whole entry is encoded
-        for key, rows in self._group_objects(entry.batch.with_last_values()):
-            self.values += len(rows)
-            capacity, at = self._capacity[key[1]], 0
-            while at < len(rows):
-                if key != self._key or len(self._rows) >= capacity:
-                    self.close()
-                    self._key = key
-                part = rows[at : at + capacity - len(self._rows)]
-                at += len(part)
-                self._rows += part
-                if not self._entries or self._entries[-1] is not entry:
-                    self._entries.append(entry)
-                    entry.waiting += 1
-        _count_down(entry)
+        queue.add(entry, self._group_objects(entry.batch.with_last_values()))
 
-    def close(self) -> None:
-        """Finish the ASDU that is being filled and make it ready to send."""
-        if not self._rows:
-            return
-        common_address, type_id, cause = self._key
-        columns = tuple(zip(*self._rows, strict=True))
-        asdu = Asdu(type_id, cause, common_address, columns[0], columns[1:])
-        self._ready.append(EventAsdu(asdu, self._entries))
-        self._rows, self._entries = [], []
-
-    def pop_asdu(self) -> EventAsdu | None:
-        """Remove and return the next ASDU to send, or None."""
-        return self._ready.popleft() if self._ready else None
-
-    def requeue(self, events: Iterable[EventAsdu]) -> None:
-        """Requeue unconfirmed ASDUs at the front, preserving their order."""
-        self._ready.extendleft(reversed(list(events)))
-
-    @staticmethod
-    def on_confirm(event: EventAsdu) -> None:
-        """Record that the client confirmed an ASDU, and acknowledge the entries that are now complete."""
-        for entry in event.entries:
-            _count_down(entry)
-
-    def _group_objects(self, batch: Batch) -> Iterator[tuple[_Key, list[_Object]]]:
+    def _group_objects(self, batch: Batch) -> Iterator[tuple[Header, list[Fields]]]:
         """Yield, in order, the groups of objects that can share an ASDU."""
         is_alike = batch.kind is not BatchKind.EVENT and not batch.quality and not batch.native
         if is_alike and not self.parameters.thresholds and not self._may_hold_return_information(batch):
@@ -141,7 +73,7 @@ class EventEncoder:
         for key, rows in groupby(self._rows_of(batch), key=itemgetter(0)):
             yield key, [row for _key, row in rows]
 
-    def _good_groups(self, batch: Batch, time: bytes) -> Iterator[tuple[_Key, list[_Object]]]:
+    def _good_groups(self, batch: Batch, time: bytes) -> Iterator[tuple[Header, list[Fields]]]:
         """Yield the groups of a scan whose values are all good and share `time`.
 
         This fast path encodes column by column.
@@ -217,12 +149,6 @@ class EventEncoder:
 
 _SPONTANEOUS: Final = int(Cause.SPONTANEOUS)
 FIRST_CP56_TYPE: Final = 30  # types from this one on have CP56Time2a, of which CP24Time2a is a prefix
-
-
-def _count_down(entry: DeliveryEntry) -> None:
-    entry.waiting -= 1
-    if not entry.waiting:
-        entry.delivered()
 
 
 class _TimeTags:

@@ -17,11 +17,11 @@ from gateway.pipeline.flow.values.point_in_time import PointInTimeView
 class PendingResponse(msgspec.Struct, eq=False):
     """A response whose ASDUs are still to be sent.
 
-    It starts once `after` entries, the events that precede it, have been taken from the feed.
+    It starts once `after` entries of the two lanes, the events that precede it, have been taken.
     """
 
     asdus: Iterator[Asdu]
-    after: int
+    after: tuple[int, int]
     name: tuple[int, ...] = ()  # key for cancelling the response early: common address, type, qualifier
 
 

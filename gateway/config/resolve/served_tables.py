@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from gateway.config.models import EventServerLink, ServerLink
 from gateway.config.resolve.calculated import CalculatedTag, ResettableCounterTag
 from gateway.config.resolve.outlines import outline_of, outline_without_tags
-from gateway.config.server_events import server_events
+from gateway.config.server_events import server_events, status_points
 from gateway.config.site import ExposedPoint, ExposeRule, Site
 from gateway.core.changes.served_table import EventSource, Row, ServedTable
-from gateway.core.point import INTERNAL_PREFIX
+from gateway.core.point import INTERNAL_PREFIX, Priority
 
 
 def served_table(site: Site) -> ServedTable:
@@ -34,8 +34,8 @@ def served_table(site: Site) -> ServedTable:
 def served_version(site: Site) -> str:
     """Return `site.version` with a digest of the order of the served tags, which decides their addresses."""
     rules = filter(is_numbered, site.expose)
-    # Another separator than in 0.3.0, whose tables lack the devices that are not served and must be renewed.
-    order = "".join([f"{point.device}/{point.declared.tag};" for rule in rules for point in rule.points])
+    # Another separator than up to 0.6.0, whose tables lack `Row.is_urgent` and must be renewed.
+    order = "".join([f"{point.device}/{point.declared.tag}|" for rule in rules for point in rule.points])
     return f"{site.version} {hashlib.sha256(order.encode()).hexdigest()[:16]}"
 
 
@@ -65,6 +65,7 @@ def _rows(site: Site, server: str, link: ServerLink) -> Iterator[Row]:
     for event in server_events(site.exposed_on(server) if consumers else ()):
         notes.setdefault(id(event.exposed), {})[event.note] = event.point.name
     occurrences: Counter[tuple[str, str]] = Counter()
+    status = status_points(site.exposed_on(server) if consumers else ())
     for rule, exposed in numbered_points(site, server):
         model, events = exposed.model, []
         if isinstance(link, EventServerLink):
@@ -82,6 +83,7 @@ def _rows(site: Site, server: str, link: ServerLink) -> Iterator[Row]:
             exposed.declared.type,
             _form(exposed) if events else "",
             tuple(events),
+            bool(events) and (exposed.declared.priority is Priority.ALARM or exposed.point.name in status),
         )
 
 

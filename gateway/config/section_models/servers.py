@@ -177,6 +177,11 @@ class Exposed(Model):
         return False
 
     @property
+    def is_status(self) -> bool:
+        """Whether the point is a position or a signal, whose events go before those of measurements."""
+        return False
+
+    @property
     def is_clearable(self) -> bool:
         """Whether the point is a counter that clients can reset. Each server then counts separately."""
         return False

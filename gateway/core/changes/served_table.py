@@ -52,6 +52,7 @@ class Row(msgspec.Struct, frozen=True, array_like=True, gc=False):
     type: ValueType
     form: str = ""  # the settings that give its events their meaning, for comparison
     events: tuple[EventSource, ...] = ()
+    is_urgent: bool = False  # its changes wait in the journal's lane for alarms
 
 
 class ServedTable(msgspec.Struct, frozen=True, kw_only=True):

@@ -376,6 +376,16 @@ class Deliveries(MonitoredPart):
             delivery.outbox = self._outbox(delivery.kept, delivery.lane, delivery.cursor)
         self._order_backlogs()
 
+    def rewind(self, consumer: str) -> bool:
+        """Send a running consumer all that its cursors lack again. Return False if the disk has failed."""
+        if self._has_disk_failed:
+            return False
+        for item in self.for_consumer(consumer):
+            if item.lane is Priority.SPILLED and self._spool is not None:
+                self._spool.spill()
+            item.outbox.rewind(unacknowledged_ranges(item.cursor, self._end(item.lane)), item.cursor.waiting)
+        return True
+
     def caught_up(self, consumer: str) -> bool:
         """Republish current values after a consumer has drained a backlog from which records were dropped.
 

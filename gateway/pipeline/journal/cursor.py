@@ -107,6 +107,14 @@ class Cursor:
         self._changed()
         return was_waiting
 
+    def acknowledge_all(self, upto: Position, waiting: int) -> None:
+        """Acknowledge all records up to a position. `waiting` is the number of later ones."""
+        self._acknowledged.advance_to(upto)
+        self.backlog.remove_upto(upto)
+        while self.waiting > waiting and self.backlog.remove(upto):  # those in the slice that `upto` divides
+            pass
+        self._changed()
+
     def skip(self, after: Position, upto: Position) -> None:
         """Pass a range in which a reader found no record. Records that were waiting in it are lost."""
         self._acknowledged.add(after, upto)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from functools import lru_cache, partial
 from typing import Final
 
@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.config.keys.publish import Buffer, Report
 from gateway.config.models import EventServerLink
-from gateway.config.server_events import server_events
+from gateway.config.server_events import server_events, status_points
 from gateway.config.site import LinkSpec, PublishRule, Site
 from gateway.config.site_section import EventRule
 from gateway.core.point import Layout, Priority
@@ -40,6 +40,7 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     match: Match | None = None  # selects the same columns, if set
     rule: PublishRule | None = None  # set for a publish rule
     events: EventRule | None = None  # set for a feature's event rule
+    urgent: frozenset[str] = frozenset()  # the points that use the lane for alarms, whatever their priority
 
     @property
     def consumer(self) -> str:
@@ -163,7 +164,7 @@ def _server_subscriptions(site: Site, link: LinkSpec) -> Iterator[Subscription]:
         for exposed_point in rule.points
         if exposed_point.model.has_events
     ]
-    server_notes = tuple(server_events(rules))
+    server_notes, status = tuple(server_events(rules)), status_points(rules)
     for group in model.consumers():
         name = consumer_name(link.name, group)
         names = frozenset(
@@ -182,8 +183,14 @@ def _server_subscriptions(site: Site, link: LinkSpec) -> Iterator[Subscription]:
                 ),
             ]
         )
-        columns = partial(_columns_named, names)
-        yield Subscription(name=name, taker=name, report=model.report, buffer=model.buffer, columns=columns)
+        yield Subscription(
+            name=name,
+            taker=name,
+            report=model.report,
+            buffer=model.buffer,
+            columns=partial(_columns_named, names),
+            urgent=status,
+        )
 
 
 def _columns_named(names: frozenset[str], layout: Layout) -> Sequence[int]:
@@ -199,21 +206,29 @@ def columns_of(
     """
     by_priority: dict[Priority, dict[Layout, tuple[int, ...]]] = {lane: {} for lane in LANES}
     for layout, columns in subscription.select(IndexedLayouts.of(layouts)):
-        for lane, lane_columns in by_lane(layout, columns):
+        for lane, lane_columns in by_lane(layout, columns, subscription.urgent):
             by_priority[lane][layout] = lane_columns
     return by_priority
 
 
-def by_lane(layout: Layout, columns: Sequence[int]) -> Iterator[tuple[Priority, tuple[int, ...]]]:
-    """Group a layout's columns by the lane of their points, omitting empty lanes."""
+def by_lane(
+    layout: Layout, columns: Sequence[int], urgent: Container[str] = ()
+) -> Iterator[tuple[Priority, tuple[int, ...]]]:
+    """Group a layout's columns by the lane of their points, omitting empty lanes.
+
+    The points named in `urgent` use the lane for alarms.
+    """
     points = layout.declared_points
-    lanes = {points[column].priority for column in columns}
-    if len(lanes) == 1:  # fast path: most layouts use one lane
-        yield lanes.pop(), as_tuple(columns)
+    lanes = [points[column].priority for column in columns]
+    if urgent:
+        names = [layout.points[column].name for column in columns]
+        lanes = [Priority.ALARM if name in urgent else lane for name, lane in zip(names, lanes, strict=True)]
+    if lanes and lanes.count(lanes[0]) == len(lanes):  # fast path: most layouts use one lane
+        yield lanes[0], as_tuple(columns)
         return
     for lane in LANES:
         if lane in lanes:
-            yield lane, tuple([column for column in columns if points[column].priority is lane])
+            yield lane, tuple([column for column, own in zip(columns, lanes, strict=True) if own is lane])
 
 
 def as_tuple(columns: Sequence[int]) -> tuple[int, ...]:

@@ -11,7 +11,7 @@ import msgspec
 from gateway.config.resolve.served_tables import numbered_points, served_table, served_version
 from gateway.config.site import Site
 from gateway.core.changes.address_moves import Comparison, Doubt, EarlierTable, Move, remedy
-from gateway.core.changes.served_table import ServedTable
+from gateway.core.changes.served_table import ServedTable, Span
 from gateway.core.errors import ConfigError, StorageError
 from gateway.core.formatting import first_few
 from gateway.core.probation import Probation
@@ -21,6 +21,7 @@ from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.delivery.served.event_routes import EventRoutes
 from gateway.pipeline.delivery.served.stored_tables import (
     Period,
+    QueueOwner,
     Reference,
     StoredTables,
     pack,
@@ -43,6 +44,7 @@ class _Prepared(NamedTuple):
     table: bytes
     moves: Mapping[str, list[Move]]
     doubts: Mapping[str, list[Doubt]]
+    is_promoting: bool = False  # events of an address become urgent, so they could overtake its waiting ones
 
 
 class ServedAddresses:
@@ -105,7 +107,9 @@ class ServedAddresses:
         if references != (Reference(digest),):
             comparison = Comparison(stored.earlier(references), table)
             moves, doubts = comparison.unaccepted(), {} if site.written_devices is None else comparison.doubts
+        is_promoting = not stored.references
         for before in stored.earlier(item for item in stored.references[-1:] if item.table != digest):
+            is_promoting = _is_promoting(before.table, table)
             after = EarlierTable(table)
             routes = {name: EventRoutes(before, name, after, name) for name in table.servers}
             self.redefined = [name for name, item in routes.items() if item.reasons]
@@ -117,7 +121,7 @@ class ServedAddresses:
         is_unsettled = bool(held) or site.written_devices is not None  # an answer can still reveal a move
         earlier = [item for item in references if is_unsettled and item != reference]
         self._prepared = _Prepared(
-            version, hold_addresses(compiled, held), (*earlier, reference), data, moves, doubts
+            version, hold_addresses(compiled, held), (*earlier, reference), data, moves, doubts, is_promoting
         )
 
     @property
@@ -174,14 +178,32 @@ class ServedAddresses:
                 references=prepared.references,
                 confirmed=confirmed,
                 periods=tuple(periods),
+                ordered_until=position if prepared.is_promoting else min(position, stored.ordered_until),
+                owners=stored.owners,
             )
         )
+
+    def set_owner(self, stream: str, owner: QueueOwner) -> None:
+        """Store the address for which a stream's events wait."""
+        if self.stored.owners.get(stream) != owner:
+            self._store(msgspec.structs.replace(self.stored, owners=self.stored.owners | {stream: owner}))
 
     def _store(self, stored: StoredTables) -> None:
         """Write the file. This blocks, because no record may reach the disk before its table does."""
         if stored != self.stored:
             self.stored = stored
             self._file.save(stored)
+
+
+def _is_promoting(old: ServedTable, new: ServedTable) -> bool:
+    """Return whether the events of an address are urgent only in the new table, on whichever server."""
+
+    def addresses(table: ServedTable, *, is_urgent: bool) -> set[Span]:
+        rows = (row for rows in table.servers.values() for row in rows if row.events)
+        return {row.spans[0] for row in rows if row.is_urgent is is_urgent}
+
+    left = addresses(old, is_urgent=False) - addresses(new, is_urgent=False)
+    return not left.isdisjoint(addresses(new, is_urgent=True))
 
 
 def _points_in_doubt(

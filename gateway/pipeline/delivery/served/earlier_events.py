@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Collection, Iterator
+from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -28,6 +30,7 @@ from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import SERVER_PREFIX, consumer_name
 
 if TYPE_CHECKING:
+    from gateway.pipeline.delivery.served.client_addresses import ClientAddresses
     from gateway.pipeline.delivery.served.relay import Relay
     from gateway.pipeline.flow.outboxes.replayed_states import ReplayedStates
 
@@ -60,7 +63,8 @@ class EarlierEvents:
             filesystem, directory, worker=worker, counts=deliveries.ledger.counts, on_change=self._on_change
         )
         self._relays: Final[dict[str, Relay]] = {}  # by consumer name
-        self._replayed: Final[dict[str, ReplayedStates]] = {}  # by consumer name
+        self._replayed: Final[dict[str, tuple[ReplayedStates, ...]]] = {}  # by consumer name
+        self._clients: ClientAddresses | None = None  # only a site with such a server loads it
         self._routes: Final[dict[tuple[str, tuple[int, ...], str, str], EventRoutes]] = {}
         self._servers: dict[str, str] = {}  # link names, by stream key
         self._notices: tuple[str, ...] | None = None
@@ -108,14 +112,21 @@ class EarlierEvents:
 
     def attach(self, consumer: str, feed: DeliveryQueue) -> None:
         """Give the feed of a starting or continuing server its relay, and mark its earlier records."""
+        from gateway.pipeline.delivery.served.client_addresses import ClientAddresses
         from gateway.pipeline.delivery.served.relay import Relay
         from gateway.pipeline.flow.outboxes.replayed_states import ReplayedStates
         from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
 
         if isinstance(feed, ServerFeed):
+            self._clients = self._clients or ClientAddresses(
+                self._addresses, self._deliveries, self._on_rewind
+            )
+            self._clients.attach(consumer, feed)
             feed.configured_at = self._hub.position
-            if feed.replayed is None:
-                self._replayed[consumer] = feed.replayed = ReplayedStates(self._hub, self._clock, feed.wake)
+            feed.ordered_until = self._addresses.stored.ordered_until
+            if consumer not in self._replayed:
+                create = partial(ReplayedStates, self._hub, self._clock, feed.wake)
+                self._replayed[consumer] = feed.use_replayed_states(create)
                 feed.lost_ns = {outage.tag: int(outage.value) for outage in self._hub.source_times.outages()}
         if consumer not in self._relays:
             self._relays[consumer] = feed.relay = Relay(
@@ -129,6 +140,15 @@ class EarlierEvents:
 
     def detach(self, consumer: str) -> None:
         """Remove the relay of a server that has stopped."""
+        if self._clients is not None:
+            self._clients.detach(consumer)
+        self._remove_relay(consumer)
+
+    def _on_rewind(self, consumer: str, feed: DeliveryQueue) -> None:
+        self._remove_relay(consumer)
+        self.attach(consumer, feed)
+
+    def _remove_relay(self, consumer: str) -> None:
         self._replayed.pop(consumer, None)
         if (relay := self._relays.pop(consumer, None)) is not None:
             relay.is_attached = False
@@ -163,8 +183,10 @@ class EarlierEvents:
     def each_second(self) -> None:
         """Retry failed writes. Repeat the current values after late events, so that they come last."""
         self._store.flush()
+        if self._clients is not None:
+            self._clients.each_second()
         self.send_new_points()
-        for replayed in self._replayed.values():
+        for replayed in chain.from_iterable(self._replayed.values()):
             replayed.each_second()
         for consumer, relay in self._relays.items():
             confirmed, relay.confirmed = relay.confirmed, 0
@@ -182,10 +204,10 @@ class EarlierEvents:
         return (*filter(None, errors), *unreadable)
 
     def notices(self) -> tuple[str, ...]:
-        """Return a sentence for each consumer with events that are set aside."""
+        """Return a sentence for each consumer with events that are set aside, or kept for an address."""
         if self._notices is None:
             self._notices = tuple(self._describe())
-        return self._notices
+        return (*self._notices, *dict.fromkeys(() if self._clients is None else self._clients.notices()))
 
     def _describe(self) -> Iterator[str]:
         records: dict[str, int] = {}

@@ -37,6 +37,13 @@ class Period(msgspec.Struct, frozen=True):
     servers: dict[str, str]  # link names, by the key in the names of their streams
 
 
+class QueueOwner(msgspec.Struct, frozen=True):
+    """The network address for which a client group's events wait."""
+
+    host: str
+    kept_hours: int = 0  # since another address first received them
+
+
 class StoredTables(msgspec.Struct, frozen=True, kw_only=True):
     """The content of the file. Tables stay compressed in memory too, because they are rarely needed."""
 
@@ -47,6 +54,8 @@ class StoredTables(msgspec.Struct, frozen=True, kw_only=True):
     references: tuple[Reference, ...] = ()
     confirmed: tuple[Reference, ...] = ()  # on probation: the references to which a rollback returns
     periods: tuple[Period, ...] = ()
+    ordered_until: Position = (0, 0)  # as in `ServerFeed`
+    owners: dict[str, QueueOwner] = {}  # by stream
 
     def table(self, digest: str) -> ServedTable:
         """Decode a table. An unknown one is empty."""

@@ -447,6 +447,28 @@ class Outbox:
         self.counts.accepted += stored_records - self._unread.records
         self._unread.records = 0
 
+    def swap_cursor(self, cursor: Cursor) -> Cursor:
+        """Record later outcomes in another cursor, and return the one that was in use."""
+        previous, self._cursor = self._cursor, cursor
+        return previous
+
+    def rewind(self, holes: Iterable[tuple[Position, Position]], stored_records: int) -> None:
+        """Start again with the journal's `stored_records` in `holes`. Ignore outcomes of taken entries."""
+        flags = self.is_online, self.has_alarms
+        self.close(stored_records)
+        self.is_online, self.has_alarms = flags
+        self._unread.records = stored_records
+        for after, upto in holes:
+            self._holes.add_newest(after, upto)
+        self._notify_filled()
+        self._wake()
+
+    def may_have_unsent(self, upto: Position) -> bool:
+        """Return False if every record up to a position has been taken."""
+        if self._holes:
+            return self._holes[0].after < upto
+        return bool(self._tail) and self._tail[0][1] <= upto
+
     @property
     def _missing_reason(self) -> DropReason:
         return DropReason.DAMAGED if self._is_journal_working else DropReason.UNSTORED

@@ -50,9 +50,14 @@ class ReplayedStates:
             if self._waited_s == PATIENCE_S:
                 self._wake()
 
+    @property
+    def is_due(self) -> bool:
+        """Whether `take_correction` may return events."""
+        return self._waited_s >= PATIENCE_S and bool(self._valid)
+
     def take_correction(self) -> Batch | None:
         """Return the next events that are due. They are true now, so send them before any newer record."""
-        while self._valid and self._waited_s >= PATIENCE_S:
+        while self.is_due:
             device, values = self._valid.popitem()
             if unread := self._unread(device, values):
                 layout, last_values = unread.popitem()

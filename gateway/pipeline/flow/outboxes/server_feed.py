@@ -8,11 +8,15 @@ earlier run or the partner has sent. It is passed on with the gateway's time, li
 After a start or a reload, a response may have told the centre that a point has not been read yet. So no row
 is omitted because of one from before that, by the feed or by a server's deadband. Nor is the row that follows
 events which are dated before an invalid one: a centre that sorts by time would keep the point invalid.
+
+Status events wait in the urgent lane, and go before all measurements. A point's events keep their order,
+because they all use one lane.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import repeat
 from typing import Final, TypeAlias
 
@@ -58,6 +62,16 @@ class _NoOutbox:
         raise LocalProtocolError(f"a server must itself resend the events of {entry.batch.layout.device}")
 
 
+class _Lane(msgspec.Struct):
+    """The state of a feed that belongs to one of its two lanes."""
+
+    take_stored: Callable[[], DeliveryEntry | None]
+    outboxes: Sequence[Outbox] = ()
+    ahead: DeliveryEntry | None = None  # taken from its outbox, but not yet by the server
+    period: _Period = (0, False)  # of the last entry
+    replayed: ReplayedStates | None = None
+
+
 class ServerFeed(DeliveryQueue):
     """A `DeliveryQueue` that omits restated values. Events of devices, scans and heartbeats all pass."""
 
@@ -68,69 +82,149 @@ class ServerFeed(DeliveryQueue):
         self._invalid_ns: Final[dict[str, int]] = {}  # by tag: the time of an invalid row that sorts last
         self._hidden: Final[set[str]] = set()  # the tags whose last row is valid, but sorts before that
         self._lost_before: Final[set[str]] = set()  # the tags to which `lost_ns` has been applied
-        self._ahead: DeliveryEntry | None = None  # taken from its outbox, but not yet by the server
-        self._period: _Period = (0, False)  # of the last entry
+        self._first: Final = _Lane(self._take_stored_urgent)
+        self._second: Final = _Lane(partial(self._take_stored_of, 1))
+        self._postponed: DeliveryEntry | None = None  # an urgent record that waits for `ordered_until`
         self.is_new_period = False  # the last entry must not be compared with those before it
+        self.host = ""  # the address from `start_for`; the server clears it when that client is gone
         # set by the gateway
         self.configured_at: Position | None = None  # the last record before the start or the last reload
-        self.replayed: ReplayedStates | None = None
+        # Up to here, the second lane may have events of points that are urgent now. Nothing overtakes them.
+        self.ordered_until: Position | None = None
         self.lost_ns: Mapping[str, int] = {}  # by device: an outage that began before this feed
+        self.on_start: Callable[[str], bool] = lambda _host: False  # see `start_for`
 
     def connect(self, lanes: Sequence[Sequence[Outbox]]) -> None:
-        """Replace the outboxes, and forget the rows of the previous configuration."""
+        """Replace the outboxes of the two lanes, and forget the rows of the previous configuration."""
         self._last.clear()
         self._names.clear()
+        self._first.outboxes, self._second.outboxes = lanes
         super().connect(lanes)
+
+    def use_replayed_states(self, create: Callable[[], ReplayedStates]) -> tuple[ReplayedStates, ...]:
+        """Give each lane its own `ReplayedStates`, and return them."""
+        states = self._first.replayed, self._second.replayed = create(), create()
+        return states
+
+    def start_for(self, host: str) -> bool:
+        """Name the address of a client that the configuration does not list, before it gets any event.
+
+        Return True if the records are read from the journal again. The server must then discard the entries
+        that it has taken, without finishing them.
+        """
+        self.host = host
+        if not self.on_start(host):
+            return False
+        self._first.ahead = self._second.ahead = self._postponed = None
+        for rows in (self._last, self._invalid_ns, self._hidden):
+            rows.clear()
+        self._first.period = self._second.period = (0, False)
+        return True
 
     @property
     def window(self) -> int:
         """Number of records buffered in memory."""
-        return super().window + (self._ahead is not None)
+        return super().window + sum(map(bool, (self._first.ahead, self._second.ahead, self._postponed)))
+
+    def windows(self) -> tuple[int, int]:
+        """Return the number of urgent and of other records in memory; 0 for a lane that is behind."""
+        urgent, other = (
+            0 if self._is_behind(lane) else sum(box.window for box in lane.outboxes) + bool(lane.ahead)
+            for lane in (self._first, self._second)
+        )
+        return urgent, other
+
+    @property
+    def has_urgent(self) -> bool:
+        """Whether urgent records remain to be taken. `wake` is called when one becomes available."""
+        for outbox in self._first.outboxes:
+            if outbox.window or outbox.has_backlog:
+                return True
+        if self._first.ahead is not None or self.ordered_until is not None:
+            return True
+        return self.relay is not None and self.relay.is_behind
 
     def take(self) -> DeliveryEntry | None:
         """Return the next entry. It has no rows if all of them are omitted, and must still be finished."""
-        entry, self._ahead = self._ahead or super().take(), None
+        return self.take_urgent() or self.take_other()
+
+    def take_urgent(self) -> DeliveryEntry | None:
+        """Like `take`, for the entries that must be sent before all others."""
+        return self._take(self._first) if self.has_urgent else self._correction(self._first)
+
+    def take_other(self) -> DeliveryEntry | None:
+        """Like `take`, for the other entries. There is none while an urgent one remains."""
+        return None if self.has_urgent else self._take(self._second)
+
+    def _take_stored_of(self, index: int) -> DeliveryEntry | None:
+        return self._shares[index].take() if self._shares else None
+
+    def _take_stored_urgent(self) -> DeliveryEntry | None:
+        entry, self._postponed = self._postponed or self._take_stored_of(0), None
+        until = self.ordered_until
+        if until is None or (entry is not None and entry.position <= until):
+            return entry
+        if entry is None and any(outbox.may_have_unsent(until) for outbox in self._first.outboxes):
+            return None
+        if any(outbox.may_have_unsent(until) for outbox in self._second.outboxes):
+            self._postponed = entry
+            return self._take_stored_of(1)
+        self.ordered_until = None
+        return entry
+
+    def _next(self, lane: _Lane) -> DeliveryEntry | None:
+        return lane.take_stored() if self.relay is None else self.relay.take(lane.take_stored)
+
+    def _is_behind(self, lane: _Lane) -> bool:
+        if self.ordered_until is not None or (self.relay is not None and self.relay.is_behind):
+            return True
+        return any(outbox.has_backlog for outbox in lane.outboxes)
+
+    def _take(self, lane: _Lane) -> DeliveryEntry | None:
+        entry, lane.ahead = lane.ahead or self._next(lane), None
         if entry is None:
-            return self._correction()
+            return self._correction(lane)
         batch = entry.batch
         is_response = _is_response(batch)
         if is_response and any(
             is_copy_of_misdated(batch, quality) for quality in set(batch.quality_column())
         ):
-            self._ahead = super().take()  # the original, unless the report filter has removed it
-            if self._ahead is None and self.is_behind:
-                self._ahead = entry
+            lane.ahead = self._next(lane)  # the original, unless the report filter has removed it
+            if lane.ahead is None and self._is_behind(lane):
+                lane.ahead = entry
                 return None
         is_earlier = self.configured_at is not None and entry.position <= self.configured_at
         period = entry.position[0], is_earlier
-        self.is_new_period, self._period = period != self._period, period
-        if is_earlier and self.replayed is not None:
-            self.replayed.record(batch)
+        self.is_new_period, lane.period = period != lane.period, period
+        if is_earlier and lane.replayed is not None:
+            lane.replayed.record(batch)
         if batch.cause is BatchCause.INTEGRITY and is_response:
             entry.batch = batch = _without_times_of_states(batch)
         if not is_response:
-            self._last.update(self._rows_of(batch))
-        elif len(rows := self._new_rows(batch)) < len(batch.values):
+            self._last.update(self._rows_of(batch, period))
+        elif len(rows := self._new_rows(batch, lane)) < len(batch.values):
             entry.batch = _part(batch, rows)
         self._record_times(entry.batch)
         return entry
 
-    def _correction(self) -> DeliveryEntry | None:
+    def _correction(self, lane: _Lane) -> DeliveryEntry | None:
         """Return events for the points that the backlog has left valid, although they have not been read."""
-        batch = None if self.replayed is None or self.is_behind else self.replayed.take_correction()
-        if batch is None:
+        replayed = lane.replayed
+        if replayed is None or not replayed.is_due or self._is_behind(lane):
             return None
-        self._last.update(self._rows_of(batch))
+        if (batch := replayed.take_correction()) is None:
+            return None
+        self._last.update(self._rows_of(batch, lane.period))
         self._record_times(batch)
         return DeliveryEntry(_NoOutbox(), (0, 0), (0, 0), batch, "", is_historical=False)
 
-    def _new_rows(self, batch: Batch) -> list[int]:
+    def _new_rows(self, batch: Batch, lane: _Lane) -> list[int]:
         """Return the rows of a response or a copy that tell the receiver something, and record them."""
-        originals = {} if self._ahead is None else _originals(batch, self._ahead.batch)
+        originals = {} if lane.ahead is None else _originals(batch, lane.ahead.batch)
         has_unique_names = not isinstance(batch.layout, AddressedLayout)
         rows = []
         for row, (column, (name, new)) in enumerate(
-            zip(columns_of(batch), self._rows_of(batch), strict=True)
+            zip(columns_of(batch), self._rows_of(batch, lane.period), strict=True)
         ):
             if batch.values[row] in originals.get(column, ()):
                 continue
@@ -170,11 +264,11 @@ class ServerFeed(DeliveryQueue):
                     self._invalid_ns[point.name] = self.lost_ns[point.device]
         return names
 
-    def _rows_of(self, batch: Batch) -> Iterator[tuple[str, _Row]]:
+    def _rows_of(self, batch: Batch, period: _Period) -> Iterator[tuple[str, _Row]]:
         layout, count = batch.layout, len(batch.values)
         names = self._names_of(layout)
         values, native = batch.with_last_values().values, expand_column(batch.native, count)
-        rows = zip(repeat(self._period), repeat(layout), values, batch.quality_column(), native, strict=False)
+        rows = zip(repeat(period), repeat(layout), values, batch.quality_column(), native, strict=False)
         return zip(map(names.__getitem__, columns_of(batch)), rows, strict=False)
 
 

@@ -60,11 +60,11 @@ def encode_batches(types: tuple[str, ...], *batches: dict[str, Any]) -> tuple[li
         built = Batch(layout=layout, received_ns=TIME_NS, **batch)
         position = (1, number)
         encoder.add(
-            DeliveryEntry(box, after=(1, 0), position=position, batch=built, stream="", is_historical=False)  # type: ignore[arg-type]  # only receives acknowledgements
+            DeliveryEntry(box, after=(1, 0), position=position, batch=built, stream="", is_historical=False),
+            encoder.other,  # type: ignore[arg-type]  # only receives acknowledgements
         )
-    encoder.close()
-    while (pending := encoder.pop_asdu()) is not None:
-        asdus.append(pending.asdu)
+    encoder.other.close()
+    asdus += [pending.asdu for pending in encoder.other.ready]
     return asdus, box, encoder
 
 
@@ -77,22 +77,21 @@ def test_entries_share_an_asdu_and_are_acknowledged_with_it() -> None:
         encoder.add(
             DeliveryEntry(
                 box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False
-            )  # type: ignore[arg-type]  # as above
+            ),
+            encoder.other,  # type: ignore[arg-type]  # as above
         )
-    encoder.close()
-    first, second, third = (encoder.pop_asdu() for _ in range(3))
-    assert first is not None
-    assert second is not None
-    assert third is not None
+    encoder.other.close()
+    first, second, third = (encoder.other.ready.popleft() for _ in range(3))
     assert len(first.asdu.addresses) == Codec().capacity(TypeId.M_ME_TF_1)
     assert [value for pending in (first, second, third) for value in pending.asdu.columns[0]] == list(
         range(1, 41)
     )
     assert box.done == []
-    encoder.on_confirm(first)
+    first.confirm()
     assert box.done == list(range(1, len(first.entries) + 1))
-    encoder.requeue([second, third])
-    assert encoder.pop_asdu() is second, "not confirmed: they go first, in their order"
+    third.requeue()
+    second.requeue()
+    assert encoder.other.ready.popleft() is second, "not confirmed: they go first, in their order"
 
 
 def test_a_threshold_never_hides_a_quality_or_the_loss_of_a_value() -> None:
@@ -105,11 +104,11 @@ def test_a_threshold_never_hides_a_quality_or_the_loss_of_a_value() -> None:
         encoder.add(
             DeliveryEntry(
                 box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False
-            )  # type: ignore[arg-type]  # as above
+            ),
+            encoder.other,  # type: ignore[arg-type]  # as above
         )
-    encoder.close()
-    pending = encoder.pop_asdu()
-    assert pending is not None
+    encoder.other.close()
+    pending = encoder.other.ready.popleft()
     assert pending.asdu.columns[0][:3] == (1.0, 2.0, 3.0)
     assert len(pending.asdu.addresses) == 4
     assert box.done == [2], "an entry with nothing to send is acknowledged immediately"
@@ -121,10 +120,9 @@ def test_a_threshold_never_hides_the_state_after_a_takeover() -> None:
     encoder.parameters.load(objects[0][0], 5.0, 1)
     for value, kind in enumerate([BatchKind.SCAN, BatchKind.SCAN, BatchKind.SNAPSHOT]):
         batch = Batch(layout=layout, values=(float(value),), kind=kind, received_ns=TIME_NS)
-        encoder.add(DeliveryEntry(Box(), (1, 0), (1, value), batch, "", is_historical=False))  # type: ignore[arg-type]  # as above
-    encoder.close()
-    pending = encoder.pop_asdu()
-    assert pending is not None
+        encoder.add(DeliveryEntry(Box(), (1, 0), (1, value), batch, "", is_historical=False), encoder.other)  # type: ignore[arg-type]  # as above
+    encoder.other.close()
+    pending = encoder.other.ready.popleft()
     assert pending.asdu.columns[0] == (0.0, 2.0)
 
 
@@ -184,5 +182,8 @@ def test_unexposed_layout_is_acknowledged_immediately() -> None:
     layout, _ = make_layout("float")
     box, encoder = Box(), EventEncoder(objects_of=lambda _: {}, codec=Codec(), zone=Zone(), returns={})
     batch = Batch(layout=layout, values=(1.0,), received_ns=1)
-    encoder.add(DeliveryEntry(box, after=(1, 0), position=(1, 9), batch=batch, stream="", is_historical=True))  # type: ignore[arg-type]  # as above
-    assert (box.done, len(encoder)) == ([9], 0)
+    encoder.add(
+        DeliveryEntry(box, after=(1, 0), position=(1, 9), batch=batch, stream="", is_historical=True),
+        encoder.other,
+    )  # type: ignore[arg-type]  # as above
+    assert (box.done, len(encoder.other.ready)) == ([9], 0)

@@ -1,0 +1,40 @@
+"""A cursor that remembers acknowledgements only in memory, so that their records can be sent again."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from gateway.disk.record import Position
+from gateway.pipeline.journal.acknowledged import Acknowledged
+from gateway.pipeline.journal.cursor import Cursor
+
+
+class DeferredCursor:
+    """Stands in for a stored cursor, which does not move. Implements the outbox's `Cursor`."""
+
+    def __init__(self, stored: Cursor) -> None:
+        self._stored: Final = stored
+        self._acknowledged: Final = Acknowledged(stored.low, stored.ranges)
+
+    def acknowledge(self, after: Position, upto: Position) -> None:
+        """Remember that the record at `upto` is finished."""
+        self._acknowledged.add(after, upto)
+
+    def skip(self, after: Position, upto: Position) -> None:
+        """Remember that a range has no readable record."""
+        self._acknowledged.add(after, upto)
+
+    def is_acknowledged(self, position: Position) -> bool:
+        """Return whether the record at `position` is finished or was evicted."""
+        return position in self._acknowledged or self._stored.is_acknowledged(position)
+
+    def commit(self, waiting: int) -> bool:
+        """Move the stored cursor past the finished records, so that `waiting` records remain.
+
+        Return False, and change nothing, while an unfinished record precedes a finished one.
+        """
+        self._acknowledged.advance_to(self._stored.low)
+        if self._acknowledged.ranges:
+            return False
+        self._stored.acknowledge_all(self._acknowledged.low, waiting)
+        return True

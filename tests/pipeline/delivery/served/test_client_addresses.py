@@ -1,0 +1,122 @@
+"""A test client does not take the events of a control centre that is away."""
+
+from __future__ import annotations
+
+import asyncio
+from unittest.mock import patch
+
+import pytest
+
+from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.delivery.served import client_addresses
+from tests.pipeline.delivery.served.feeder import FIRST, TRIP, Feeder
+from tests.support.virtual_time import run
+
+pytestmark = pytest.mark.parametrize("kind", ["iec104", "dnp3"])
+CENTRE, LAPTOP = "10.0.0.5", "10.0.0.9"
+
+
+async def visit(feeder, host, for_s=3):
+    """Return the events of a signal and of a measurement that a client gets."""
+    centre = await feeder.connect(host)
+    await centre.rest(for_s)
+    await centre.leave()
+    return centre.events_at(TRIP), centre.events_at(FIRST)
+
+
+async def change(feeder):
+    await feeder.measure(2)
+    await feeder.toggle()
+    await feeder.toggle()
+
+
+def assert_settled(gateway):
+    deliveries = gateway._ports.host(Deliveries)
+    assert not any(item.cursor.waiting for item in deliveries.every() if item.kept.rule is None)
+    for account in deliveries.ledger.accounts():
+        assert account.accepted == account.delivered + account.waiting
+
+
+def test_the_events_that_a_new_address_confirms_wait_for_the_previous_one(tmp_path, kind):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with feeder.running() as gateway:
+            await visit(feeder, CENTRE)
+            await change(feeder)
+            assert await visit(feeder, LAPTOP) == ([1, 0], [1, 2])
+            await change(feeder)
+            assert await visit(feeder, LAPTOP) == ([1, 0], [3, 4]), "it gets no event twice"
+            await change(feeder)
+            assert await visit(feeder, CENTRE) == ([1, 0] * 3, [1, 2, 3, 4, 5, 6])
+            assert await visit(feeder, CENTRE) == ([], [])
+            assert_settled(gateway)
+
+    run(story())
+
+
+def test_unconfirmed_events_of_a_new_address_keep_their_order(tmp_path, kind):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=50)
+        async with feeder.running() as gateway:
+            await visit(feeder, CENTRE)
+            await feeder.measure(60)
+            laptop = await feeder.connect(LAPTOP)
+            await laptop.rest(2)
+            laptop.cut()
+            assert 0 < len(laptop.events_at(FIRST)) < 60
+            assert await visit(feeder, CENTRE, 10) == ([], feeder.events[FIRST])
+            assert_settled(gateway)
+
+    run(story())
+
+
+def test_the_previous_address_is_remembered_across_a_restart(tmp_path, kind):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with feeder.running():
+            await visit(feeder, CENTRE)
+            await feeder.measure(2)
+        async with feeder.running():
+            assert (await visit(feeder, LAPTOP))[1][:2] == [1, 2]
+        async with feeder.running():
+            assert (await visit(feeder, CENTRE))[1][:2] == [1, 2]
+
+    run(story())
+
+
+def test_a_new_address_takes_over_only_while_it_is_connected_after_a_day(tmp_path, kind):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with feeder.running() as gateway:
+            await visit(feeder, CENTRE)
+            await feeder.measure(2)
+            await visit(feeder, LAPTOP)
+            await asyncio.sleep(30)  # the day passes without the new address
+            await (centre := await feeder.connect(CENTRE)).leave()
+            assert centre.events_at(FIRST) == feeder.events[FIRST]
+            await change(feeder)
+            await visit(feeder, LAPTOP, 30)
+            assert_settled(gateway)
+            assert await visit(feeder, CENTRE) == ([], [])
+
+    with patch.object(client_addresses, "_HOUR_S", 1):
+        run(story())
+
+
+def test_listed_addresses_share_their_events(tmp_path, kind):
+    both = f"[{CENTRE}, {LAPTOP}]"
+    link = (
+        f", clients: {{main: {both}}}"
+        if kind == "iec104"
+        else f", masters: {{m: {{remote: 1, allow: {both}}}}}"
+    )
+
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2, link=link)
+        async with feeder.running():
+            await visit(feeder, CENTRE)
+            await change(feeder)
+            assert await visit(feeder, LAPTOP) == ([1, 0], [1, 2])
+            assert await visit(feeder, CENTRE) == ([], [])
+
+    run(story())
