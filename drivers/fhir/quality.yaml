@@ -97,24 +97,13 @@ maps: # translation_maps/documents
     when: "If the final report has another `OBR-4`, the preliminary one stays valid. `ORC-1` `OC` without `OBR-25` `X` cancels no result. Two senders with the same facility, patient, order number and time replace each other's results."
     remedy: "Correct these fields with an [edit](../hospitals/editing.md), and give each sender's numbers their own authority."
   addenda in the order in which they were sent: {status: todo, kind: defect, why: "`presentedForm` has them in the order of arrival"}
-  every finished visit and bed has an end: {status: todo, kind: defect, why: "an A03 without `PV1-45` gives none, and neither does an A08 that names the new bed before its A02"}
+  "an A03 without PV1-45, an A08 before its A02, and transfers whose time is wrong or corrected": {status: done, proof: [tests/system/hospital/test_visits.py, tests/drivers/fhir/updates/test_fhir_stays.py]}
   a cancelled point of a series:
     status: exempt
     risk: lost
     when: "If a code has one stored value, `OBX-11` `X` with a new `OBX-14` cancels it, even if the sender means the next point of a series."
     remedy: "Have the sender repeat the earlier point in that message, or give each point its own `OBX-4`."
-  a visit whose messages under the surviving number overtake the merge:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If ADT with the surviving patient number arrives before its merge, the visit is stored twice, and the first copy stays in its bed."
-    remedy: "Cancel the first copy on the server."
-  transfers whose time is wrong or corrected:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A transfer that is dated before the admission does not become the present bed. Z99 corrects a transfer's bed, but not its time. On a visit that 0.6.0 stored, a discharge or transfer is ignored if its `EVN-2` precedes that of an A13 or A12."
-    remedy: "Cancel the transfer with A12, and send the event again with the right time."
+  visits and chart entries whose messages overtake the merge: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_copies.py, tests/system/hospital/test_visits.py]}
   a susceptibility leads to its organism: {status: done, proof: [tests/drivers/fhir/results/test_fhir_organisms.py]}
   "ordinary searches: categories, vital signs, repeated readings, the principal diagnosis, PDF files, beds": {status: done, proof: [tests/drivers/fhir/results/test_fhir_measurements.py, tests/system/hospital/test_week_at_hapi.py]}
   a blood pressure as one panel with components: {status: todo, kind: not-planned, why: "each part is an Observation with its own LOINC code and released identifier"}

@@ -271,6 +271,11 @@ def _match(incoming: dict[int, _Incoming]) -> dict[int, Resource]:
     return matches
 
 
+def is_same_entry(resource: Resource, stored: Resource) -> bool:
+    """Return whether two entries of one patient have the same numbers, or else are about the same."""
+    return _has_same_number(resource, stored) or _has_same_content(resource, stored)
+
+
 def _has_same_number(resource: Resource, stored: Resource) -> bool:
     return _is_in_same_list(resource, stored) and set(_number_agreement(resource, stored)) == {True}
 

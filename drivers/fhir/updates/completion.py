@@ -24,6 +24,7 @@ from drivers.fhir.updates.anonymous import omit_anonymous_patients
 from drivers.fhir.updates.chart_lookup import LenientState
 from drivers.fhir.updates.chart_matching import identify_chart_entries
 from drivers.fhir.updates.chart_merges import merge_charts
+from drivers.fhir.updates.copies import join_copies
 from drivers.fhir.updates.diagnoses import reconcile_diagnoses
 from drivers.fhir.updates.instructions import (
     NEW,
@@ -174,6 +175,7 @@ async def complete(
         await rule(pending)
     move = await move_records(pending, records, is_limited=not is_exclusive)
     await end_merged_drafts(pending)
+    move.types.update(await join_copies(move.survivors, pending, records))
     await pass_on_details(pending, now_s=now_s)
     optional = (_types_in(ready).intersection(CHART_TYPES) | move.types) - written
     # Without other optional entries, a rejection shows whether the server denies Location.

@@ -71,7 +71,12 @@ def _withdrawn(diagnosis: Resource, visit: Resource) -> Resource:
     times = [part_time(visit, "status"), *(part_time(diagnosis, name) for name in _STATUSES)]
     time = [format_time(max(filter(None, times)))] if any(times) else [""]
     stamped = merge_resource(diagnosis, {"verificationStatus": _ERRONEOUS}, {"time": time}, now_s=0)
-    return with_list({**stamped, "verificationStatus": _ERRONEOUS}, "clinicalStatus", [])
+    return withdrawn_diagnosis(stamped)
+
+
+def withdrawn_diagnosis(diagnosis: Resource) -> Resource:
+    """Return a diagnosis as entered in error, beside which R4 forbids a clinical status."""
+    return with_list({**diagnosis, "verificationStatus": _ERRONEOUS}, "clinicalStatus", [])
 
 
 def _listed(visit: Resource, diagnoses: Mapping[str, Resource], state: PendingState) -> list[dict[str, Any]]:

@@ -14,8 +14,9 @@ import hashlib
 import re
 import string
 from collections import defaultdict
+from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 PREFIX: Final = "urn:edge-gateway:at:"
 LENGTH_MAX: Final = 100  # of `meta.source` in HAPI FHIR's database
@@ -95,9 +96,18 @@ class PartTimes:
         """Return the time of a part, or None if it is unknown."""
         return self._times.get(part_hash(part))
 
+    def latest(self) -> EventTime | None:
+        """Return the time of the last event."""
+        return max(self._times.values(), default=None)
+
     def record(self, part: str, time: EventTime) -> None:
         """Record that an event has set or deleted a part."""
         self._times[part_hash(part)] = EventTime(time.start_s, time.has_zone)
+
+    def update(self, other: PartTimes) -> None:
+        """Take each time of `other` that is later."""
+        for key, time in other._times.items():
+            self._times[key] = max(time, self._times.get(key, time))
 
     def forget(self, *parts: str) -> None:
         """Remove the times of these parts."""
@@ -117,6 +127,12 @@ class PartTimes:
             (oldest, keys), *groups = groups
             groups = [(groups[0][0], keys + groups[0][1]), *groups[1:]] if groups else [(oldest, keys[:-2])]
         return text
+
+
+def times_of(resource: Mapping[str, Any]) -> PartTimes:
+    """Return the event times of a resource."""
+    meta = resource.get("meta")
+    return PartTimes(meta.get("source") if isinstance(meta, dict) else None)
 
 
 def part_hash(part: str) -> str:

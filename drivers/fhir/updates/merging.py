@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
+from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time, times_of
 from drivers.fhir.updates.instructions import Instructions
 from drivers.fhir.updates.parts import (
     ResourceElement,
@@ -44,6 +44,38 @@ def merge_resource(
     for part, elements in incoming.items():
         merge.put(part, elements)
     return merge.result()
+
+
+def with_newer_parts(resource: Resource, other: Resource) -> Resource:
+    """Return a stored resource with each part that another copy has set or deleted later, or alone has."""
+    ours, theirs = times_of(resource), times_of(other)
+    own = [element for element in split_resource(resource) if element.part != "text"]
+    known = {element.part for element in own}
+
+    def is_taken(part: str) -> bool:
+        time, other_time = ours.get(part), theirs.get(part)
+        if time is None:
+            return other_time is not None or part not in known
+        return other_time is not None and time.is_before(other_time)
+
+    taken = [
+        item
+        for item in split_resource(other)
+        if item.part not in {*_NOT_MERGED, "text"} and is_taken(item.part)
+    ]
+    # A copy may come without its identifiers, so it deletes none.
+    kept = {element.part for element in own if element.path == ("identifier",)} - {
+        item.part for item in taken
+    }
+    elements = [element for element in own if element.part in kept or not is_taken(element.part)] + taken
+    return with_later_times(assemble_resource(elements), other)
+
+
+def with_later_times(resource: Resource, other: Resource) -> Resource:
+    """Return a resource with the later of two event times for each part."""
+    times = times_of(resource)
+    times.update(times_of(other))
+    return {**resource, "meta": {**resource.get("meta", {}), "source": times.source()}}
 
 
 class _Merge:

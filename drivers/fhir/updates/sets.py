@@ -27,7 +27,7 @@ from drivers.fhir.results.identity import (
 )
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.updates.chart_lookup import chart_entries, visit_addresses
-from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
+from drivers.fhir.updates.event_times import EventTime, parse_event_time, times_of
 from drivers.fhir.updates.former_lists import former_list_keys
 from drivers.fhir.updates.instructions import BundleEntry, Instructions, update_instructions
 from drivers.fhir.updates.insured_stays import (
@@ -133,7 +133,7 @@ async def find_sets(entries: Sequence[BundleEntry], server: ServerState, *, now_
 
 def _later_list(members: Sequence[Resource], time: EventTime, now_s: float, stay: str = "") -> str:
     """Return the time of the latest list, or of that of a stay, if it is after `time`."""
-    parts = [(_times(member), not stay or is_listed_by(member, stay)) for member in members]
+    parts = [(times_of(member), not stay or is_listed_by(member, stay)) for member in members]
     times = [(stay and own.get(f"{LISTED}:{stay}")) or (is_own and own.get(LISTED)) for own, is_own in parts]
     later = [other for other in times if other and time.is_before(other) and not other.is_in_future(now_s)]
     return format_time(max(later)) if later else ""
@@ -173,7 +173,7 @@ async def _inherited(
         allergy
         for allergy in await chart_entries(_ALLERGY, records, server)
         if identifier_value(allergy, LIST).startswith(f"{name}.") and not stored_set.has(allergy)
-        if (merged := _times(allergy).get(MERGED)) is None or merged.is_before(time)
+        if (merged := times_of(allergy).get(MERGED)) is None or merged.is_before(time)
     ]
 
 
@@ -278,7 +278,7 @@ def _ended(member: Resource, stored_set: StoredSet, now_s: float, *, is_new: boo
 
 def _is_older(member: Resource, stored_set: StoredSet, now_s: float, part: str) -> bool:
     """Return whether the set is later than a member's status. Equal or incomparable times end nothing."""
-    stated, time = _times(member).get(part), parse_event_time(stored_set.time)
+    stated, time = times_of(member).get(part), parse_event_time(stored_set.time)
     return stated is None or stated.is_in_future(now_s) or (time is not None and stated.is_before(time))
 
 
@@ -295,7 +295,7 @@ def _stamped(member: Resource, stored_set: StoredSet) -> Resource:
 
 def with_part_time(member: Resource, part: str, time: EventTime) -> Resource:
     """Return a resource with an event time in its `meta.source`."""
-    times = _times(member)
+    times = times_of(member)
     times.record(part, time)
     return {**member, "meta": {**member.get("meta", {}), "source": times.source()}}
 
@@ -307,10 +307,6 @@ def _type_of(entry: BundleEntry) -> object:
 def format_time(time: EventTime) -> str:
     """Return an event time as the instruction `time`."""
     return datetime.fromtimestamp(time.start_s, UTC).strftime("%Y%m%d%H%M%S") + ("Z" if time.has_zone else "")
-
-
-def _times(member: Resource) -> PartTimes:
-    return PartTimes(next((meta.get("source") for meta in objects(member.get("meta"))), None))
 
 
 def status_codes(member: Resource, element: str) -> set[str]:

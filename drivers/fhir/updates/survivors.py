@@ -36,6 +36,7 @@ class RecordMove(NamedTuple):
 
     types: set[str]
     continuation: list[BundleEntry]  # the entries of a transaction that moves more; empty if nothing is left
+    survivors: Mapping[str, str]  # the surviving record for each one that it moves
 
 
 async def move_records(pending: PendingState, server: ServerState, *, is_limited: bool) -> RecordMove:
@@ -45,7 +46,7 @@ async def move_records(pending: PendingState, server: ServerState, *, is_limited
     """
     survivors = await _survivors(pending)
     if not survivors:
-        return RecordMove(set(), [])
+        return RecordMove(set(), [], {})
     is_due = any(
         successors(pending.stated(address)) or _CONTINUES in pending.instructions(address)
         for address, _ in pending.written("Patient")
@@ -92,11 +93,11 @@ async def _move_rest(
             if survivors.keys().isdisjoint(patient_references(stored)):
                 continue
             if is_limited and (count >= MOVED_RESOURCES_MAX or size_bytes >= _FULL_BYTES):
-                return RecordMove(types, list(map(_continuation, retired)))
+                return RecordMove(types, list(map(_continuation, retired)), survivors)
             await _move(stored, survivors, pending)
             types.add(type_)
             count, size_bytes = count + 1, size_bytes + len(write_json(stored))
-    return RecordMove(types, list(map(_continuation, retired)) if has_more else [])
+    return RecordMove(types, list(map(_continuation, retired)) if has_more else [], survivors)
 
 
 def _continuation(record: str) -> BundleEntry:

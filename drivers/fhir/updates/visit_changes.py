@@ -20,6 +20,7 @@ from drivers.fhir.updates.prior_numbers import PriorNumbers, prior_numbers, read
 from drivers.fhir.updates.second_numbers import require_record_number
 from drivers.fhir.updates.server_state import ServerState
 from drivers.fhir.updates.sets import update_entry
+from drivers.fhir.updates.visit_copies import joined_visit, retired_visit
 from drivers.fhir.updates.visit_data import VisitData
 from drivers.fhir.updates.visit_events import with_event
 from drivers.fhir.updates.visit_lookup import (
@@ -168,9 +169,9 @@ class _VisitChange:
         if source is None or entry is None or source.get("status") in CLOSED:
             return
         if path_of(source) not in map(path_of, await find_visits(entry, self._url, self._lookup)):
-            self._write(
-                source, _merge(source, {"status": "finished"}, {**self._time, "event": ["discharge"]})
-            )
+            moved = update_instructions(entry).get("moved", [""])
+            discharge = {**self._time, "event": ["discharge"], "moved": moved}
+            self._write(source, _merge(source, {"status": "finished"}, discharge))
 
     async def _change(self, source: Resource, entry: BundleEntry | None) -> None:
         is_own = bool(await self._lookup.filter_by_patient(self._url, [source]))
@@ -187,9 +188,7 @@ class _VisitChange:
             address = self._update(source, base, entry)
         else:
             address = await self._replace(source, target, entry)
-            retired = _merge(source, {"status": WITHDRAWN}, self._time)
-            retired = {name: value for name, value in retired.items() if name != "location"}
-            self._write(source, {**retired, "status": WITHDRAWN, "partOf": {"reference": address}})
+            self._write(source, retired_visit(_merge(source, {"status": WITHDRAWN}, self._time), address))
         if is_moved or address != path_of(source):
             self._data.add(source, address, is_moved=is_moved)
 
@@ -205,6 +204,8 @@ class _VisitChange:
             self._entries[self._entries.index(entry)] = {**new, "resource": resource, "request": request}
             return str(entry.get("fullUrl"))
         if not is_retired(target):
+            if joined := joined_visit(target, inherited, event_time(self._patient)):
+                return self._update(target, joined, entry)
             is_continued = source.get("status") in _PRESENT and target.get("status") not in _PRESENT
             course = {name: source[name] for name in _COURSE if name in source} if is_continued else {}
             return self._update(target, {**target, **course}, entry)

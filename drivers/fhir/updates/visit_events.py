@@ -8,7 +8,7 @@ Encounter.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import zip_longest
+from itertools import product, zip_longest
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -22,7 +22,14 @@ from drivers.fhir.updates.parts import split_resource
 from drivers.fhir.updates.pending import with_list
 from drivers.fhir.updates.sets import format_time
 from drivers.fhir.updates.visit_lookup import part_time, period_bound
-from drivers.fhir.updates.visit_timeline import CANCELLED, Timeline, VisitEvent, bed_name, is_before
+from drivers.fhir.updates.visit_timeline import (
+    CANCELLED,
+    Timeline,
+    VisitEvent,
+    bed_name,
+    date_time,
+    is_before,
+)
 
 # Limit (FHIR): Events that an Encounter keeps.
 # Beyond: The list starts again from its status, its period and its last 100 beds.
@@ -49,21 +56,26 @@ def with_event(
     """
     if "event" not in instructions and "beds" not in instructions:
         return merged
-    events, event = _events_of(stored) if stored else [], _event(sent, instructions)
+    events, event = events_of(stored) if stored else [], _event(sent, instructions)
     if "event" not in instructions:  # such a map has its own rules for the status and the period
         events = _initial_events({**merged, "location": (stored or {}).get("location", [])}, stored or {})
         timeline = Timeline([*events, replace(event, start=None, end=None, status="unknown")])
         return with_list(merged, "location", _locations(merged, timeline))
     if _without_future(event, now_s) == event:  # a sender's wrong clock must not outweigh all later events
         events = [_without_future(known, now_s) for known in events]
-    events = _with_added(events, event)
+    return with_events(merged, with_added(events, event), [stored] if stored else [])
+
+
+def with_events(merged: Resource, events: list[VisitEvent], stored: Sequence[Resource]) -> Resource:
+    """Return a visit that replaces `stored`, with a list and its course. Raises `UpdateRejectedError`."""
     timeline = Timeline(events)
     visit = _derived(merged, timeline)
-    for was, now in zip(_items(stored or {}, _CURRENT), _items(visit, _CURRENT)[:1], strict=False):
+    beds = [bed for version in stored for bed in _items(version, _CURRENT)[:1]]
+    for was, now in product(beds, _items(visit, _CURRENT)[:1]):
         if now.get("status") == "active" and bed_name(was) == bed_name(now):
             visit["location"][0] = {**now, "location": was.get("location")}  # with its reference
-    was_finished = (stored or {}).get("status") == "finished" or any(e.end for e in timeline.events)
-    if was_finished and visit["status"] != "finished":
+    was_finished = any(version.get("status") == "finished" for version in stored)
+    if (was_finished or any(event.end for event in timeline.events)) and visit["status"] != "finished":
         visit = _with_children(visit, "hospitalization", dict.fromkeys(_OF_DISCHARGE))
     text = msgspec.json.encode(events).decode()
     return {**visit, "_status": {"extension": [{"url": _EXTENSION, "valueString": text}]}}
@@ -89,6 +101,7 @@ def _event(sent: Resource, instructions: Instructions) -> VisitEvent:
         bed=next(iter(_items(sent, _CURRENT)), {} if _CURRENT in deleted else None),
         prior=None if (kind or beds) == "cancel" else next(iter(_items(sent, _PRIOR)), None),
         ward=tuple(instructions.get("ward", ())),
+        movement=instructions.get("movement", [""])[0] if kind in {"move", "correct"} else "",
     )
 
 
@@ -97,7 +110,7 @@ def _without_future(event: VisitEvent, now_s: float) -> VisitEvent:
     return replace(event, **{name: "" for name, time in times.items() if time and time.is_in_future(now_s)})
 
 
-def _with_added(events: list[VisitEvent], event: VisitEvent) -> list[VisitEvent]:
+def with_added(events: list[VisitEvent], event: VisitEvent) -> list[VisitEvent]:
     """Return the list in the sender's order. Of a run of equal updates, only the first and last stay."""
     if event in events:
         return events
@@ -123,7 +136,8 @@ def stored_events(visit: Resource) -> list[VisitEvent]:
         return []
 
 
-def _events_of(visit: Resource) -> list[VisitEvent]:
+def events_of(visit: Resource) -> list[VisitEvent]:
+    """Return the events that give the state of a stored visit."""
     events = stored_events(visit)
     if 0 < len(events) < EVENTS_MAX and _course(_derived(visit, Timeline(events))) == _course(visit):
         return events
@@ -170,7 +184,7 @@ def _initial_events(visit: Resource, timed: Resource) -> list[VisitEvent]:
         events.append(VisitEvent("leave"))
     elif status == "finished":
         end = period_bound(visit, "end")
-        events.append(VisitEvent("discharge", changed, changed, status=status, end=end or None))
+        events.append(VisitEvent("discharge", changed, changed, status=status, end=end))
     latest = moved if is_before(changed, moved) or not changed else changed
     status = "in-progress" if has_started else status
     return [*events, VisitEvent("stored", changed, latest, status=status, start=start)]
@@ -227,7 +241,7 @@ def _stays(events: Sequence[VisitEvent]) -> Iterator[tuple[Bed, str, str]]:
             discharged = event.end or ""
         if event.bed is None and not has_returned:
             continue
-        time = event.start or (_date_time(event.occurred) if bed is not None or not is_admission else "")
+        time = event.start or (date_time(event.occurred) if bed is not None or not is_admission else "")
         priors = [event.prior] if event.prior and bed_name(event.prior) not in names else []
         names += map(bed_name, priors)
         if bed is not None and bed_name(bed) == bed_name(event.bed) and not (has_returned or priors):
@@ -239,13 +253,6 @@ def _stays(events: Sequence[VisitEvent]) -> Iterator[tuple[Bed, str, str]]:
         bed, start, discharged = event.bed or {}, time, None if has_returned else discharged
     if bed is not None:
         yield bed, start, ""
-
-
-def _date_time(time: str) -> str:
-    """Return an event time as a FHIR dateTime, which has a time of day only with a zone."""
-    if not time[:8].isdecimal():
-        return time if parse_event_time(time) else ""
-    return f"{time[:4]}-{time[4:6]}-{time[6:8]}" if parse_event_time(time) else ""
 
 
 def _items(visit: Resource, *parts: str) -> list[Bed]:

@@ -20,7 +20,7 @@ from drivers.fhir.results.identity import (
 )
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import Number, compare_number, kind_of
-from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
+from drivers.fhir.updates.event_times import EventTime, parse_event_time, times_of
 from drivers.fhir.updates.instructions import BundleEntry, update_instructions
 from gateway.core.documents.clinical_identity import DoubtfulMatchError, Match, select_match
 
@@ -65,7 +65,7 @@ def event_time(entry: BundleEntry) -> EventTime | None:
 
 def part_time(visit: Resource, part: str) -> EventTime | None:
     """Return the time of the event that last set a part of a stored visit."""
-    return PartTimes(next(iter(objects(visit.get("meta"))), {}).get("source")).get(part)
+    return times_of(visit).get(part)
 
 
 async def visits_of(patient: str, lookup: ResultLookup) -> list[Resource]:
@@ -126,7 +126,13 @@ async def find_visits(entry: BundleEntry, patient: str, lookup: ResultLookup) ->
         exact = await lookup.filter_by_patient(patient, await holders_of(unique_of(resource), lookup))
         if exact and not is_retired(exact[0]) and not (numbers and exact[0].get("status") == "cancelled"):
             return exact[:1]
-    visits = await visits_of(patient, lookup)
+    return fitting_visits(entry, await visits_of(patient, lookup))
+
+
+def fitting_visits(entry: BundleEntry, visits: Sequence[Resource]) -> list[Resource]:
+    """Return the visits that an entry can mean, among those of one patient. Raises `DoubtfulMatchError`."""
+    resource = entry["resource"]
+    numbers, accounts = visit_numbers(resource), accounts_of(resource)
     if not numbers:
         return _without_number(entry, [visit for visit in visits if not is_retired(visit)])
     if (visit := with_number(numbers[0], visits)) is not None:

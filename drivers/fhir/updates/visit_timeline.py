@@ -40,6 +40,7 @@ class VisitEvent(Struct, frozen=True, omit_defaults=True):
     bed: dict[str, Any] | None = None  # an item of `Encounter.location`
     prior: dict[str, Any] | None = None
     ward: tuple[str, ...] = ()  # its authority and name, then the name and type of the place within it
+    movement: str = ""  # the sender's number for a transfer
 
     @property
     def is_update(self) -> bool:
@@ -52,6 +53,13 @@ def is_before(first: str | None, second: str | None) -> bool:
     """Return whether both times are known, and the first is certainly earlier."""
     earlier, later = parse_event_time(first or ""), parse_event_time(second or "")
     return bool(earlier and later and earlier.is_before(later))
+
+
+def date_time(time: str) -> str:
+    """Return an event time as a FHIR dateTime, which has a time of day only with a zone."""
+    if not time[:8].isdecimal():
+        return time if parse_event_time(time) else ""
+    return f"{time[:4]}-{time[4:6]}-{time[6:8]}" if parse_event_time(time) else ""
 
 
 def bed_name(bed: dict[str, Any] | None) -> object:
@@ -71,12 +79,13 @@ class Timeline:
         self._start = ""  # without an admission
         self._latest = ""  # when the newest event other than an update was recorded
         self._cancelled: Final[list[tuple[VisitEvent | None, VisitEvent]]] = []  # and the cancellation
-        stored = ""  # when the status was recorded from which the list starts
+        self._stored = ""  # when the status was recorded from which the list starts
+        self._update_times: Final = {event.occurred for event in events if event.kind in {"update", "note"}}
         for number, event in enumerate(events):
             if event.kind == "stored" or (event.kind == "note" and not number and event.status != "finished"):
                 self._status = event.status
-            self._apply(_as_history(event) if is_before(event.recorded, stored) else event)
-            stored = event.occurred if event.kind == "stored" else stored
+            self._apply(_as_history(event) if _is_older(event, self._stored) else event)
+            self._stored = event.occurred if event.kind == "stored" else self._stored
 
     @property
     def status(self) -> str:
@@ -107,6 +116,11 @@ class Timeline:
         last = max(self._indexes(*_ADMISSIONS), default=0)
         return next((event.end for event in reversed(self.events[last:]) if event.end), "")
 
+    @property
+    def is_admitted(self) -> bool:
+        """Whether the visit has an admission or registration."""
+        return bool(self._indexes(*_ADMISSIONS))
+
     def _apply(self, event: VisitEvent) -> None:
         is_stale = is_before(event.recorded, self._latest)
         if not (event.is_update or is_stale):
@@ -126,11 +140,15 @@ class Timeline:
         elif event.kind in {"leave", "return"}:
             self._insert(VisitEvent(event.kind, event.occurred, event.recorded))
         elif event.kind == "move" and event.bed is not None:
-            self._insert(replace(event, start=None, end=None))
+            self._move(replace(event, start=None, end=None))
         if event.start is not None and not (is_stale and self.start):
             self._correct_start(event.start)
         is_placed = event.kind in {"move", *_ADMISSIONS} or (is_stale and self._beds())
-        if event.bed is not None and not is_placed:
+        if event.kind == "correct" and (transfer := self._corrected_transfer(event)):
+            self.events.remove(transfer)
+            time = event.occurred if event.occurred != event.recorded else transfer.occurred
+            self._move(replace(transfer, occurred=time, bed=event.bed or transfer.bed))
+        elif event.bed is not None and not is_placed:
             self._correct_bed(event)
         if event.kind == "discharge" or (not is_stale and (event.status == "finished" or event.end == "")):
             self._discharge(event)
@@ -205,6 +223,27 @@ class Timeline:
             or (not has_ended and event.kind == known.kind and event.bed == known.bed)
         )
 
+    def _move(self, event: VisitEvent) -> None:
+        """Insert a transfer. A wrong time does not put it before the bed of the first admission."""
+        if event.movement and any(known.movement == event.movement for known in self.events):
+            return
+        first = next(iter(self._indexes(*_ADMISSIONS)), -1)
+        is_known = any(_is_same(event, known) for known in self.events)
+        follows = first >= 0 and self.events[first].bed and not (is_known or _is_older(event, self._stored))
+        self._insert(event, after=first if follows else -1)
+
+    def _corrected_transfer(self, correction: VisitEvent) -> VisitEvent | None:
+        """Return the transfer with a correction's number, or else the one to its bed next to its time."""
+        transfers = [self.events[at] for at in self._indexes("move")]
+        if correction.movement and any(known.movement for known in transfers):
+            return next((known for known in transfers if known.movement == correction.movement), None)
+        if correction.end or any(known.occurred == correction.occurred for known in self.events):
+            return None  # it is about the event with that time
+        count = sum(not is_before(correction.occurred, known.occurred) for known in transfers)
+        first = count if correction.occurred in self._update_times else max(count - 1, 0)
+        neighbours = transfers[first : count + 1]
+        return next((known for known in neighbours if bed_name(known.bed) == bed_name(correction.bed)), None)
+
     def _discharge(self, event: VisitEvent) -> None:
         """Insert a discharge, or correct the time of the last one. An update with PV1-45 implies one."""
         is_finished, end = self.status == "finished", event.end
@@ -216,6 +255,7 @@ class Timeline:
                 self.events[self.events.index(last)] = replace(last, occurred=occurred, end=end)
         elif event.status == "finished":
             recorded = event.recorded if event.kind == "discharge" else ""
+            end = date_time(occurred) if end is None else end
             first = self._indexes(*_ADMISSIONS)[:1]  # a wrong time must not put it before the only admission
             self._insert(VisitEvent("discharge", occurred, recorded, end=end), after=max(first, default=-1))
 
@@ -243,11 +283,15 @@ class Timeline:
 
     def _insert(self, event: VisitEvent, *, after: int = -1) -> None:
         """Insert an event at its time, unless it is a repetition. It replaces its bed without a time."""
-        later = (at for at, known in enumerate(self.events) if _precedes(event, known))
-        at = max(after + 1, next(later, len(self.events)))
-        untimed = [known.bed for known in takewhile(lambda known: not known.occurred, self.events[at:])]
-        if event.bed and event.bed in untimed:
-            self.events[at + untimed.index(event.bed)] = event
+        later = (at for at, known in enumerate(self.events) if at > after and _precedes(event, known))
+        at = next(later, len(self.events))
+        previous = [other for other in self._beds() if other < at][-1:]
+        untimed = [other for other in previous if self.events[other].kind == "update" and event.occurred]
+        untimed += takewhile(lambda other: not self.events[other].occurred, range(at, len(self.events)))
+        same = next((other for other in untimed if event.bed and self.events[other].bed == event.bed), None)
+        if same is not None:
+            del self.events[same]
+            self.events.insert(max(same, at - 1), event)
         elif not (at and _is_same(event, self.events[at - 1])):
             self.events.insert(at, event)
 
@@ -261,10 +305,19 @@ class Timeline:
         return self.events[self._indexes("discharge")[-1]]
 
 
+def _is_older(event: VisitEvent, stored: str) -> bool:
+    """Return whether an event precedes a state of which only the time of its recording is known.
+
+    EVN-2 of a transfer or discharge is often the time at which it occurred, so only MSH-7 shows its order.
+    """
+    is_sent_later = event.kind in {"move", "discharge"} and is_before(stored, event.sent)
+    return is_before(event.recorded, stored) and not is_sent_later
+
+
 def _as_history(event: VisitEvent) -> VisitEvent:
     """Return what an event can still add to a visit whose status was stored after it: earlier beds."""
     if event.kind in _ADMISSIONS:
-        return replace(event, kind="move", occurred=event.start or event.occurred)
+        return replace(event, kind="move", occurred=event.start or event.occurred, sent="")
     return event if event.kind in {"move", "cancel"} else replace(event, kind="update")
 
 
@@ -280,6 +333,8 @@ def _is_same(first: VisitEvent, second: VisitEvent) -> bool:
 
 def _is_cancelled_by(event: VisitEvent, target: VisitEvent | None, cancellation: VisitEvent) -> bool:
     """Return whether a cancellation means an event that is sent after it, again or for the first time."""
+    if not (target or cancellation.sent):  # the list starts from it
+        return event.kind in _CANCELS[cancellation.kind] and _is_older(event, cancellation.recorded)
     return (
         event.kind in _CANCELS[cancellation.kind]
         and is_before(event.recorded, cancellation.recorded)

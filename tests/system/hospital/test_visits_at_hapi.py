@@ -12,7 +12,7 @@ from tests.drivers.fhir.verdict_cases import US_CORE
 from tests.support.outside_data import require_data
 from tests.system.hospital.feed_replay import replay
 from tests.system.hospital.hapi import hapi_server
-from tests.system.hospital.visit_model import Event, expected_visit, lines, read_visit
+from tests.system.hospital.visit_model import Event, Sender, expected_visit, lines, read_visit
 
 MESSAGES = [
     Event(720, "A01", 700, "ED"),
@@ -33,7 +33,7 @@ def test_a_visit_whose_last_messages_come_first(tmp_path: Path) -> None:
     if missing():
         pytest.skip(missing())
     require_data(US_CORE)
-    texts = ["\r".join([*lines(message, has_evn_6=True), ""]) for message in reversed(MESSAGES)]
+    texts = ["\r".join([*lines(message, Sender()), ""]) for message in reversed(MESSAGES)]
     with hapi_server(tmp_path) as server:
         replay(tmp_path / "first", texts, server.port)
         stored = server.read(("Encounter", "Location"))

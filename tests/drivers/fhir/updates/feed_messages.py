@@ -8,7 +8,7 @@ from typing import Any
 from tests.drivers.fhir.updates.identity_messages import History
 from tests.drivers.fhir.validation.map_rig import bundle
 
-TYPES = {"A": "ADT", "O": "ORM", "R": "ORU", "S": "SIU", "T": "MDM", "V": "VXU"}
+TYPES = {"A": "ADT", "O": "ORM", "R": "ORU", "S": "SIU", "T": "MDM", "V": "VXU", "Z": "ADT"}
 LISTS = ("complete_lists",)
 
 

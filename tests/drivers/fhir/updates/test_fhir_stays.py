@@ -276,3 +276,40 @@ def test_an_update_starts_a_booked_visit_only_after_its_admission_time(
 ) -> None:
     visit = pv1("V1", f2="O", f44=start)
     assert sent_twice(feed("S12", visit, "SCH|7|8"), feed(event, visit, at=1)).visits() == [status]
+
+
+@pytest.mark.parametrize(
+    ("events", "part", "expected"),
+    [
+        (("A03", "A13"), "status", ["W0 completed 00-22"]),
+        (("A02", "A12"), "cancelled move", ["W2 active 22-", "W0 completed 00-22"]),
+    ],
+)
+def test_a_backdated_event_follows_the_cancellation_of_a_visit_without_events(
+    events: tuple[str, str], part: str, expected: list[str]
+) -> None:
+    event, cancellation = events
+    bed, cancelled = expected[0][:2], move(event, "W1" if event == "A02" else "W0", 20)
+    history = History(move("A01", "W0", 0, f44="202002020800"), cancelled, move(cancellation, "W0", 25))
+    (visit,) = history.resources_of_type("Encounter")
+    visit = with_part_time(visit, part, parse_event_time("20200202082500+0100"))
+    history.store(with_list(visit, "_status", []), f"Encounter/{visit['id']}")
+    history.accept(cancelled)
+    assert beds(history) == ["W0 active 00-"]
+    history.accept(feed(event, "EVN||20200202082200", pv1("V1", f3=bed), at=30))
+    assert beds(history) == expected
+
+
+def test_a_transfer_that_is_dated_before_the_admission_gives_the_present_bed() -> None:
+    transfer = feed("A02", "EVN||||||202002020805", pv1("V1", f3="W1"), at=20)
+    history = sent_twice(move("A01", "W0", 10, f44="202002020810"), transfer)
+    assert beds(history) == ["W1 active 05-", "W0 completed 10-"]
+
+
+def test_a_correction_with_the_number_of_a_movement_changes_its_time_and_bed() -> None:
+    def movement(event: str, number: int, bed: str, minute: int, at: int):
+        return feed(event, pv1("V1", f3=bed), f"ZBE|{number}^HIS|2020020208{minute:02}", at=at)
+
+    moves = [movement("A02", number, f"W{number}", number * 10, number * 10) for number in (1, 2)]
+    history = sent_twice(move("A01", "W0", 0, f44="202002020800"), *moves, movement("Z99", 1, "W9", 25, 30))
+    assert beds(history) == ["W9 active 25-", "W0 completed 00-20", "W2 completed 20-25"]

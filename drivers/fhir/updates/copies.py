@@ -1,0 +1,138 @@
+"""Joins the visits and chart entries that both records have, because messages have overtaken their merge.
+
+The resource of the retired record gets the newer content. The survivor's copy becomes `entered-in-error` and
+loses the identifiers by which messages find it. Equal numbers alone prove nothing, because some senders count
+within each patient.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.patient_types import PATIENT_TYPES, filed_under, visit_references, with_visits
+from drivers.fhir.results.identity import UNIQUE, WITHDRAWN, identifier_value, objects, path_of
+from drivers.fhir.transactions import with_references
+from drivers.fhir.updates.chart_lookup import chart_entries
+from drivers.fhir.updates.chart_matching import is_same_entry
+from drivers.fhir.updates.diagnoses import reconcile_diagnoses, withdrawn_diagnosis
+from drivers.fhir.updates.event_times import EventTime, times_of
+from drivers.fhir.updates.merging import with_newer_parts
+from drivers.fhir.updates.pending import PendingState, with_list
+from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
+from drivers.fhir.updates.visit_copies import joined_visit, original_visit, retired_visit
+from drivers.fhir.updates.visit_lookup import VISIT, is_retired, part_time
+
+# Each record keeps its own lists of allergies and insurers.
+_ENTRIES: Final = ("Appointment", "Condition", "DocumentReference", "Immunization", "Procedure")
+_OWN_SYSTEMS: Final = (UNIQUE, "urn:edge-gateway:")
+
+
+async def join_copies(survivors: Mapping[str, str], pending: PendingState, server: ServerState) -> set[str]:
+    """Join what a transaction moves with its copies, and return the types that this changes.
+
+    `survivors` has the surviving record for each retired one. Raises `UpdateRejectedError`.
+    """
+    types = set[str]()
+    try:
+        for retired, survivor in survivors.items():
+            if retired.startswith("Patient/") and survivor.startswith("Patient/"):
+                time = part_time(await pending.get(retired) or {}, "active")
+                types |= await _Records(retired, survivor, time, pending, server).join()
+    except RequestDeniedError as error:  # waiting for the permission would block all other patients
+        raise UpdateRejectedError(f"cannot find the data of the merged visit: {error}") from None
+    if VISIT in types:
+        await reconcile_diagnoses(pending)
+    return types
+
+
+class _Records:
+    """The two records of one merge."""
+
+    def __init__(
+        self, retired: str, survivor: str, time: EventTime | None, pending: PendingState, server: ServerState
+    ) -> None:
+        self._retired: Final = retired
+        self._survivor: Final = survivor
+        self._time: Final = time
+        self._pending: Final = pending
+        self._server: Final = server
+        self._originals: Final[dict[str, str]] = {}  # by the path of their copy
+        self._types: Final[set[str]] = set()
+
+    async def join(self) -> set[str]:
+        """Join each copy with its original, and return the types that this changes."""
+        for copy in await self._own(VISIT):
+            content, original = _content(copy), original_visit(copy, self._moved(VISIT), self._time)
+            if original and (joined := joined_visit(original, content, self._time)):
+                ended = retired_visit(with_list(content, "diagnosis", []), path_of(original))
+                self._replace(copy, ended, original, joined)
+                await self._move_data(path_of(copy))
+        for type_ in _ENTRIES:
+            for copy in await self._own(type_):
+                if original := next((item for item in self._moved(type_) if self._is_copy(copy, item)), None):
+                    content = _content(copy)
+                    ended = (
+                        withdrawn_diagnosis(content)
+                        if type_ == "Condition"
+                        else {**content, "status": WITHDRAWN}
+                    )
+                    self._replace(copy, ended, original, with_newer_parts(original, content))
+        for address, resource in self._pending.written(*PATIENT_TYPES) if self._originals else ():
+            self._pending.put(address, resource, with_references(resource, self._originals))
+        return self._types
+
+    def _is_copy(self, copy: Resource, entry: Resource) -> bool:
+        visits, time = visit_references(copy), times_of(copy).latest()
+        if copy["resourceType"] in {"Condition", "Procedure"} and (visits or visit_references(entry)):
+            return visits == visit_references(entry) and is_same_entry(copy, entry)
+        return bool(time and self._time and not time.is_before(self._time)) and is_same_entry(copy, entry)
+
+    async def _move_data(self, visit: str) -> None:
+        for name, type_ in PATIENT_TYPES.items():
+            # R4 has no search by visit for some chart entries.
+            query = f"patient={self._survivor}" + f"&encounter={visit}" * (not type_.is_chart_entry)
+            for stored in await self._server.search(name, query) if type_.visit else ():
+                current = await self._current(stored)
+                self._put(current, with_visits(current, self._originals))
+
+    def _moved(self, type_: str) -> list[Resource]:
+        """Return the resources of the retired record that have no copy yet."""
+        return [
+            resource
+            for address, resource in self._pending.written(type_)
+            if "id" in resource and self._retired in filed_under(resource) and _is_mapped(resource)
+            if address not in self._originals.values()
+        ]
+
+    async def _own(self, type_: str) -> list[Resource]:
+        """Return the survivor's resources that may be copies."""
+        stored = await chart_entries(type_, [self._survivor], self._server) if self._moved(type_) else []
+        current = [await self._current(resource) for resource in stored]
+        return [item for item in current if self._retired not in filed_under(item) and _is_mapped(item)]
+
+    async def _current(self, stored: Resource) -> Resource:
+        path = path_of(stored)
+        return (await self._pending.get(path) if self._pending.is_written(path) else None) or stored
+
+    def _replace(self, copy: Resource, ended: Resource, original: Resource, joined: Resource) -> None:
+        self._originals[path_of(copy)] = path_of(original)
+        self._put(copy, ended)
+        self._put(original, joined)
+
+    def _put(self, before: Resource, after: Resource) -> None:
+        if after != before:
+            self._types.add(before["resourceType"])
+            self._pending.put(path_of(before), before, after)
+
+
+def _is_mapped(resource: Resource) -> bool:
+    return bool(identifier_value(resource, UNIQUE)) and not is_retired(resource)
+
+
+def _content(resource: Resource) -> Resource:
+    """Return a resource without the identifiers that the gateway has derived."""
+    identifiers = objects(resource.get("identifier"))
+    others = [item for item in identifiers if not str(item.get("system")).startswith(_OWN_SYSTEMS)]
+    return with_list(resource, "identifier", others)
