@@ -72,12 +72,12 @@ reports:
   a counter that has missed trips stays marked: {status: exempt, why: "it marks the step that lacks them. Windows and bridges ignore uncertain values, so a mark without an end would stop them and their alarms"}
   another client's block is never taken: {status: done, proof: *reports}
   a block that stays enabled after a disconnect: {status: todo, kind: not-planned, why: "OpenIEC61850's server leaves `RptEna` set, so the block looks like another client's; its tags are polled until that server restarts"}
-  values in order while the relay holds the block:
+  values in order if the relay releases the block within `timeout`: {status: done, proof: [tests/drivers/iec61850/test_iec61850_reports.py::test_values_stay_in_order_while_the_relay_holds_the_block]}
+  values in order if the relay holds the block for longer:
     status: todo
     kind: defect
     risk: wrong
-    proof: [tests/drivers/iec61850/test_iec61850_reports.py::test_values_stay_in_order_while_the_relay_holds_the_block]
-    when: "While a relay holds a buffered block for a dead connection or for the partner, its tags are polled. The buffered events then arrive after these newer values, and repeat them."
+    when: "If a relay holds a buffered block for a dead connection or for the partner for longer than `timeout` after the reconnect, its tags are polled. The buffered events then arrive after these newer values, as history with their own times."
     remedy: "Sort events by their times, and set a short TCP keep-alive in the relay."
   reports on a link that both gateways of a pair read: {status: todo, kind: not-planned, why: "it needs an instance for each gateway, so `check` rejects `shared: true` with `reports`"}
   reconnecting at once to a restarted relay: {status: todo, kind: not-planned, why: "if it reuses entry identifiers, the second connection waits for the `reconnect` delay, and its tags stay bad meanwhile"}

@@ -71,6 +71,7 @@ class Relay:
         self._scans: dict[str, list[Member]] = {}
         self._polled: set[Channel] = set()  # the channels whose value or `q` is polled
         self._replayed_later: set[Channel] = set()
+        self._awaited: set[Subscription] = set()  # until the next attempt, no poll overtakes their buffers
         self._settling: dict[Subscription, tuple[int, int]] = {}  # its report count, and the checks so far
         self._interrogated_at: dict[Subscription, int] = {}  # its report count before the last interrogation
         self._silent: set[Subscription] = set()  # as last planned
@@ -82,6 +83,7 @@ class Relay:
         for subscription in self.subscriptions:
             await self._enable(subscription)
         self._plan()
+        self._awaited = set(filter(self._is_held, self.subscriptions))
         buffered = {c for s in self.subscriptions if s.is_buffering for c in s.channels}
         others = {name for name, channel in self.channels.items() if channel not in buffered}
         self._report_lost_events(self.health.name, others)
@@ -90,6 +92,13 @@ class Relay:
         for name, every_ns in {**self._periods, _BLOCKS: self._check_ns, _RETRY: _RETRY_NS}.items():
             self.timetable.repeat(name, every_ns, now_ns)
         self.health.record_response()
+
+    def _is_held(self, subscription: Subscription) -> bool:
+        """Return whether an earlier connection, or the partner's, may still have a buffered block."""
+        block = subscription.block
+        if subscription.is_active or block is None or not block.is_buffered:
+            return False
+        return any(block.attributes["RptEna"]) and bool(self._get_position(block.key))
 
     def stop(self) -> None:
         """Forget the state of a lost connection."""
@@ -188,6 +197,7 @@ class Relay:
             self.requested.update(touched)
             return
         replaying = [s.channels for s in self.subscriptions if s.is_active and s.is_replaying]
+        replaying += [s.channels - self.reported for s in self._awaited]
         current = [c for c in touched if not any(c in channels for channels in replaying)]
         self.intake.add_poll(current, self._replayed_later)
         self._flush()
@@ -294,6 +304,8 @@ class Relay:
                         subscription.lose("the relay has disabled the block")
             if not subscription.is_active:
                 await self._enable(subscription)
+        while self._awaited:
+            self.requested |= self._awaited.pop().channels
 
 
 def _quality_members(channels: Iterable[Channel]) -> list[Member]:

@@ -104,7 +104,6 @@ async def test_replayed_event_without_t_has_the_time_of_its_entry(tmp_path):
         assert site.store.rows("breaker", "HISTORY") == [(2, "good", time_ns)]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="polled values overtake the relay's buffer")
 @in_loop
 async def test_values_stay_in_order_while_the_relay_holds_the_block(tmp_path):
     relay, store = feeder(), Store()
@@ -118,6 +117,18 @@ async def test_values_stay_in_order_while_the_relay_holds_the_block(tmp_path):
         await until(lambda: store.events("current") == [1, 2])
         values = [row[0] for row in store.rows("current") if row[0] is not None]
         assert values == sorted(values)
+
+
+@in_loop
+async def test_a_block_that_stays_in_use_is_polled_after_the_second_attempt(tmp_path):
+    relay, store = feeder(), Store()
+    async with running(tmp_path, relay, store=store, **REPORTS) as site:
+        await site.shows("current", 0)
+    relay.set(CURRENT, 1)
+    relay.block.attributes["RptEna"].value = data.encode_bool(True)
+    async with running(tmp_path, relay, store=store, link={"timeout": "1s"}, **REPORTS) as site:
+        await site.shows("current", 1)
+        assert "in use" in site.problem()
 
 
 @in_loop
