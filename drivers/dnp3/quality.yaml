@@ -74,13 +74,8 @@ master as a driver:
   one frozen total for each period: {status: done, how: "with the gateway's own outstation session", proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py]}
   a frozen total keeps its time after a lost link: {status: done, proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_a_total_that_is_polled_again_after_a_lost_link_keeps_its_time]}
   a total that an event has reported keeps its time in polls, also without `freeze`: {status: done, proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_polls_keep_the_time_of_a_total_that_the_outstation_froze_and_reported]}
-  frozen totals stay in order if buffered events span several responses: {status: todo, kind: missing-test, why: "a scripted outstation has produced times that run backwards; no real one has been tried"}
-  a frozen total without a timestamp keeps its time across a restart:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "After a restart or a reload of its link, an integrity poll reports the last frozen total with a new time, unless the outstation sends the time of the freeze. Without `freeze`, every integrity poll does, until an event reports a total. A receiver that adds up the totals counts that period twice."
-    remedy: "Let the outstation report frozen counters with their time (g21v5), or use the running counter with `delta`."
+  frozen totals stay in order if buffered events span several responses: {status: done, how: "with a scripted outstation", proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_a_buffer_that_needs_several_polls_precedes_the_current_total]}
+  a polled total that may repeat the last period is marked, also after a restart: {status: done, proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_a_polled_total_that_equals_the_last_one_is_marked_also_after_a_restart]}
   the response to an integrity poll outlasts a full disk and a lost connection: {status: done, proof: [tests/simulation/gateway/test_stories.py::test_a_poll_response_outlasts_a_full_disk_and_a_lost_connection]}
   stations in local time, in both roles: {status: done, proof: [tests/drivers/dnp3/test_dnp3_zone.py]}
   several connections on one listen port: {status: todo, kind: not-planned, why: "only one is served; the status of the other outstations names the waiting connections"}

@@ -56,8 +56,8 @@ class Device:
     """One outstation. The driver reports link changes to it and passes it the events of its session.
 
     The start-up sequence disables unsolicited responses, clears the restart indication, sets classes and
-    deadbands, runs an integrity poll, sets the time and enables unsolicited responses. It is repeated
-    whenever the outstation restarts.
+    deadbands, fetches buffered events, runs an integrity poll, sets the time and enables unsolicited
+    responses. It is repeated whenever the outstation restarts.
     """
 
     def __init__(
@@ -152,16 +152,16 @@ class Device:
         if self._is_up:
             self._start(self._clock.monotonic_ns())
 
-    def resume(self, now_ns: int) -> None:
-        """Resume polling after storage has recovered."""
+    def resume(self, now_ns: int, *, can_confirm: bool) -> None:
+        """Resume polling. Unless it `can_confirm` events, waiting for the backlog would block the values."""
         self._is_paused = False
         if self._is_up:
-            self._start(now_ns)
+            self._start(now_ns, fetches_backlog=can_confirm)
 
     def poll(self) -> None:
         """Queue an integrity poll because values were lost."""
         if self._is_up and not self._is_paused:
-            self._tasks.add(self._reads.everything())
+            self._tasks.add(self._reads.backlog(), self._reads.everything())
 
     def read_now(self, now_ns: int) -> None:
         """Poll all values now on demand, even if the outstation is demoted."""
@@ -354,7 +354,7 @@ class Device:
 
     # --- requests ------------------------------------------------------------------------------------------
 
-    def _start(self, now_ns: int) -> None:
+    def _start(self, now_ns: int, *, fetches_backlog: bool = True) -> None:
         settings = self._settings
         self._tasks.clear()
         self._timetable.clear()
@@ -368,6 +368,7 @@ class Device:
             Task("restart", self._clear_restart, done=self._restart_cleared),
             *(Task(name, self._setting(request)) for name, request in settings.settings),
             Task("set up", self._mark_set_up),
+            *([self._reads.backlog()] if fetches_backlog else []),
             self._reads.everything(),
             Task("time", self._need_time),
         )

@@ -36,6 +36,7 @@ from gateway.aio.server.incoming import IncomingOpener
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
+from gateway.core.contracts.resume import ResumePositions
 from gateway.core.driver import LinkReport
 from gateway.core.frames import FrameLog
 from gateway.core.health.wire_counts import WireCounts
@@ -119,6 +120,11 @@ class Dnp3Driver:
             device.guard.use_gate(gate)
         if self._renewals is not None:
             self._renewals.guard.use_gate(gate)
+
+    def use_positions(self, positions: ResumePositions) -> None:
+        """Remember the last frozen totals. Implements `ResumingDriver`."""
+        for device in self.remotes.values():
+            device.intake.totals.positions = positions
 
     def take_over(self) -> None:
         """Send the deferred writes. Implements `TakingOverDriver`."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from typing import Final, NamedTuple, TypeAlias
 
+from gateway.core.contracts.resume import ResumePositions
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 
@@ -27,12 +28,24 @@ class FrozenTotals:
     """
 
     def __init__(self) -> None:
+        self.positions: ResumePositions | None = None  # they have the last total of each point
+        self.unsaved: dict[str, bytes] = {}
         # by column: totals that were reported from a read, and whose events may still arrive
         self._read: Final[defaultdict[int, deque[Total]]] = defaultdict(
             lambda: deque(maxlen=_PERIODS_REMEMBERED)
         )
         self._events: Final[dict[int, Total]] = {}  # by column: the last event reported since the last read
         self._reported: Final[dict[int, tuple[Total, FreezeTime]]] = {}  # by column: the newest total
+
+    def is_last(self, key: str, value: Value) -> bool:
+        """Remember a total, and return whether it equals the previous one, which may be an earlier run's."""
+        if self.positions is None or value is None:
+            return False
+        position = repr(value).encode()
+        is_equal = position == (self.unsaved.get(key) or self.positions.get(key))
+        if not is_equal:
+            self.unsaved[key] = position
+        return is_equal
 
     def record_report(self, column: int, total: Total, time: FreezeTime) -> None:
         """Remember the time of a reported total, unless a later one was reported before it."""

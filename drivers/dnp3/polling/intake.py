@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
+from zlib import crc32
 
 import msgspec
 
@@ -14,7 +15,7 @@ from drivers.dnp3.polling.reading import read_values
 from drivers.dnp3.timestamps import UNSYNCHRONISED_TIME, UTC, Zone
 from drivers.dnp3.wire.objects import Objects
 from gateway.core import quality as q
-from gateway.core.batch import Batch, BatchCause
+from gateway.core.batch import Batch, BatchCause, columns_of
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.core.values.limit import Limit
@@ -38,7 +39,7 @@ class QualityMark(msgspec.Struct, frozen=True):
 class Intake:
     """Converts one outstation's objects.
 
-    Pass them to `add`, then read the values in order from `gathered`.
+    Pass them to `add`, then read the values in order from `batches`.
     """
 
     def __init__(
@@ -71,7 +72,8 @@ class Intake:
             if family.command
             for index, column in self.places[family.key].items()
         }
-        self._totals: Final = FrozenTotals()
+        self.totals: Final = FrozenTotals()
+        self._doubtful: Final[set[int]] = set()  # columns whose pending total may be of an earlier period
         self._freezes: Final = freezes
         self._zone: Final = zone
         self._own_types: Final = dict(own_types or {})
@@ -159,6 +161,18 @@ class Intake:
             doubts=doubts,
         )
 
+    def batches(self, *, received_ns: int, monotonic_ns: int) -> list[Batch]:
+        """Return the batches of everything that was added, with possible repeats marked."""
+        batches = self.gathered.batches(received_ns=received_ns, monotonic_ns=monotonic_ns)
+        for batch in batches if self._doubtful else ():
+            if batch.cause is not BatchCause.EVENT:
+                pairs = zip(columns_of(batch), batch.quality_column(), strict=True)
+                batch.quality = tuple(
+                    [q.as_possible_repeat(old) if at in self._doubtful else old for at, old in pairs]
+                )
+        self._doubtful.clear()
+        return batches
+
     def mark(self, mark: QualityMark, *, received_ns: int, monotonic_ns: int) -> None:
         """Lower the quality of points whose values were missing or unreadable."""
         columns = [
@@ -195,12 +209,16 @@ class Intake:
     ) -> FreezeTime | None:
         """Return the time of a total that a poll repeats. Record any other total, and return None."""
         is_freeze = cause is BatchCause.EVENT or (self._freezes and cause is BatchCause.INTERROGATION)
-        if not is_freeze and time.source_ns is None and (earlier := self._totals.time_of(column, total)):
+        is_undated = not is_freeze and time.source_ns is None
+        if is_undated and (earlier := self.totals.time_of(column, total)):
             return earlier
-        if self._freezes or (is_freeze and total[0] is not None):
-            self._totals.record_report(column, total, time)
+        key = f"total {crc32(self.gathered.layout.points[column].name.encode())}"
+        if self.totals.is_last(key, total[0]) and is_undated:
+            self._doubtful.add(column)
+        elif self._freezes or (is_freeze and total[0] is not None):
+            self.totals.record_report(column, total, time)
         else:  # the outstation may freeze without events, so an equal total can be that of a new period
-            self._totals.forget(column)
+            self.totals.forget(column)
         return None
 
     def _new_totals(
@@ -211,7 +229,7 @@ class Intake:
         cause: BatchCause,
     ) -> list[int]:
         """Return the rows of the frozen counters that have a new total or need a current one."""
-        rows, totals = [], self._totals
+        rows, totals = [], self.totals
         for row, column in enumerate(columns):
             if column is None:
                 continue

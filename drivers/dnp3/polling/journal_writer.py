@@ -188,7 +188,7 @@ class JournalWriter:
             self._paused_ns = None
             self._report_caught_up()
             for remote in self._remotes:
-                remote.resume(now_ns)
+                remote.resume(now_ns, can_confirm=not self._has_pending_confirmations())
 
     # --- helpers --------------------------------------------------------------------------------------------
 
@@ -214,10 +214,11 @@ class JournalWriter:
                     monotonic_ns=arrived_ns,
                     dated_from_ns=remote.report.dated_from_ns,
                 )
-        receipts = [
-            self._sink.put(batch)
-            for batch in intake.gathered.batches(received_ns=received_ns, monotonic_ns=arrived_ns)
-        ]
+        batches, totals = intake.batches(received_ns=received_ns, monotonic_ns=arrived_ns), intake.totals
+        if totals.unsaved and totals.positions is not None:
+            receipts, totals.unsaved = [totals.positions.put_all(batches, totals.unsaved)], {}
+        else:
+            receipts = list(map(self._sink.put, batches))
         numbers = [item.number for item in received if isinstance(item, Received) and item.number]
         if self._unwritten.get(remote) in numbers:
             del self._unwritten[remote]

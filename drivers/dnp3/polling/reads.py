@@ -17,6 +17,10 @@ from drivers.dnp3.wire.terms import Indications
 from gateway.core.batch import BatchCause
 from gateway.kit.device_health import DeviceHealth
 
+# Limit (DNP3): Polls for buffered events before the integrity poll that follows an interruption.
+# Beyond: The values are read, and the remaining events arrive after them.
+BACKLOG_POLLS_MAX: Final = 64
+_ANY_EVENTS: Final = Indications.CLASS_1_EVENTS | Indications.CLASS_2_EVENTS | Indications.CLASS_3_EVENTS
 _FROZEN_COUNTERS: Final = 21
 _OUTPUTS_PER_READ: Final = 32  # the request fits the smallest fragment that an outstation must accept
 
@@ -52,6 +56,19 @@ class Reads:
             self._session.mark_handled(Indications.EVENTS_LOST)
 
         return Task("integrity poll", make, done=done, cause=BatchCause.INTEGRITY, points=points)
+
+    def backlog(self, polls_left: int = BACKLOG_POLLS_MAX) -> Task:
+        """Return a task that fetches the indicated events, so that no polled value overtakes them."""
+        received: list[Objects] = []
+
+        def make() -> Request | None:
+            return requests.events(1, 2, 3) if self._session.indications & _ANY_EVENTS else None
+
+        def done(_response: ResponseComplete) -> None:
+            if received and polls_left > 1:  # otherwise the indication may be stuck
+                self._tasks.put_first(self.backlog(polls_left - 1))
+
+        return Task("backlog poll", make, done=done, on_objects=received.extend, is_optional=True)
 
     def events(self, classes: Collection[int]) -> Task:
         """Return a task that polls the events of these classes and of any others that are due."""

@@ -6,12 +6,14 @@ import asyncio
 
 import pytest
 
+from drivers.dnp3.polling.reads import BACKLOG_POLLS_MAX
 from drivers.dnp3.wire.events import RequestReceived
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Function, Indications
 from gateway.core.batch import ONLY_CHANGES, Recurrence
 from tests.drivers.dnp3.plant import ONLINE, point_event
 from tests.drivers.dnp3.remote_end import LOST, Rig, run_driver
+from tests.support.declared_limits import reaches
 from tests.support.virtual_time import now_ns
 
 SITE = """
@@ -100,6 +102,55 @@ def test_totals_that_no_event_has_reported_have_the_time_of_their_poll() -> None
         assert list(by_time.values()) == [7, 7, 9, 7, 7]
 
     run_driver(SITE.replace("KEYS", 'integrity: 33s, tags: {total: {at: "fctr:0"}}'), script)
+
+
+@reaches("drivers.dnp3.polling.reads.BACKLOG_POLLS_MAX")
+@pytest.mark.parametrize("count", [20, BACKLOG_POLLS_MAX + 20])
+def test_a_buffer_that_needs_several_polls_precedes_the_current_total(count: int) -> None:
+    async def script(rig: Rig) -> None:
+        buffer, report = rig.station.buffer, rig.station.buffer.report
+
+        def report_one_event(choices, _free):
+            octets, _ = report(choices, 14)
+            choices.clear()
+            return octets, True
+
+        buffer.report = report_one_event
+        rig.station.plant.points[21] = [ONLINE], [count], [0]
+        for total in range(1, count + 1):
+            buffer.add(1, [point_event(23, 1, 0, ONLINE, total)], now_ns())
+        await asyncio.sleep(200)
+        totals = [value for value, _ in rig.shown.for_tag("total")]
+        assert set(totals) == set(range(1, count + 1))
+        assert (totals == sorted(totals)) == (count <= BACKLOG_POLLS_MAX)
+
+    run_driver(SITE.replace("KEYS", 'tags: {total: {at: "fctr:0"}}'), script)
+
+
+class Positions(dict):
+    def put_all(self, batches, positions):
+        self.update(positions)
+        return [self.sink.put(batch) for batch in batches][-1]
+
+
+@pytest.mark.parametrize("keys", ["", "freeze: {every: 24h},"])
+def test_a_polled_total_that_equals_the_last_one_is_marked_also_after_a_restart(keys: str) -> None:
+    positions = Positions()
+
+    def polled(total: int) -> list[str]:
+        async def script(rig: Rig) -> None:
+            positions.sink = rig.shown
+            rig.driver.use_positions(positions)
+            rig.station.plant.points[21] = [ONLINE], [total], [0]
+            await asyncio.sleep(40)
+
+        rig = run_driver(SITE.replace("KEYS", keys + 'integrity: 33s, tags: {total: {at: "fctr:0"}}'), script)
+        return [quality for _, quality in rig.shown.for_tag("total")]
+
+    second_poll = [] if keys else ["uncertain/possible-repeat"]
+    assert polled(7) == ["good", *second_poll]
+    assert polled(7) == ["uncertain/possible-repeat", *second_poll]
+    assert polled(9) == ["good", *second_poll]
 
 
 def test_value_that_is_not_online_is_only_a_last_value() -> None:
