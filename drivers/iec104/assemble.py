@@ -172,12 +172,12 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Iec104Driver:
             line=driver.line if isinstance(driver, Iec101Driver) else None,
             originator=link.originator,
         )
+        limits = {station.device.name: _device(station.device).commands_at_once for station in parts.stations}
         executor = CommandExecutor(
             protocol,
             dict(target for station in parts.stations for target in write_targets(station)),
-            at_once={
-                station.device.name: _device(station.device).commands_at_once for station in parts.stations
-            },
+            at_once={name: limit or 1 for name, limit in limits.items()},
+            counts_until_accepted={name for name, limit in limits.items() if limit is None},
             bounds=(COMMANDS, SELECTIONS),
             clock=clock,
             peer="station",

@@ -22,6 +22,7 @@ from drivers.iec104.serving.server import Iec104Server
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
 from gateway.aio.server.listener import EvictionPolicy, Limits, Listener, Medium
+from gateway.config.resolve.served_tables import source_of
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
@@ -166,6 +167,7 @@ def _build_served_object(
     assert isinstance(model, Iec104Exposed)
     assert isinstance(exposure, Iec104Exposure)
     device = site.devices.get(exposed.point.device)
+    source, tag = source_of(site, exposed)
     return ServedObject(
         point=exposed.point,
         layout=layout,
@@ -182,6 +184,9 @@ def _build_served_object(
         command_address=(model.command_at or model.at) if model.write else 0,
         needs_select=model.select,
         is_command_only=model.command_only,
+        source_device=source.name,
+        shows_position=model.write and tag.shows_position,
+        travel_ns=source.model.travel_ns(tag) if model.write else 0,
     )
 
 

@@ -114,12 +114,13 @@ class Iec104Device(Device):
         alias="command_timeout",
         description="Timeout for each response to a command.",
     )
-    commands_at_once: int = Field(
-        1,
+    commands_at_once: int | None = Field(
+        None,
         ge=1,
         le=32,
         description="Maximum number of commands in progress at the station. Further ones wait, except "
-        "double commands, steps, pulses and selections, which are rejected as busy.",
+        "double commands, steps, pulses and selections, which are rejected as busy. Default: one, not "
+        "counting those that the station has confirmed.",
     )
 
     @property
@@ -128,6 +129,12 @@ class Iec104Device(Device):
 
     def station(self) -> str:
         return str(self.common_address)
+
+    def travel_ns(self, tag: Tag) -> int:
+        write = tag.write if isinstance(tag, Iec104Tag) else None
+        if write is None or write.timeout_ns is None:
+            return super().travel_ns(tag)
+        return max(write.timeout_ns, write.within_ns)
 
     def field_outputs(self, tag: Tag) -> Iterable[str]:
         return (f"{self.common_address} {tag.command_address}",) if isinstance(tag, Iec104Tag) else ()

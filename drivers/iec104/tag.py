@@ -180,6 +180,11 @@ class Iec104Tag(Information, Tag):
         family = COMMAND_OF.get(self.command_type() or 0)
         return super().is_switch or self.selects or (family is not None and family.name in SWITCHES)
 
+    @property
+    def shows_position(self) -> bool:
+        is_latched = self.device_traits().is_repeatable and self.command_address != self.at
+        return super().shows_position or is_latched
+
     def address(self) -> str:
         return str(self.at)
 

@@ -142,6 +142,13 @@ class ModbusTag(Coding, Tag):  # type: ignore[misc]  # `scale` can also be an ad
         return super().is_switch or self.data_type is DataType.BITS
 
     @property
+    def shows_position(self) -> bool:
+        write = self.write
+        return (
+            write is not None and write.has_feedback and (write.off_at is not None or not write.is_momentary)
+        )
+
+    @property
     def written_part(self) -> str:
         """The part of a register that commands write, such as "bit 3 of hr:0", or an empty string."""
         write = self.write

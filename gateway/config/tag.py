@@ -381,6 +381,14 @@ class Tag(Model):
         return ValueType.BOOL in {self.value_type(), self.point_type()}
 
     @property
+    def shows_position(self) -> bool:
+        """Whether the value is the feedback of a switch, which stays in the commanded state.
+
+        An output does not count, because its device may reset it before it is read.
+        """
+        return self.device_traits().kind is PointKind.DOUBLE
+
+    @property
     def selects(self) -> bool:
         """Whether the driver selects the point before it operates it."""
         return False

@@ -18,6 +18,46 @@ UNFINISHED_COMMANDS: Final = "unfinished-commands"
 _LISTENERS: Final[ContextVar[list[Callable[[], None]] | None]] = ContextVar("acceptance", default=None)
 
 
+class Termination:
+    """The end that a device may still report for a command that is complete with its confirmation."""
+
+    def __init__(self) -> None:
+        self.is_expected = False  # the device has reported such ends before
+        self.is_positive: bool | None = None  # None until it arrives
+
+
+_TERMINATION: Final[ContextVar[Termination | None]] = ContextVar("termination", default=None)
+
+
+@contextmanager
+def awaiting_termination() -> Iterator[Termination]:
+    """Yield the `Termination` that the driver which runs in this block may fill in, also afterwards."""
+    token = _TERMINATION.set(termination := Termination())
+    try:
+        yield termination
+    finally:
+        _TERMINATION.reset(token)
+
+
+def current_termination() -> Termination:
+    """Return the `Termination` of the command. Call it within `execute`."""
+    return _TERMINATION.get() or Termination()
+
+
+@contextmanager
+def also_awaiting_acceptance(on_accepted: Callable[[], None]) -> Iterator[None]:
+    """Like `awaiting_acceptance`, but the caller's listener is told too."""
+    outer = _LISTENERS.get()
+
+    def tell_both() -> None:
+        on_accepted()
+        if outer:
+            outer.pop()()
+
+    with awaiting_acceptance(tell_both):
+        yield
+
+
 @contextmanager
 def awaiting_acceptance(on_accepted: Callable[[], None] | None) -> Iterator[None]:
     """Call `on_accepted` at most once, if the driver that runs in this block reports an acceptance."""

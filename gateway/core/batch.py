@@ -13,6 +13,7 @@ from gateway.core.point import Layout, Point, Value
 from gateway.core.quality import GOOD, Quality
 
 PART_NS: Final = 2_000_000_000  # the responses of a scan within this time share one batch and one time
+NATIVE_STATE_BITS: Final = 32  # of `Batch.native`; higher bits describe the event, such as its cause
 ONLY_CHANGES: Final = -1.0  # in `Batch.deadbands`: any change is reported, for values of any type
 
 

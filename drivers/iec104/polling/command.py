@@ -24,6 +24,7 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.line import Line
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.aio.transport.device_socket import Attempt
+from gateway.core.acceptance import Termination, current_termination
 from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.command import Action, Command, CommandResult, Operation, Outcome, RejectionCause
 from gateway.core.encoding.float32 import as_singles, shortest_singles
@@ -190,6 +191,9 @@ class StationCommands(DeviceCommands[Target, Action]):
         self._pending: dict[Key, _Pending] = {}  # at most one for each target
         # by target: the timed-out command whose response may still arrive
         self._unanswered: dict[Key, Columns | None] = {}
+        # by target: the last switching command, if it was complete without the termination that may follow
+        self._unterminated: Final[dict[Key, Termination]] = {}
+        self._terminating: Final[set[tuple[int, int]]] = set()  # the stations and types that have had one
 
     # Called by the driver
 
@@ -202,9 +206,11 @@ class StationCommands(DeviceCommands[Target, Action]):
             if is_late:
                 self._unanswered[key] = None  # only one late response is expected
             pending = self._pending.get(key)
-            if pending is None:
-                continue
-            if self._belongs_to_earlier_command(key, pending):
+            is_of_earlier = key in self._unterminated and (pending is None or not pending.answer.done())
+            if is_of_earlier and asdu.cause == Cause.ACTIVATION_TERMINATION:
+                self._terminate(key, is_positive=not asdu.negative)
+                matched = True
+            if pending is None or self._belongs_to_earlier_command(key, pending):
                 continue
             matched = True
             if asdu.cause == Cause.ACTIVATION_TERMINATION:
@@ -320,6 +326,20 @@ class StationCommands(DeviceCommands[Target, Action]):
             return False
         return line.is_waiting(pending) or (key in self._unanswered and line.is_in_transit(pending))
 
+    def _pass_on_termination(self, key: Key, pending: _Pending) -> None:
+        """Let the sender of a confirmed switching command learn of its termination, if there is one."""
+        if COMMAND_OF[key[1]].name not in _STATES or _value_and_select(key[1], pending.columns)[1]:
+            return
+        termination = current_termination()
+        termination.is_expected = key[:2] in self._terminating and key not in self._unterminated
+        self._unterminated[key] = termination
+        if pending.end.done() and (reply := pending.end.result()[0]) in {Reply.DONE, Reply.REFUSED}:
+            self._terminate(key, is_positive=reply is Reply.DONE)
+
+    def _terminate(self, key: Key, *, is_positive: bool) -> None:
+        self._unterminated.pop(key).is_positive = is_positive
+        self._terminating.add(key[:2])
+
     def _read(self, target: Target) -> None:
         """Send a read command, because a write that changes nothing causes no report.
 
@@ -397,6 +417,8 @@ class StationCommands(DeviceCommands[Target, Action]):
                 return (Reply.UNSENT, "the station did not accept the command in time"), _DONE
             if first[0] is Reply.SILENT or (self._line is not None and first[0] in _UNCERTAIN):
                 self._unanswered[key] = asdu.columns
+            if first[0] is Reply.DONE and command is not None and not has_end:
+                self._pass_on_termination(key, pending)
             if first[0] is not Reply.DONE or not has_end:
                 return first, _DONE
             self.report_acceptance()

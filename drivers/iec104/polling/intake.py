@@ -20,7 +20,7 @@ from drivers.iec104.wire.terms import TYPE_NAMES
 from drivers.iec104.wire.terms import Cause as Why
 from drivers.iec104.wire.timetag import CP24_SIZE
 from gateway.core import quality as q
-from gateway.core.batch import Batch, BatchCause
+from gateway.core.batch import NATIVE_STATE_BITS, Batch, BatchCause
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.values.limit import Limit
@@ -30,6 +30,7 @@ from gateway.kit.unmapped_points import UnmappedPoints
 _log = logging.getLogger("drivers.iec104")
 
 _PERIODIC: Final = frozenset({Why.PERIODIC, Why.BACKGROUND_SCAN})
+_RETURNS: Final = frozenset({Why.RETURN_REMOTE, Why.RETURN_LOCAL})  # servers pass these causes on
 _CAUSES: Final[Mapping[int, BatchCause]] = {
     **dict.fromkeys(_PERIODIC, BatchCause.CYCLIC),
     Why.REQUEST: BatchCause.INTERROGATION,
@@ -234,6 +235,8 @@ class Intake:
                 self.oldest_time_ns = min([time for time in times if time is not None], default=None)
         values: Sequence[Value] = read.values
         quality, native = each(read.quality, count), each(read.native, count)
+        if asdu.cause in _RETURNS:
+            native = [flags | asdu.cause << NATIVE_STATE_BITS for flags in native]
         rows = self._select_rows(asdu, cause, columns, read, quality)
         flagged = read.flagged
         if rows is not None:

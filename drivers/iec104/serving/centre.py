@@ -138,7 +138,14 @@ class Client:
         self._fill_below: Final = server.settings.k + SEND_AHEAD
         self._answers: deque[PendingResponse] = deque()  # at most ANSWERS_MAX
         self._is_fill_due = False
-        self._mirrors: Final = Mirrors(self, read=self._read, zone=server.state.zone, clock=server.clock)
+        self._mirrors: Final = Mirrors(
+            self,
+            returns=server.state.returns,
+            read=self._read,
+            read_device=self._read_device,
+            zone=server.state.zone,
+            clock=server.clock,
+        )
         self.operator: Final = CommandHandler(
             command_service=server.command_service,
             launch=server.launch,
@@ -146,7 +153,6 @@ class Client:
             reply=self._reply,
             now_ns=server.clock.monotonic_ns,
             select_ns=server.select_ns,
-            returns=server.state.returns,
             mirrors=self._mirrors,
         )
         self._file_server: Final = FileServer(
@@ -181,11 +187,18 @@ class Client:
         """The number of responses in progress."""
         return len(self._answers)
 
-    @property
-    def has_waiting_events(self) -> bool:
-        """Whether events of the group remain to be sent."""
+    def has_waiting_events(self, *, only_status: bool) -> bool:
+        """Return whether events of the group remain to be sent."""
         feed, encoder = self._group.feed, self._group.encoder
-        return bool(feed.window) or feed.is_behind or not (encoder.urgent.is_empty and encoder.other.is_empty)
+        if self._group.started is not self:
+            return False
+        if feed.has_urgent or not encoder.urgent.is_empty:
+            return True
+        return not only_status and (bool(feed.window) or feed.is_behind or not encoder.other.is_empty)
+
+    def _read_device(self, device: str) -> None:
+        if self._server.state.devices is not None:
+            self._server.state.devices.read_now(device)
 
     def _read(self, served: ServedObject) -> tuple[Value, Quality, int | None]:
         moment = self._server.state.snapshot((served.layout,), self._server.clock.monotonic_ns())

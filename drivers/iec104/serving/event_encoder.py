@@ -14,13 +14,14 @@ from typing import Final, TypeAlias
 from drivers.iec104.serving.asdu_queue import AsduQueue, Fields, Header
 from drivers.iec104.serving.group_clock import GroupClock
 from drivers.iec104.serving.parameters import Parameters
+from drivers.iec104.serving.returns import Commanded, Returns
 from drivers.iec104.serving.served import ServedObject, can_carry_quality, has_time
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.terms import Cause
 from drivers.iec104.wire.timetag import CP24_SIZE
 from gateway.core import quality as q
-from gateway.core.batch import Batch, BatchKind, columns_of
+from gateway.core.batch import NATIVE_STATE_BITS, Batch, BatchCause, BatchKind, columns_of
 from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
@@ -28,10 +29,7 @@ from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 
 Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
 """Layout column → the information objects that expose the point."""
-Returns: TypeAlias = dict[tuple[int, int], int]
-"""(common address, address) of a commanded object → monotonic time of the command"""
 _Row: TypeAlias = tuple[Header, Fields]
-RETURN_NS: Final = 10_000_000_000  # a change later than this after a command is not its return information
 
 
 class EventEncoder:
@@ -40,12 +38,8 @@ class EventEncoder:
     def __init__(
         self, *, objects_of: Callable[[Layout], Objects], codec: Codec, zone: Zone, returns: Returns
     ) -> None:
-        """`objects_of(layout)` must also handle layouts that exist only in the journal.
-
-        The first change of an object in `returns` is sent as the return information of its command.
-        """
+        """`objects_of(layout)` must also handle layouts that exist only in the journal."""
         self._returns: Final = returns
-        self._returned: Returns = {}  # commands whose return information has been sent
         self._objects_of: Final = objects_of
         self._zone: Final = zone
         self.urgent: Final = AsduQueue(codec)
@@ -65,7 +59,7 @@ class EventEncoder:
     def _group_objects(self, batch: Batch) -> Iterator[tuple[Header, list[Fields]]]:
         """Yield, in order, the groups of objects that can share an ASDU."""
         is_alike = batch.kind is not BatchKind.EVENT and not batch.quality and not batch.native
-        if is_alike and not self.parameters.thresholds and not self._may_hold_return_information(batch):
+        if is_alike and not self.parameters.thresholds and not self._returns.may_be_in(batch):
             stamp = _TimeTags(batch, self._zone, self.clock)
             if stamp.is_uniform:
                 yield from self._good_groups(batch, stamp.for_row(0))
@@ -97,20 +91,13 @@ class EventEncoder:
             addresses = [served.address for served, _value in members]
             yield (common_address, type_id, _SPONTANEOUS), list(zip(addresses, *encoded, strict=True))
 
-    def _may_hold_return_information(self, batch: Batch) -> bool:
-        """Return whether the batch may hold the return information of a command.
-
-        The newest command is last in `_returns`.
-        """
-        newest_ns = next(reversed(self._returns.values()), None)
-        return newest_ns is not None and batch.monotonic_ns - newest_ns < RETURN_NS
-
     def _rows_of(self, batch: Batch) -> list[_Row]:
         objects = self._objects_of(batch.layout)
         columns = batch.columns if batch.columns is not None else range(len(batch.values))
         quality, native = batch.quality, batch.native
         stamp, thresholds = _TimeTags(batch, self._zone, self.clock), self.parameters.thresholds
         rows: list[_Row] = []
+        ended = set[Commanded]() if self._returns.may_be_in(batch) else None
         for row, column in enumerate(columns):
             for served in objects.get(column, ()):
                 type_id = served.event_type
@@ -119,7 +106,16 @@ class EventEncoder:
                     continue
                 native_flags = native[row] if isinstance(native, tuple) else native
                 fields = served.elements(type_id, batch.values[row], own_quality, native_flags)
-                cause = self._cause(served, batch) if self._returns else _SPONTANEOUS
+                cause = _SPONTANEOUS
+                if (
+                    ended is not None
+                    and served.command_address
+                    and not own_quality & q.BAD
+                    and self._returns.is_return(served, fields[0], batch, group=self, ended=ended)
+                ):
+                    cause = _RETURN_REMOTE
+                if native_flags and served.has_native:
+                    cause = _own_cause(batch, own_quality, native_flags) or cause
                 # a snapshot passes, because the centre may have another value, such as the partner's
                 if thresholds and not self.parameters.should_report(
                     served, fields, is_awaited=cause != _SPONTANEOUS or batch.kind is BatchKind.SNAPSHOT
@@ -135,19 +131,15 @@ class EventEncoder:
             rows.sort(key=itemgetter(0))
         return rows
 
-    def _cause(self, served: ServedObject, batch: Batch) -> int:
-        """Return the cause of transmission: spontaneous, unless a client's command caused the change."""
-        key = (served.common_address, served.address)
-        since_ns = self._returns.get(key)
-        if since_ns is None or self._returned.get(key) == since_ns:
-            return _SPONTANEOUS
-        if not 0 <= batch.monotonic_ns - since_ns < RETURN_NS:
-            return _SPONTANEOUS
-        self._returned[key] = since_ns
-        return int(Cause.RETURN_REMOTE)
+
+def _own_cause(batch: Batch, quality: Quality, native: int) -> int:
+    """Return the cause that a station gave an event, unless the row only repeats that event's flags."""
+    is_event = batch.kind is BatchKind.EVENT and batch.cause in {BatchCause.EVENT, BatchCause.HISTORY}
+    return native >> NATIVE_STATE_BITS if is_event and not quality & q.STALE else 0
 
 
 _SPONTANEOUS: Final = int(Cause.SPONTANEOUS)
+_RETURN_REMOTE: Final = int(Cause.RETURN_REMOTE)
 FIRST_CP56_TYPE: Final = 30  # types from this one on have CP56Time2a, of which CP24Time2a is a prefix
 
 

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import nullcontext
 from types import MappingProxyType
 from typing import Final, TypeAlias
 
 import msgspec
 
 from drivers.iec104.information import COMMAND_OF, QU, qualifier_name
-from drivers.iec104.serving.mirrors import Mirrors, is_mirrored
+from drivers.iec104.serving.mirrors import Mirrors
 from drivers.iec104.serving.served import ServedObject
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import LAYOUTS, QL_MASK, QOC_MASK, QOC_SHIFT, SELECT, SPI, STATE_MASK, Pulse
@@ -58,14 +57,9 @@ class CommandHandler:
         reply: Reply,
         now_ns: Callable[[], int],
         select_ns: int,
-        returns: dict[tuple[int, int], int],
         mirrors: Mirrors,
     ) -> None:
-        """`select_ns` is how long a selection stays valid, and `now_ns` is the monotonic clock.
-
-        `returns` records which objects were commanded, and when.
-        """
-        self._returns: Final = returns
+        """`select_ns` is how long a selection stays valid, and `now_ns` is the monotonic clock."""
         self._mirrors: Final = mirrors
         self._command_service: Final = command_service
         self._launch: Final = launch
@@ -211,11 +205,12 @@ class CommandHandler:
         self, asdu: Asdu, served: ServedObject, value: Value, action: Action, selection: Selection | None
     ) -> None:
         """Execute a command, and terminate it after its mirror if it has one."""
-        with self._mirrors.expect(served, value) if is_mirrored(asdu, served) else nullcontext() as mirror:
+        mask = {PointKind.SWITCH: SPI, PointKind.DOUBLE: STATE_MASK}.get(served.family.kind)
+        state = asdu.columns[0][0] & mask if mask and action.operation is Operation.SET else None
+        with self._mirrors.expect(served, value, state=state) as mirror:
             if await self._send_to_device(asdu, served, value, action, selection):
-                if mirror is not None:
-                    await self._mirrors.complete(mirror)
-                self._reply(asdu, Cause.ACTIVATION_TERMINATION)
+                is_done = await self._mirrors.complete(mirror)
+                self._reply(asdu, Cause.ACTIVATION_TERMINATION, negative=not is_done, reason="not completed")
 
     async def _send_to_device(
         self, asdu: Asdu, served: ServedObject, value: Value, action: Action, selection: Selection | None
@@ -225,10 +220,7 @@ class CommandHandler:
         The confirmation is negative if the device rejected it or did not respond. If the device accepts it
         and fails later, the confirmation is positive and the termination negative.
         """
-        point, key = served.point, (served.common_address, served.address)
-        self._returns.pop(key, None)  # keep the newest entry last
-        # record it now, because the change may arrive before the confirmation
-        self._returns[key] = self._now_ns()
+        point = served.point
         result: CommandResult | None = None
         is_confirmed = False
 
@@ -253,7 +245,6 @@ class CommandHandler:
             if not is_done:
                 cause = Cause.ACTIVATION_TERMINATION if is_confirmed else Cause.ACTIVATION_CONFIRMATION
                 self._reply(asdu, cause, negative=True, reason=_reason(result))
-                self._returns.pop(key, None)
             elif not is_confirmed:
                 confirm()
         return is_done

@@ -18,6 +18,7 @@ from drivers.iec104.serving.inbox import UPLOAD_TYPES, Inbox
 from drivers.iec104.serving.operating import CommandHandler
 from drivers.iec104.serving.parameters import MEASURED, Parameters
 from drivers.iec104.serving.responses import FrozenCounters, response_asdus
+from drivers.iec104.serving.returns import Returns
 from drivers.iec104.serving.served import Chunk, ServedObject, ServedStation, has_time
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, confirmation
@@ -33,6 +34,7 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core import quality as q
 from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.point import Layout
+from gateway.core.server import DeviceReader
 from gateway.kit.centre_time import CentreTime
 from gateway.pipeline.commands.checks import seconds
 from gateway.pipeline.flow.values.point_in_time import PointInTimeView, SnapshotGetter
@@ -89,8 +91,8 @@ class ServerState(msgspec.Struct, kw_only=True):
     inbox: Path | None = None  # directory for files uploaded by clients
     inbox_max: int = 0  # maximum total size of the uploaded files, in octets
     look: SnapshotGetter | None = None
-    # commanded objects and the time of each command
-    returns: dict[tuple[int, int], int] = msgspec.field(default_factory=dict)
+    devices: DeviceReader | None = None
+    returns: Returns = msgspec.field(default_factory=Returns)
     refused: Counter[str] = msgspec.field(default_factory=Counter)  # number of rejected requests, by reason
     clock_apart_ns: int | None = None  # last logged offset of a client's clock from the gateway's
 

@@ -54,6 +54,9 @@ class ServedObject(msgspec.Struct, frozen=True, kw_only=True):
     command_address: int = 0  # 0: read-only
     needs_select: bool = False
     is_command_only: bool = False
+    source_device: str = ""  # the configured device behind `point`
+    shows_position: bool = False  # as in `Tag`
+    travel_ns: int = 0  # as in `Device`
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "divisor", self.conversion.divisor())

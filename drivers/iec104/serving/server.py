@@ -36,6 +36,7 @@ from gateway.core.frames import FrameLog
 from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Layout
 from gateway.core.ports import CommandService
+from gateway.core.server import DeviceReader
 from gateway.core.tasks import Launch
 from gateway.disk.exchange import read_or_log, write_atomic
 from gateway.kit.parse_error_log import ParseErrorLog
@@ -166,6 +167,10 @@ class Iec104Server:
     def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the current values."""
         self.state.look = look
+
+    def read_devices_with(self, devices: DeviceReader) -> None:
+        """Set the reader of devices whose values are overdue. Implements `ReadsDevices`."""
+        self.state.devices = devices
 
     async def run(self) -> None:
         """Serve until cancelled."""

@@ -10,8 +10,9 @@ from gateway.config.models import EventServerLink, ServerLink
 from gateway.config.resolve.calculated import CalculatedTag, ResettableCounterTag
 from gateway.config.resolve.outlines import outline_of, outline_without_tags
 from gateway.config.server_events import server_events, status_points
-from gateway.config.site import ExposedPoint, ExposeRule, Site
-from gateway.core.changes.served_table import EventSource, Row, ServedTable
+from gateway.config.site import DeviceSpec, ExposedPoint, ExposeRule, Site
+from gateway.config.tag import Tag
+from gateway.core.changes.served_table import HELD_PREFIX, EventSource, Row, ServedTable
 from gateway.core.point import INTERNAL_PREFIX, Priority
 
 
@@ -52,11 +53,17 @@ def numbered_points(site: Site, server: str) -> list[tuple[ExposeRule, ExposedPo
 def source_tag(site: Site, exposed: ExposedPoint) -> str:
     """Return the configured tag from which an exposed point takes its values, as `device/tag`."""
     device, tag = exposed.device, exposed.declared.tag
-    while device.startswith(INTERNAL_PREFIX):
+    while device.startswith(INTERNAL_PREFIX) and not device.startswith(HELD_PREFIX):
         model = site.devices[device].tags[tag].model
         assert isinstance(model, CalculatedTag | ResettableCounterTag)
         device, _, tag = model.source.partition("/")
     return f"{device}/{tag}"
+
+
+def source_of(site: Site, exposed: ExposedPoint) -> tuple[DeviceSpec, Tag]:
+    """Return the device and the model of `source_tag`."""
+    device, _, tag = source_tag(site, exposed).partition("/")
+    return site.devices[device], site.devices[device].tags[tag].model
 
 
 def _rows(site: Site, server: str, link: ServerLink) -> Iterator[Row]:

@@ -11,7 +11,7 @@ from gateway.config import form_layouts
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.alarms import DeviceAlarm
 from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, defaults
-from gateway.config.tag import Tag
+from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, HostPort, Text
 from gateway.core.errors import Problem
 from gateway.core.pair.duty import Output
@@ -156,6 +156,9 @@ class Link(Model):
         return {"driver": driver, "host": host}
 
 
+TRAVEL_NS: Final = 10_000_000_000  # for devices without the key `command_timeout`
+
+
 class Device(Model):
     """The keys that devices of all drivers share.
 
@@ -203,6 +206,12 @@ class Device(Model):
     def may_sleep(self) -> bool:
         """Return whether the device has `sleeps: true`. A plug-in may use that key otherwise."""
         return self.sleeps is True and type(self).model_fields["sleeps"].description == _SLEEPS_DESCRIPTION
+
+    def travel_ns(self, tag: Tag) -> int:
+        """Return the time in which a commanded switch must show its position: the command's timeout."""
+        write, timeout_ns = getattr(tag, "write", None), getattr(self, "command_timeout_ns", None)
+        within_ns = write.within_ns if isinstance(write, Write) else 0
+        return max(within_ns, timeout_ns if isinstance(timeout_ns, int) else TRAVEL_NS)
 
     def transformer_ratio(self) -> float:
         """Return the key `ct_ratio`, if the driver's devices have it."""

@@ -6,7 +6,7 @@ A driver implements the protocol-specific steps in a `DeviceCommands`. `CommandE
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from functools import partial
 from typing import Final, Generic, TypeVar
 
@@ -139,13 +139,16 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         peer: str = "device",
         setting: str = "",
         conflict: Callable[[TargetT, TargetT], str | None] | None = None,
+        counts_until_accepted: Container[str] = (),
     ) -> None:
         """Create an executor for `targets`, which are keyed by device and tag.
 
         `at_once` is each device's limit of commands in flight, and `setting` the configuration key for it.
         `bounds` comes from `command_limits`. `peer` is the term for a device in messages.
         `conflict(target, running)` returns why `target` cannot start during a command to `running`, or None.
+        At the devices in `counts_until_accepted`, a switch that is still moving is no longer in flight.
         """
+        self._counts_until_accepted: Final = counts_until_accepted
         self._conflicts: Final = None if conflict is None else Conflicts(conflict, clock=clock)
         self._commands: Final = commands
         self._make_slots: Final = partial(CommandSlots, clock=clock, setting=setting)
@@ -215,6 +218,16 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         if rejection is not None:
             self._discard(target, selection)
             return rejection
+        slots: list[CommandSlots] = [self._slots[command.device]]  # until it has left them
+
+        def on_accepted() -> None:
+            if slots and command.device in self._counts_until_accepted:
+                slots.pop().leave()
+
+        def on_confirmed() -> None:
+            on_accepted()
+            on_sent()
+
         urgency = URGENCY.get()
         URGENCY.set(Urgency.COMMAND)
         try:
@@ -227,9 +240,10 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
                 if selection is not None:
                     await self._commands.cancel(target, command.value, selection)
                 return rejection
-            return await self._operate(command, target, selection, on_sent)
+            with acceptance.also_awaiting_acceptance(on_accepted):
+                return await self._operate(command, target, selection, on_confirmed)
         finally:
-            self._leave(command, target)
+            self._leave(target, slots)
             URGENCY.set(urgency)
 
     async def select(self, command: Command) -> CommandResult:
@@ -245,7 +259,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         try:
             select_result = await self._commands.select(command, target)
         finally:
-            self._leave(command, target)
+            self._leave(target, [self._slots[command.device]])
             URGENCY.set(urgency)
         if isinstance(select_result, CommandResult):
             return select_result.of_selection()
@@ -286,8 +300,9 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
                 self._conflicts.leave(target)
         return rejection
 
-    def _leave(self, command: Command, target: TargetT) -> None:
-        self._slots[command.device].leave()
+    def _leave(self, target: TargetT, slots: list[CommandSlots]) -> None:
+        if slots:
+            slots.pop().leave()
         if self._conflicts is not None:
             self._conflicts.leave(target)
 

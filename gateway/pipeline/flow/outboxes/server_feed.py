@@ -23,7 +23,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core import quality as q
-from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence, columns_of
+from gateway.core.batch import NATIVE_STATE_BITS, Batch, BatchCause, BatchKind, Recurrence, columns_of
 from gateway.core.errors import LocalProtocolError
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
@@ -296,7 +296,7 @@ def _repeats(new: _Row, last: _Row | None) -> bool:
         last is not None
         and new[:3] == last[:3]
         and q.of_value(new[3]) == q.of_value(last[3])
-        and new[4] in (None, last[4])
+        and new[4] in (None, last[4], last[4] and last[4] % (1 << NATIVE_STATE_BITS))
     )
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from drivers.iec104.information import ObjectType, parse_type
 from drivers.iec104.serving.event_encoder import EventEncoder
+from drivers.iec104.serving.returns import Returns
 from drivers.iec104.serving.served import ServedObject, event_type_of, type_without_timestamp
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, Codec
@@ -55,7 +56,7 @@ def make_layout(*types: str) -> tuple[Layout, dict[int, tuple[ServedObject, ...]
 def encode_batches(types: tuple[str, ...], *batches: dict[str, Any]) -> tuple[list[Asdu], Box, EventEncoder]:
     layout, objects = make_layout(*types)
     box, asdus = Box(), []
-    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
+    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns=Returns())
     for number, batch in enumerate(batches, 1):
         built = Batch(layout=layout, received_ns=TIME_NS, **batch)
         position = (1, number)
@@ -71,7 +72,7 @@ def encode_batches(types: tuple[str, ...], *batches: dict[str, Any]) -> tuple[li
 def test_entries_share_an_asdu_and_are_acknowledged_with_it() -> None:
     layout, objects = make_layout("float")
     box = Box()
-    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
+    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns=Returns())
     for number in range(1, 41):
         batch = Batch(layout=layout, values=(float(number),), received_ns=TIME_NS + number * 10**6)
         encoder.add(
@@ -96,7 +97,7 @@ def test_entries_share_an_asdu_and_are_acknowledged_with_it() -> None:
 
 def test_a_threshold_never_hides_a_quality_or_the_loss_of_a_value() -> None:
     layout, objects = make_layout("float")
-    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
+    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns=Returns())
     assert encoder.parameters.load(objects[0][0], 5.0, 1) == 1
     box, values = Box(), [(1.0, q.GOOD), (2.0, q.GOOD), (2.0, q.BAD), (3.0, q.GOOD), (float("nan"), q.GOOD)]
     for number, (value, quality) in enumerate(values, 1):
@@ -116,7 +117,7 @@ def test_a_threshold_never_hides_a_quality_or_the_loss_of_a_value() -> None:
 
 def test_a_threshold_never_hides_the_state_after_a_takeover() -> None:
     layout, objects = make_layout("float")
-    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
+    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns=Returns())
     encoder.parameters.load(objects[0][0], 5.0, 1)
     for value, kind in enumerate([BatchKind.SCAN, BatchKind.SCAN, BatchKind.SNAPSHOT]):
         batch = Batch(layout=layout, values=(float(value),), kind=kind, received_ns=TIME_NS)
@@ -180,7 +181,7 @@ def test_out_of_range_value_is_sent_as_invalid() -> None:
 
 def test_unexposed_layout_is_acknowledged_immediately() -> None:
     layout, _ = make_layout("float")
-    box, encoder = Box(), EventEncoder(objects_of=lambda _: {}, codec=Codec(), zone=Zone(), returns={})
+    box, encoder = Box(), EventEncoder(objects_of=lambda _: {}, codec=Codec(), zone=Zone(), returns=Returns())
     batch = Batch(layout=layout, values=(1.0,), received_ns=1)
     encoder.add(
         DeliveryEntry(box, after=(1, 0), position=(1, 9), batch=batch, stream="", is_historical=True),

@@ -128,7 +128,10 @@ def station() -> tuple[Host, FakeCommandService, Requests]:
     requests: Requests
     operator = CommandHandler(
         command_service=commands, launch=launch, issuer="x", now_ns=clock.monotonic_ns, select_ns=10**9,
-        returns={}, mirrors=Mirrors(host, read=lambda _: (None, q.BAD, None), zone=plant.zone, clock=clock),
+        mirrors=Mirrors(
+            host, returns=plant.returns, read=lambda _: (None, q.BAD, None), read_device=lambda _: None,
+            zone=plant.zone, clock=clock,
+        ),
         reply=lambda asdu, cause, **options: requests.reply(asdu, cause, **options),  # noqa: PLW0108 - made below
     )  # fmt: skip
     shelf = FileServer(

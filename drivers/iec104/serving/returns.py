@@ -1,0 +1,86 @@
+"""Decides which events are the return information of a client's command."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from drivers.iec104.serving.served import ServedObject
+from drivers.iec104.wire.elements import STATE_MASK, Quality
+from gateway.core.batch import Batch
+
+_NEVER_NS: Final = 1 << 63
+# by object: the commands whose events a group that is away still gets as return information
+_REMEMBERED_MAX: Final = 16
+_INVALID: Final = int(Quality.IV)
+
+
+class Commanded:
+    """A command for one object. Its changes from `since_ns` on are return information, up to `state`."""
+
+    def __init__(self, state: int | None, since_ns: int) -> None:
+        """`state` is the commanded SPI or DPI. Without one, only the first change is return information."""
+        self.state: Final = state
+        self.since_ns: Final = since_ns
+        self.until_ns = _NEVER_NS
+        self.last_records: Final[dict[object, tuple[int, int]]] = {}  # by group: the record with the end
+
+    def is_reached(self, element: object) -> bool:
+        """Return whether the first element of an object shows the end of the command."""
+        return self.state is None or (
+            isinstance(element, int) and element & (STATE_MASK | _INVALID) == self.state
+        )
+
+
+class Returns:
+    """The recent commands of all clients of a server. Times are monotonic."""
+
+    def __init__(self) -> None:
+        self._commands: Final[dict[tuple[int, int], deque[Commanded]]] = {}  # newest first
+        self._open = 0
+        self._until_ns = 0  # the latest end of the others
+
+    def begin(self, served: ServedObject, state: int | None, now_ns: int) -> Commanded:
+        """Record a command before it is sent, because its change may precede its confirmation."""
+        commands = self._commands.setdefault(
+            (served.common_address, served.address), deque(maxlen=_REMEMBERED_MAX)
+        )
+        commands.appendleft(commanded := Commanded(state, now_ns))
+        self._open += 1
+        return commanded
+
+    def confirm(self, served: ServedObject, commanded: Commanded) -> None:
+        """End the object's earlier commands, because its device has accepted this one."""
+        for item in self._commands[served.common_address, served.address]:
+            if item.since_ns < commanded.since_ns:
+                item.until_ns = min(item.until_ns, commanded.since_ns)
+
+    def end(self, commanded: Commanded, until_ns: int) -> None:
+        """Set the time from which a command causes no change any more. Call it once for each `begin`."""
+        commanded.until_ns = min(commanded.until_ns, until_ns)
+        self._open -= 1
+        self._until_ns = max(self._until_ns, until_ns)
+
+    def may_be_in(self, batch: Batch) -> bool:
+        """Return whether a batch may hold return information."""
+        return bool(self._open) or batch.monotonic_ns < self._until_ns
+
+    def is_return(
+        self, served: ServedObject, element: object, batch: Batch, *, group: object, ended: set[Commanded]
+    ) -> bool:
+        """Return whether a change is return information. Each `group` must ask in the order of the events.
+
+        `ended` starts empty for each batch.
+        """
+        commands = self._commands.get((served.common_address, served.address), ())
+        at_ns = batch.monotonic_ns
+        commanded = next((item for item in commands if item.since_ns <= at_ns < item.until_ns), None)
+        if commanded is None or commanded in ended:
+            return False
+        record = batch.epoch, batch.seq
+        if record > commanded.last_records.get(group, record):
+            return False
+        if commanded.is_reached(element):
+            commanded.last_records[group] = record
+            ended.add(commanded)
+        return True

@@ -1,0 +1,189 @@
+"""A commanded switch reports with cause 11 until it is in position, and its termination follows."""
+
+from __future__ import annotations
+
+import pytest
+
+from drivers.iec104.wire.asdu import Asdu, confirmation
+from drivers.iec104.wire.terms import Cause, TypeId
+from tests.drivers.iec104.controlled import Master
+from tests.drivers.iec104.station_site import StationSite
+from tests.support.virtual_time import run
+
+BREAKER, TAP, ISOLATOR = 2, 3, 4
+MOVING, OFF, ON = 0, 1, 2
+CONFIRMED, REJECTED, DONE, FAILED = "confirmed", "rejected", "done", "failed"
+_REPLIES = {(7, False): CONFIRMED, (7, True): REJECTED, (10, False): DONE, (10, True): FAILED}
+
+
+class Bay:
+    def __init__(self, site, master):
+        self.site, self.master, self.rest = site, master, master.rest
+
+    async def command(self, state, at=BREAKER):
+        self.master.request(TypeId.C_RC_NA_1 if at == TAP else TypeId.C_DC_NA_1, state, address=at)
+        await self.rest(0.5)
+
+    async def move(self, *states, at=BREAKER, cause=Cause.SPONTANEOUS):
+        self.site.station.peer.send(
+            *[Asdu(TypeId.M_DP_NA_1, cause, 3, (at,), ((state,),)) for state in states]
+        )
+        self.site.station.values[:] = [
+            position(at, states[-1]) if asdu.addresses == (at,) else asdu for asdu in self.site.station.values
+        ]
+        await self.rest(0.5)
+
+    async def terminate(self, *, negative=False):
+        command = next(asdu for _, asdu in reversed(self.site.station.asked) if asdu.type_id in {46, 47})
+        self.site.station.peer.send(
+            confirmation(command, cause=Cause.ACTIVATION_TERMINATION, negative=negative)
+        )
+        await self.rest(0.5)
+
+    def seen(self, at=BREAKER, master=None):
+        """Return what a centre has received about an address since the last call."""
+        inbox, seen = (master or self.master).inbox, []
+        for asdu in inbox:
+            for address, element in zip(asdu.addresses, asdu.columns[0], strict=True):
+                if address == at:
+                    seen.append(_REPLIES.get((asdu.cause, asdu.negative), (element, asdu.cause)))
+        inbox.clear()
+        return seen
+
+
+def position(at, state):
+    return Asdu(TypeId.M_DP_NA_1, Cause.INTERROGATED_BY_STATION, 3, (at,), ((state,),))
+
+
+def play(folder, story, *edits):
+    site = StationSite(folder)
+    site.station.values = [position(BREAKER, ON), position(ISOLATOR, ON)]
+    for edit in edits:
+        site.edit(*edit)
+
+    async def main():
+        async with site.serving():
+            master = Master(site)
+            await master.start()
+            await master.rest(4)
+            master.inbox.clear()
+            await story(Bay(site, master))
+
+    run(main())
+
+
+@pytest.mark.parametrize("cause", [Cause.SPONTANEOUS, Cause.RETURN_REMOTE])
+def test_the_termination_follows_the_end_position_and_a_later_trip_is_spontaneous(tmp_path, cause):
+    async def story(bay):
+        await bay.command(OFF)
+        await bay.move(MOVING, cause=cause)
+        await bay.rest(7)
+        assert bay.seen() == [CONFIRMED, (MOVING, 11)]
+        await bay.move(OFF, cause=cause)
+        await bay.move(ON)
+        assert bay.seen() == [(OFF, 11), DONE, (ON, 3)]
+
+    play(tmp_path, story)
+
+
+def test_a_trip_right_after_closing_is_spontaneous_also_for_a_centre_that_is_away(tmp_path):
+    async def story(bay):
+        await bay.move(OFF)
+        await bay.command(ON)
+        await bay.move(MOVING, ON, MOVING, OFF)
+        events = [(OFF, 3), (MOVING, 11), (ON, 11), (MOVING, 3), (OFF, 3)]
+        seen = bay.seen()
+        assert [item for item in seen if item not in {CONFIRMED, DONE}] == events
+        assert seen.index(DONE) > seen.index((ON, 11))
+        await bay.command(OFF)
+        backup = Master(bay.site, "10.0.0.6")
+        await backup.start()
+        await backup.rest(1)
+        assert bay.seen(master=backup)[-5:] == events
+
+    play(tmp_path, story, ("listen: 10.0.0.1", "listen: 10.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
+
+
+def test_a_switch_that_does_not_arrive_gets_a_negative_termination_at_the_timeout(tmp_path):
+    async def story(bay):
+        await bay.command(OFF)
+        await bay.move(MOVING)
+        await bay.rest(13)
+        assert bay.seen() == [CONFIRMED, (MOVING, 11)]
+        await bay.rest(2)
+        await bay.move(OFF)
+        assert bay.seen() == [FAILED, (OFF, 3)]
+
+    play(tmp_path, story, ("double, write: {}", "double, write: {timeout: 15s}"))
+
+
+def test_a_position_that_the_device_does_not_report_is_read_before_the_timeout(tmp_path):
+    async def story(bay):
+        await bay.command(OFF)
+        bay.site.station.values[0] = position(BREAKER, OFF)
+        await bay.rest(10)
+        assert bay.seen() == [CONFIRMED, (OFF, 11), DONE]
+
+    play(tmp_path, story)
+
+
+def test_a_command_for_the_current_position_does_not_hide_a_trip(tmp_path):
+    async def story(bay):
+        await bay.command(ON)
+        await bay.move(OFF)
+        assert bay.seen() == [CONFIRMED, DONE, (OFF, 3)]
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("cause", [Cause.RETURN_REMOTE, Cause.RETURN_LOCAL])
+def test_a_station_keeps_its_own_cause_and_an_interrogation_does_not_repeat_the_event(tmp_path, cause):
+    async def story(bay):
+        await bay.move(OFF, cause=cause)
+        bay.site.server.state.devices.read_now("rtu")
+        await bay.rest(2)
+        assert bay.seen() == [(OFF, cause)]
+
+    play(tmp_path, story)
+
+
+def test_a_negative_termination_of_the_station_is_passed_on(tmp_path):
+    async def story(bay):
+        await bay.command(OFF)
+        await bay.terminate(negative=True)
+        await bay.move(OFF)
+        assert bay.seen() == [CONFIRMED, FAILED, (OFF, 3)]
+
+    play(tmp_path, story)
+
+
+def test_a_step_waits_for_the_termination_only_at_a_station_that_sends_one(tmp_path):
+    async def story(bay):
+        await bay.command(2, TAP)
+        assert bay.seen(TAP) == [CONFIRMED, DONE]
+        await bay.terminate()
+        await bay.command(2, TAP)
+        await bay.rest(4)
+        assert bay.seen(TAP) == [CONFIRMED]
+        await bay.terminate(negative=True)
+        assert bay.seen(TAP) == [FAILED]
+        await bay.command(2, TAP)
+        await bay.rest(10)
+        assert bay.seen(TAP) == [CONFIRMED, DONE], "a missing termination fails nothing"
+        await bay.command(2, TAP)
+        assert bay.seen(TAP) == [CONFIRMED, DONE]
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("keys", ["pulse: long", "termination: wait", "verify: readback, within: 9s"])
+@pytest.mark.parametrize("is_one_at_a_time", [False, True])
+def test_a_moving_switch_blocks_others_only_if_the_site_asks_for_that(tmp_path, keys, is_one_at_a_time):
+    async def story(bay):
+        await bay.command(OFF, ISOLATOR)
+        await bay.move(MOVING, at=ISOLATOR)
+        await bay.command(OFF)
+        assert bay.seen() == [REJECTED if is_one_at_a_time and keys != "pulse: long" else CONFIRMED]
+
+    limit = ("common_address: 3", "common_address: 3\n    commands_at_once: 1")
+    play(tmp_path, story, ("pulse: long", keys), *[limit] * is_one_at_a_time)
