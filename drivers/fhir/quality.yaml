@@ -77,7 +77,7 @@ maps: # translation_maps/documents
     status: todo
     kind: defect
     risk: wrong
-    when: "An insurance, procedure or immunisation without a number stays beside its correction if that changes the plan, code or time. So does an appointment or document that is sent again for another patient."
+    when: "An insurance, procedure or immunisation without a number stays beside its correction if that changes the plan, code or time. So does an appointment, or a document whose number has no authority, that is sent again for another patient."
     remedy: "Have the sender end or delete the earlier entry, or correct it on the server. The next complete list ends such an insurance."
   "lists after a change of the patient number, deletions after a merge, signed addenda, and a PDF in parts": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
   "no status that no message gave: bookings, cancelled visits, the diagnosis of an order, insurers": {status: done, proof: [tests/system/hospital/test_statuses.py, tests/drivers/fhir/updates/test_fhir_stays.py, tests/drivers/fhir/updates/test_fhir_chart_details.py]}
@@ -126,26 +126,14 @@ maps: # translation_maps/documents
     when: "Without `complete_lists`, an allergen that two merged records have is active twice. If their numbers in `IAM-7` differ, a deletion ends only one. A weight without a time that ADT repeats with the surviving number is stored twice too."
     remedy: "Have the sender delete the other entry, or end it on the server."
     why: "a list covers one patient number, and a deletion may only remove a duplicate"
-  an older list that arrives after an empty first list:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a patient's first allergy list is empty, the allergies of an older list that arrives later are active."
-    remedy: "The next complete list ends them."
-    why: "the time of a list is stored with its entries"
-    proof: [tests/drivers/fhir/updates/test_fhir_charts.py::test_an_empty_first_list_ends_what_an_older_list_brings_later]
+  an older list that arrives after an empty first list: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
   entries that are sent in several forms:
     status: todo
     kind: defect
     risk: wrong
     when: "The draft of an addendum without its own number stays current if there are several drafts without `TXA-6`. A file other than a PDF in Base64 that is split over several `OBX` segments becomes several attachments. An entry whose local code gets another text is stored again."
     remedy: "Have the sender number addenda in `TXA-12`, send a file in one field, and number entries."
-  late messages about some resources of an appointment:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If an appointment's message is retried after a newer S18 to S22, its services, staff, places or equipment are left out where the newer message has any of that kind."
-    remedy: "Have the sender send the whole appointment (S14)."
+  late messages about some resources of an appointment: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   searching appointments on the gateway's server by actor, practitioner or location: {status: todo, kind: not-planned, why: "they are found by patient, date, status and type"}
   "reused codes and numbers, statements about one category, and events about resources of an appointment": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   every value in real HL7 messages is mapped, listed in the map as ignored, or rejected: {status: done, how: "each distinct text of a field is tested, and a sample of its repeats", proof: [tests/pipeline/maps/test_hl7_coverage.py]}
@@ -154,11 +142,11 @@ maps: # translation_maps/documents
   such numbers in device assignments: {status: done, proof: [tests/features/documents/patients/test_assignments.py::test_a_number_is_not_cut_at_an_ampersand]}
   "a discharge later on the same day; an unescaped & in order, specimen and visit numbers; ORC and OBR with different numbers": {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   the text of a name that has family and given names, or of an address that has a street and a city:
-    status: todo
-    kind: defect
+    status: exempt
     risk: lost
     when: "The maps to HL7 v2 write only the structured parts of a name that has family and given names, or of an address that has a street and a city. Anything that is only in its `text` is left out."
     remedy: "Have the sender fill in the structured parts."
+    why: "R4 forbids content in `text` that is not in a part, if both are present"
   a former patient number has its end date in PID-3: {status: done, proof: [tests/pipeline/maps/test_context_is_preserved.py]}
   a former patient number without an end date is marked as such:
     status: exempt
@@ -167,12 +155,7 @@ maps: # translation_maps/documents
     remedy: "Have the receiver use the first number."
   a member that a report and its parent reference by different addresses is written once: {status: done, proof: [tests/pipeline/maps/test_context_is_preserved.py]}
   vital signs with one `q` or `u` for all tags: {status: done, proof: [tests/pipeline/maps/test_document_maps.py]}
-  alternative fields other than order numbers that disagree, such as ORC-12 and OBR-16, are reported:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If two HL7 fields with the same meaning disagree, such as `ORC-12` and `OBR-16`, the maps use the first without a warning. Only order numbers are compared."
-    remedy: "Copy the right field over the other with an [edit](../hospitals/editing.md)."
+  "ORC, OBR and TQ1 disagree about the requester, priority, quantity or start": {status: done, how: "all values are kept, and the source gets a warning", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
   the maps that read FHIR carry every element:
     status: exempt
     risk: lost
@@ -187,12 +170,14 @@ client: # destinations and `gateway probe fhir`
   resources and bundles are stored once, however many responses are lost, even on servers that ignore conditions: {status: done, proof: &client [tests/drivers/fhir/rest/test_fhir_destination.py]}
   updates by id and identifier, conditional on the version that was read: {status: done, proof: *client}
   "partial updates from HL7 v2: empty fields, nulls, late messages, concurrent writers": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_updates.py]}
-  nulls in single components, in PID-2, PID-4, PID-36 and PV1-50, and in fields of one NK1:
+  nulls in single components and in fields of one NK1: {status: done, how: "dead-lettered if the stored resource does not show what they delete", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
+  nulls in PID-2, PID-4 and PV1-50:
     status: todo
     kind: defect
     risk: wrong
-    when: "An HL7 null (`\"\"`) is not applied to a single component, to `PID-2`, `PID-4`, `PID-36` or `PV1-50`, or to a field of one `NK1`. The old content can stay on the server, and record numbers always do."
-    remedy: "Send the whole field again, or delete the content on the server."
+    when: "An HL7 null (`\"\"`) in `PID-2`, `PID-4` or `PV1-50` removes no number from the server."
+    remedy: "Delete the identifier on the server."
+    why: "a stored number does not show which field or sender it is from"
   searches that lag behind writes; servers that skip changes to meta or keep security labels: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
   a correction whose original is not indexed yet, after a restart or a lost response:
     status: todo
@@ -236,12 +221,7 @@ client: # destinations and `gateway probe fhir`
     when: "When a visit moves to another patient, the images in an archive stay with the former patient. So do allergies, and resource types that no bundled map writes, such as medication."
     remedy: "Move them in the system that created them."
   a study whose issuer has only a name finds a patient that was stored with the authority's OID: {status: done, how: "an image without an issuer is not matched, and its source gets a warning", proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
-  orders without a visit follow a moved visit, and A43 moves data:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "When a visit moves to another patient, ended orders without a visit and `ORC-9` stay with the former patient. Others of its period cause the move to be dead-lettered, as does an A43 that names no visit."
-    remedy: "Have the sender put the visit number into its orders. Move existing orders on the server, and then retry."
+  orders without a visit, and an A43 that names no visit: {status: done, how: "the move is dead-lettered; only a cancelled order without a time stays with the former patient", proof: [tests/drivers/fhir/updates/test_fhir_visit_identity.py]}
   "services of an order that differ only in OBR-18": {status: done, how: "in separate messages, the second is dead-lettered. An open service without OBR-18 is updated, because the order numbers identify it", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   "a second NW with the same numbers and service, but another start time": {status: done, how: "dead-lettered, unless it adds the filler number, names the same imaging procedure or follows a cancellation", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   "one order number with different authorities in ORC and OBR": {status: done, how: "rejected: HL7 v2 requires the same value in both", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}

@@ -31,7 +31,7 @@ def deduplicate_entries(bundle: dict[str, Any]) -> dict[str, Any]:
             request.get("url") if request.get("method") == "PUT" else None
         )
         key = (request.get("method"), request.get("url"), condition) if condition else (id(entry),)
-        first = first_entries.setdefault(key, entry)
+        first = first_entries.setdefault(_diagnosis_key(entry) or key, entry)
         if first is not entry and _are_two_people(entry.get("resource"), first.get("resource")):
             first_entries[id(entry),] = entry
         elif first is not entry:
@@ -39,6 +39,17 @@ def deduplicate_entries(bundle: dict[str, Any]) -> dict[str, Any]:
     if not other_urls:
         return bundle
     return {**bundle, "entry": [with_references(entry, other_urls) for entry in first_entries.values()]}
+
+
+def _diagnosis_key(entry: dict[str, Any]) -> tuple[str, ...]:
+    """Return what equal lines of a listed diagnosis share. Only their first identifier counts the lines."""
+    resource = entry.get("resource")
+    if not isinstance(resource, dict) or resource.get("resourceType") != "Condition":
+        return ()
+    match resource.get("identifier"):
+        case [_, *others, {"system": "urn:edge-gateway:list"} as last]:
+            return (repr({**resource, "identifier": [*others, last]}),)
+    return ()
 
 
 def _are_two_people(one: Any, other: Any) -> bool:

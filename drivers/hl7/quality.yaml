@@ -32,12 +32,7 @@ messages:
   human-readable listing of segments and fields with their names: {status: done, proof: [tests/drivers/hl7/wire/test_hl7_field_names.py, tests/features/documents/test_readable.py]}
   the status counts segments that a map reads only in other types of message: {status: done, proof: [tests/system/documents/test_omitted_segments.py::test_a_segment_that_only_other_messages_carry_is_counted]}
   a diagnosis that several orders repeat with different details: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
-  a diagnosis that one ADT, MDM or VXU message repeats:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If an MDM or VXU message repeats a diagnosis with different details, such as its date, only the first `DG1` reaches FHIR. In ADT, each repetition is a Condition, even an identical one."
-    remedy: "Have the sender list each diagnosis once, and give different ones different identifiers in `DG1-20`."
+  a diagnosis that one ADT, MDM or VXU message repeats: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
   segment order: {status: todo, kind: not-planned, why: "not checked"}
 
 validation: # gateway validate hl7

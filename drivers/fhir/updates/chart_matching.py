@@ -90,7 +90,9 @@ async def identify_chart_entries(entries: list[BundleEntry], server: ServerState
     result = dict(enumerate(entries))
     for number, item in incoming.items():
         if (stored := matches.get(number)) is None:
-            result[number] = await _as_new(item._replace(entry=_as_late_draft(item)), used, server)
+            result[number] = await _as_new(
+                item._replace(entry=with_other_resources(_as_late_draft(item), {})), used, server
+            )
             continue
         values = {identifier_value(item.entry["resource"], UNIQUE): identifier_value(stored, UNIQUE)}
         entry = with_other_resources(with_identifier_values(item.entry, values), stored)
@@ -361,6 +363,7 @@ async def _as_new(item: _Incoming, used: set[str], server: ServerState) -> Bundl
     """Return the entry with an identifier that no other resource has, and add that to `used`."""
     resource, type_ = item.entry["resource"], item.entry["resource"]["resourceType"]
     original = unique = identifier_value(resource, UNIQUE)
+    await _require_no_foreign_document(item, server)
     while True:
         holders = await server.matching(type_, f"identifier={UNIQUE}|{unique}")
         if holders and item.has_taken_number:
@@ -372,6 +375,20 @@ async def _as_new(item: _Incoming, used: set[str], server: ServerState) -> Bundl
             used.add(unique)
             return with_identifier_values(item.entry, {original: unique})
         unique = uuid.uuid5(uuid.NAMESPACE_URL, unique).urn
+
+
+async def _require_no_foreign_document(item: _Incoming, server: ServerState) -> None:
+    """Only a number with an authority is known to be unique among all patients."""
+    resource = item.entry["resource"]
+    if "assigner" in resource.get("masterIdentifier", ()) and _NUMBER in _keys(resource):
+        for holder in await server.matching(
+            "DocumentReference", f"identifier={_NUMBER}|{_keys(resource)[_NUMBER]}"
+        ):
+            if holder.get("status") == "current" and item.records.isdisjoint(patient_references(holder)):
+                raise DoubtfulMatchError(
+                    "the server has a current document with this number under another patient: correct "
+                    "PID-3, merge the patients, or cancel that document (T11), then retry"
+                )
 
 
 def _with_one_status(entry: BundleEntry, stored: Resource) -> BundleEntry:

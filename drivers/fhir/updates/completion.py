@@ -26,6 +26,7 @@ from drivers.fhir.updates.chart_matching import identify_chart_entries
 from drivers.fhir.updates.chart_merges import merge_charts
 from drivers.fhir.updates.copies import join_copies
 from drivers.fhir.updates.diagnoses import reconcile_diagnoses
+from drivers.fhir.updates.empty_lists import later_empty_lists, record_empty_lists
 from drivers.fhir.updates.instructions import (
     NEW,
     BundleEntry,
@@ -134,7 +135,7 @@ async def complete(
     addresses = {entries[number].get("fullUrl"): location for number, location in locations.items()}
     ready, created = [without_instructions(entry) for entry in entries], []
     labels: dict[str, list[Resource]] = {}
-    sets = await find_sets(entries, server, now_s=now_s)
+    sets = [*await later_empty_lists(entries, server), *await find_sets(entries, server, now_s=now_s)]
     for number, existing in stored.items():
         entry = ready[number]
         # so that references compare equal to stored ones
@@ -173,6 +174,7 @@ async def complete(
     pending = PendingState(ready, entries, server)
     for rule in RULES:
         await rule(pending)
+    await record_empty_lists(pending, now_s=now_s)
     move = await move_records(pending, records, is_limited=not is_exclusive)
     await end_merged_drafts(pending)
     move.types.update(await join_copies(move.survivors, pending, records))

@@ -23,6 +23,7 @@ from drivers.fhir.updates.chart_matching import is_code_reused
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.pending import PendingState
 from drivers.fhir.updates.sets import (
+    ALLERGY,
     CANCELLED,
     CLINICAL_STATUSES,
     INACTIVE,
@@ -35,13 +36,12 @@ from drivers.fhir.updates.sets import (
 from drivers.fhir.updates.visit_lookup import part_time
 
 _MENTION: Final = "urn:edge-gateway:mention"  # its value stands for the patient's number, as in `LIST`
-_ALLERGY: Final = "AllergyIntolerance"
-_INACTIVE: Final = {"coding": [{"system": CLINICAL_STATUSES[_ALLERGY], "code": INACTIVE}]}
+_INACTIVE: Final = {"coding": [{"system": CLINICAL_STATUSES[ALLERGY], "code": INACTIVE}]}
 
 
 async def end_mentions(state: PendingState) -> None:
     """End the older mentions of each allergy and insurance that the transaction ends."""
-    for _, ended in state.written(_ALLERGY, INSURANCE):
+    for _, ended in state.written(ALLERGY, INSURANCE):
         type_ = ended["resourceType"]
         part, status = ("status", CANCELLED) if type_ == INSURANCE else ("clinicalStatus", _INACTIVE)
         time = part_time(ended, part)

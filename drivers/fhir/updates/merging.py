@@ -19,8 +19,11 @@ from drivers.fhir.updates.parts import (
     part_name,
     split_resource,
 )
+from drivers.fhir.updates.server_state import UpdateRejectedError
 from gateway.pipeline.translate.steps import to_text
 
+JOINED: Final = "joined"
+"""The instruction for parts that include the newer stored content, so that a late message writes them."""
 _SERVER_MANAGED: Final = frozenset({"meta.versionId", "meta.lastUpdated"})
 _NOT_MERGED: Final = _SERVER_MANAGED | {"resourceType", "id"}
 
@@ -43,6 +46,8 @@ def merge_resource(
         merge.delete(name, values)
     for part, elements in incoming.items():
         merge.put(part, elements)
+    for part in instructions.get("unclear", ()):
+        merge.require_replaced(part)
     return merge.result()
 
 
@@ -102,7 +107,7 @@ class _Merge:
         if values:
             selected = [element for element in selected if to_text(element.value) in values]
         outer, _, child = name.rpartition(".")
-        if ":" not in name and self._stored_elements(outer):  # a child of each item: `address.district`
+        if self._stored_elements(outer):  # a child of each item: `address.district`
             if not self._is_protected(outer):
                 elements = (
                     _without_child(element, child) if element.part == outer else element
@@ -143,6 +148,15 @@ class _Merge:
         if not defaults and _has_time(elements[0]):
             self._changed.add(part)
 
+    def require_replaced(self, part: str) -> None:
+        """Raise `UpdateRejectedError` if a stored part stays although the message deletes something in it."""
+        is_kept = part not in self._changed and any(element.part == part for element in self._elements)
+        if is_kept and not self._is_protected(part):
+            raise UpdateRejectedError(
+                f'found a null ("") for a detail of `{part}` without the rest of it, expected the whole '
+                "field or segment as it should be: send a copy with that, or without the null"
+            )
+
     def result(self) -> Resource:
         """Return the merged resource, with the times of its parts."""
         resource = assemble_resource(self._elements)
@@ -155,15 +169,19 @@ class _Merge:
         ):
             del resource["text"]  # it describes the old version
         if self._time is not None and self._changed:
-            for part in self._changed:
+            for part in [part for part in self._changed if not self._is_late(part)]:
                 self._times.record(part, self._time)
             resource["meta"] = {**resource.get("meta", {}), "source": self._times.source()}
         return resource
 
+    def _is_late(self, part: str) -> bool:
+        stored_time = self._times.get(part)
+        return self._time is not None and stored_time is not None and self._time.is_before(stored_time)
+
     def _is_protected(self, part: str) -> bool:
+        if self._is_late(part):
+            return part not in self._instructions.get(JOINED, ())
         message_time, stored_time = self._time, self._times.get(part)
-        if message_time is not None and stored_time is not None and message_time.is_before(stored_time):
-            return True
         is_newer = (
             message_time is not None and stored_time is not None and stored_time.is_before(message_time)
         )

@@ -14,6 +14,8 @@ from drivers.fhir.definitions.resource import Resource
 
 ACCOUNT_ID: Final = "group-number.1"
 """The element id of the account number that the maps write for a visit."""
+ORIGINAL_TEXT: Final = "http://hl7.org/fhir/StructureDefinition/originalText"
+"""The extension in which the gateway keeps what R4 has no element for."""
 _NESTED: Final = frozenset({"meta", "period", "hospitalization", "collection"})
 _CHOICE: Final = re.compile(
     r"(value|effective|deceased|multipleBirth|occurrence|quantity|collected|onset|abatement|performed)"

@@ -14,7 +14,13 @@ from drivers.fhir.updates.event_times import parse_event_time
 from drivers.fhir.updates.instructions import Instructions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import with_stored_times
-from drivers.fhir.updates.parts import ResourceElement, assemble_resource, part_name, split_resource
+from drivers.fhir.updates.parts import (
+    ORIGINAL_TEXT,
+    ResourceElement,
+    assemble_resource,
+    part_name,
+    split_resource,
+)
 from drivers.fhir.updates.patient_details import contradicts
 from drivers.fhir.updates.pending import PendingState
 from drivers.fhir.updates.server_state import UpdateRejectedError
@@ -63,7 +69,7 @@ def _with_changes(
 def _details(patient: Resource) -> dict[str, list[ResourceElement]]:
     parts: dict[str, list[ResourceElement]] = {}
     for element in split_resource(patient):
-        if part_name(element.path[0]) not in _OWN:
+        if part_name(element.path[0]) not in _OWN and element.part != f"extension:{ORIGINAL_TEXT}":
             parts.setdefault(element.part, []).append(element)
     return parts
 

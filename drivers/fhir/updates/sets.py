@@ -46,11 +46,11 @@ from drivers.fhir.updates.visit_lookup import event_time
 RESULTS: Final = "result"
 INACTIVE: Final = "inactive"
 INSURANCE: Final = "Coverage"
-_ALLERGY: Final = "AllergyIntolerance"
+ALLERGY: Final = "AllergyIntolerance"
 CANCELLED: Final = "cancelled"
 _SEARCH: Final = re.compile(r"([A-Za-z]+)\?(identifier=([^&,|]+)\|([^&,|]+))")
 CLINICAL_STATUSES: Final = {
-    _ALLERGY: "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical",
+    ALLERGY: "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical",
     "Condition": "http://terminology.hl7.org/CodeSystem/condition-clinical",
 }
 LIST: Final = "urn:edge-gateway:list"  # its values are `NAME.OWNER`, where OWNER stands for a patient number
@@ -144,13 +144,13 @@ async def _overtaking_lists(
 ) -> list[StoredSet]:
     """Return the later lists of the allergies that come on their own, as in an order or in `IAM`."""
     sets, lookup = dict[Token, StoredSet](), ResultLookup(server, entries)
-    for entry in [entry for entry in entries if _type_of(entry) == _ALLERGY]:
+    for entry in [entry for entry in entries if _type_of(entry) == ALLERGY]:
         token, time = (LIST, identifier_value(entry["resource"], LIST)), event_time(entry)
         if time is None or not token[1] or any(stored_set.token == token for stored_set in named):
             continue
-        empty = StoredSet(_ALLERGY, token, INACTIVE, "", [], is_late=True)
+        empty = StoredSet(ALLERGY, token, INACTIVE, "", [], is_late=True)
         for url in patient_references(entry["resource"]):
-            own = await chart_entries(_ALLERGY, await lookup.patient_records(url), server)
+            own = await chart_entries(ALLERGY, await lookup.patient_records(url), server)
             if later := _later_list(list(filter(empty.has, own)), time, now_s):
                 sets[token] = empty._replace(time=later)
     return list(sets.values())
@@ -164,14 +164,14 @@ async def _inherited(
     A list under a retired number has none: its sender has missed the merge.
     """
     url, name = str(entry.get("fullUrl")), stored_set.token[1].partition(".")[0]
-    if stored_set.type_ != _ALLERGY or len(records := await lookup.patient_records(url)) < 2:
+    if stored_set.type_ != ALLERGY or len(records := await lookup.patient_records(url)) < 2:
         return []
     own = await server.matching("Patient", lookup.patient_condition(url))
     if any(links_of(record, "replaced-by") for record in own):
         return []
     return [
         allergy
-        for allergy in await chart_entries(_ALLERGY, records, server)
+        for allergy in await chart_entries(ALLERGY, records, server)
         if identifier_value(allergy, LIST).startswith(f"{name}.") and not stored_set.has(allergy)
         if (merged := times_of(allergy).get(MERGED)) is None or merged.is_before(time)
     ]
@@ -221,7 +221,7 @@ def as_member(resource: Resource, sets: Sequence[StoredSet], *, is_new: bool, no
             resource = {**resource, "status": "active"}
         if not stored_set.is_late or stored_set.own_time:
             resource = _stamped(with_stay(resource, stored_set.stay, is_listed=True), stored_set)
-        elif is_new:
+        elif is_new and stored_set.covers(resource):
             resource = _stamped(_ended(resource, stored_set, now_s, is_new=True), stored_set)
     return resource
 

@@ -20,7 +20,7 @@ from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import FILLER, numbers_of
 from drivers.fhir.results.orders import OPEN
 from drivers.fhir.updates.chart_lookup import chart_entries
-from drivers.fhir.updates.event_times import EventTime, parse_event_time
+from drivers.fhir.updates.event_times import EventTime, parse_event_time, times_of
 from drivers.fhir.updates.instructions import BundleEntry
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
@@ -138,10 +138,14 @@ def _collect(data: dict[str, Resource], resource: Resource) -> None:
 
 
 def _require_none_left(visit: Resource, remaining: Sequence[Resource]) -> None:
+    reported = {path for resource in remaining for path in targets(resource, "basedOn")}
+    start = parse_event_time(period_bound(visit, "start"))
     for resource in remaining:
-        status = resource.get("status")
-        # An ended order without a time would stop every later move.
+        status, last = resource.get("status"), times_of(resource).latest()
+        # Without a time, an order is judged by its report or its last message. A cancelled one does no harm.
         is_past = resource.get("resourceType") == ORDER and status not in OPEN and not _time_of(resource)
+        if is_past and status == "completed" and path_of(resource) not in reported:
+            is_past = bool(last and start and last.is_before(start))
         is_current = status != WITHDRAWN and not is_past
         if is_current and "encounter" not in resource and _may_be_during(resource, visit):
             raise UpdateRejectedError(

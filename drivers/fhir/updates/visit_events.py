@@ -18,7 +18,7 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.identity import objects
 from drivers.fhir.updates.event_times import parse_event_time
 from drivers.fhir.updates.instructions import Instructions
-from drivers.fhir.updates.parts import split_resource
+from drivers.fhir.updates.parts import ORIGINAL_TEXT, split_resource
 from drivers.fhir.updates.pending import with_list
 from drivers.fhir.updates.sets import format_time
 from drivers.fhir.updates.visit_lookup import part_time, period_bound
@@ -36,7 +36,6 @@ from drivers.fhir.updates.visit_timeline import (
 EVENTS_MAX: Final = 400
 OCCUPIED: Final = "occupied"
 """The element id of a reference to a Location that lasts only while the patient is in that bed."""
-_EXTENSION: Final = "http://hl7.org/fhir/StructureDefinition/originalText"
 _CURRENT: Final = "location:active"
 _EARLIER: Final = "location:stay"
 _PRIOR: Final = "location:completed"  # PV1-6
@@ -78,7 +77,7 @@ def with_events(merged: Resource, events: list[VisitEvent], stored: Sequence[Res
     if (was_finished or any(event.end for event in timeline.events)) and visit["status"] != "finished":
         visit = _with_children(visit, "hospitalization", dict.fromkeys(_OF_DISCHARGE))
     text = msgspec.json.encode(events).decode()
-    return {**visit, "_status": {"extension": [{"url": _EXTENSION, "valueString": text}]}}
+    return {**visit, "_status": {"extension": [{"url": ORIGINAL_TEXT, "valueString": text}]}}
 
 
 def _event(sent: Resource, instructions: Instructions) -> VisitEvent:
@@ -129,7 +128,7 @@ def stored_events(visit: Resource) -> list[VisitEvent]:
     extensions = [
         item for status in objects(visit.get("_status")) for item in objects(status.get("extension"))
     ]
-    text = next((str(item.get("valueString")) for item in extensions if item.get("url") == _EXTENSION), "")
+    text = next((str(item.get("valueString")) for item in extensions if item.get("url") == ORIGINAL_TEXT), "")
     try:
         return msgspec.json.decode(text, type=list[VisitEvent])
     except msgspec.DecodeError:

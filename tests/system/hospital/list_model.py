@@ -107,15 +107,11 @@ def history(seed: int, steps: int) -> Iterator[Listing | Merge]:
         form = choose.choice(["list"] * 5 + ["unreadable", "order"] + ["delete"] * 2 * bool(known))
         pool = sorted(known) if form == "delete" else CODES
         codes = tuple(choose.sample(pool, choose.randint(bool(visit) or form != "list", min(2, len(pool)))))
-        # An empty list that finds no entry leaves no trace, so only a message with a predecessor can be late.
-        # Nor does a deletion for a record that it finds no entry in, so a retired number is never late.
-        if form in {"list", "order"} and known and patient in current and choose.random() < 0.3:
+        # A deletion leaves no trace in a record that it finds no entry in, so a retired number is never late.
+        if form in {"list", "order"} and patient in current and choose.random() < 0.3:
             minute -= 10 * choose.randint(1, 6) + 1 + step % 9
-        if codes or known:
-            known.update(codes)
-            yield Listing(
-                minute, sender, numbers[patient], DIAGNOSIS if visit else ALLERGY, visit, codes, form
-            )
+        known.update(codes)
+        yield Listing(minute, sender, numbers[patient], DIAGNOSIS if visit else ALLERGY, visit, codes, form)
 
 
 def expected_chart(events: Sequence[Listing | Merge], *, is_complete: bool) -> list[Fact]:

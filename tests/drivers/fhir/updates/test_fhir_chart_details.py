@@ -166,16 +166,68 @@ def test_each_order_keeps_its_own_form_of_a_repeated_diagnosis(event: str) -> No
     assert [order["reasonCode"][0]["text"] for order in orders] == ["Knee left", "Knee right"]
 
 
-def test_a_diagnosis_that_an_update_repeats_keeps_both_dates() -> None:
-    history = sent_twice(feed("A08", pv1("V1"), "DG1|1||D||20190101", "DG1|2||D||20200101"))
+@pytest.mark.parametrize(
+    ("event", "line"), [("A08", "EVN"), ("T02", "TXA|1|CN||||||||||7"), ("V04", "RXA|0|1|20200101||08")]
+)
+def test_a_repeated_diagnosis_is_one_condition_for_each_form(event: str, line: str) -> None:
+    lines = "DG1|1||D||20190101", "DG1|2||D||20190101", "DG1|3||D||20200101"
+    history = sent_twice(feed(event, pv1("V1"), line, *lines))
     dates = [diagnosis["onsetDateTime"] for diagnosis in history.resources_of_type("Condition")]
     assert dates == ["2019-01-01", "2020-01-01"]
 
 
-@pytest.mark.parametrize(("event", "line"), [("T02", "TXA|1|CN||||||||||7"), ("V04", "RXA|0|1|20200101||08")])
-def test_a_diagnosis_that_is_repeated_for_each_dose_or_text_is_one_condition(event: str, line: str) -> None:
-    history = sent_twice(feed(event, pv1("V1"), line, "DG1|1||Z23", "DG1|2||Z23"))
-    assert len(history.resources_of_type("Condition")) == 1
+@pytest.mark.parametrize(
+    ("common", "detail", "kept"),
+    [
+        ({12: "5^ANN"}, {16: "6^BEN"}, ["Requester in OBR-16: 6^BEN"]),
+        ({12: "5^ANN"}, {16: "77^Ann"}, []),
+        ({7: "1^^^202002031000^^S"}, {5: "S", 27: "1^^^20200203100000^^S"}, []),
+        (
+            {7: "1^^^202002031000^^R"},
+            {5: "S", 27: "2^^^202002041000"},
+            ["Priority in OBR-5: S", "Quantity in OBR-27: 2", "Start in OBR-27: 202002041000"],
+        ),
+    ],
+)
+def test_an_order_keeps_the_fields_that_disagree(common, detail, kept: list[str]) -> None:
+    def texts() -> list[str]:
+        (order,) = history.resources_of_type("ServiceRequest")
+        return [line for item in order.get("extension", ()) for line in item["valueString"].splitlines()]
+
+    history = History(
+        feed("O01", segment("ORC", {1: "NW", 2: "7", **common}), segment("OBR", {4: "K", **detail}))
+    )
+    assert texts() == kept
+    history.accept(feed("O01", "ORC|XO|7", "OBR||||K", at=1))
+    assert texts() == []
+
+
+def person(fields: dict[int, str], *lines: str, at: int = 0):
+    return feed(
+        "A08", *lines, patient=segment("PID", {3: "A^^^HOSP", **fields}).removeprefix("PID|||"), at=at
+    )
+
+
+KNOWN = {5: "DOE^JANE^M^^DR", 11: "1 Main St^Flat 2^Town^^1000", 35: "DOG", 36: "PUG"}
+
+
+def test_a_null_deletes_its_component() -> None:
+    history = History(person(KNOWN), person({5: '^^^^""', 11: '^^^^""'}, at=1))
+    (patient,) = history.resources_of_type("Patient")
+    assert patient["name"] == [{"family": "DOE", "given": ["JANE", "M"]}]
+    assert patient["address"] == [{"line": ["1 Main St", "Flat 2"], "city": "Town"}]
+
+
+@pytest.mark.parametrize(
+    ("fields", "lines"), [({5: '^^""'}, []), ({11: '^""'}, []), ({36: '""'}, []), ({}, ['NK1|1||||""'])]
+)
+def test_a_null_is_held_only_if_it_is_unclear_what_it_deletes(fields: dict[int, str], lines) -> None:
+    null = person(fields, *lines, at=1)
+    history = History(person(KNOWN, "NK1|1|DOE^JOHN|||555"))
+    assert "without the rest" in history.rejection(null)
+    whole = {5: 'DOE^JANE^""', 11: '1 Main St^""', 35: "DOG", 36: '""'}
+    history.accept(person(whole, 'NK1|1|DOE^JOHN|||""', at=2), null)
+    History(person({}), null)
 
 
 def insured(event: str, visit: str, insurer: int, minute: int, class_: str = "I"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
+from itertools import permutations
 from pathlib import Path
 from typing import Any
 
@@ -259,9 +260,19 @@ def test_a_deletion_after_a_merge_ends_indistinguishable_allergies(
     assert chart(history) == [f"B X {status}", "B X inactive"]
 
 
-@pytest.mark.xfail(strict=True, reason="an empty list that finds no entry leaves no event time")
-def test_an_empty_first_list_ends_what_an_older_list_brings_later() -> None:
-    assert chart(History(feed("A31", "AL1|1||NKA", at=2), feed("A31", "AL1|1||X"))) == ["A X inactive"]
+@pytest.mark.parametrize("name", ["hl7-to-fhir", "lists-to-fhir"])
+@pytest.mark.parametrize(("statement", "active"), [("NKA", "N"), ("NKDA", "NX")])
+def test_an_empty_first_list_ends_what_an_older_list_brings_later(name, statement, active) -> None:
+    empty = [feed("A31", f"AL1|1||{statement}", at=at, name=name) for at in (0, 2, 1)]
+    history = History(*empty, feed("A31", "AL1|1|DA|D", "AL1|2||X", at=1), feed("A60", iam("N", "A"), at=3))
+    assert "".join(fact[2] for fact in chart(history) if fact.endswith(" active")) == active
+    assert len(history.resources_of_type("Patient")[0]["extension"]) == 1
+
+
+def test_an_empty_list_ends_nothing_of_another_sender_or_of_the_survivor() -> None:
+    history = History(feed("A28"), feed("A40", f"MRG|{A}", patient=B, at=1), feed("A31", "AL1|1||NKA", at=5))
+    history.accept(feed("A31", "AL1|1||X", patient=B, at=2), feed("A31", "AL1|1||Y", at=2, app="ED"))
+    assert chart(history) == ["B X active", "B Y active"]
 
 
 @pytest.mark.parametrize(
@@ -290,7 +301,7 @@ def test_an_allergy_in_an_order_yields_to_a_later_list(at: int, status: str) -> 
 
 
 def test_a_deletion_withdraws_each_equal_line_of_a_diagnosis() -> None:
-    lines = [segment("DG1", {3: "D", 6: type_}) for type_ in "FFA"]
+    lines = [segment("DG1", {3: "D", 6: type_, 15: rank}) for type_, rank in ("F1", "F2", "A1")]
     history = History(
         feed("A01", VISIT, *lines), feed("A08", VISIT, segment("DG1", {3: "D", 6: "F", 21: "D"}), at=1)
     )
@@ -479,6 +490,41 @@ def test_events_about_resources_keep_the_rest_of_the_appointment() -> None:
     assert after("S22", "AIP|1|D|5", "AIS|1|D|CT") == ["BEN", "R2"]
     with pytest.raises(ValueError, match="action code D"):
         feed("S22", "SCH|7|8", "AIP|1||6")
+
+
+def resources_of(history: History) -> list[str]:
+    (stored,) = history.resources_of_type("Appointment")
+    staff = [item["actor"] for item in stored["participant"] if item["status"] == "accepted"]
+    services = [item["coding"][0]["code"] for item in stored.get("serviceType", ())]
+    return sorted([*services, *(actor["display"] for actor in staff if "display" in actor)])
+
+
+@pytest.mark.parametrize("order", list(permutations(range(4)))[::2], ids=str)
+@pytest.mark.parametrize(
+    ("second", "expected"),
+    [(["S18", "AIS|1|A|CT", "AIP|1|A|6^BEN"], "BEN CT EVE"), (["S14", "AIP|1||6^BEN"], "BEN EVE")],
+)
+def test_the_newest_message_decides_about_each_resource(order, second: list[str], expected: str) -> None:
+    sent = [
+        feed("S12", SCH, "AIS|1||US", "AIP|1||5^ANN"),
+        feed(second[0], SCH, *second[1:], at=1),
+        feed("S22", "SCH|7|8", "AIS|1|D|US", "AIP|1|D|5^ANN", at=2),
+        feed("S18", "SCH|7|8", "AIP|1|A|7^EVE", at=3),
+    ]
+    assert resources_of(History(*(sent[at] for at in order * 2))) == expected.split()
+
+
+def test_a_booking_is_held_if_a_newer_modification_may_have_replaced_its_staff() -> None:
+    booking, change = feed("S12", SCH, "AIP|1||5^ANN"), feed("S19", "SCH|7|8", "AIP|1|U|6^BEN", at=1)
+    assert "newer modification" in History(change).rejection(booking)
+    assert resources_of(History(booking, change, booking, change)) == ["BEN"]
+
+
+def test_a_document_is_not_filed_for_two_patients() -> None:
+    wrong, right = (feed("T02", txa("D1^HIS"), "OBX|1|TX|||Text", patient=patient) for patient in (A, B))
+    history = History(wrong)
+    assert "under another patient" in history.rejection(right)
+    history.accept(feed("T11", txa("D1^HIS"), at=1), right)
 
 
 @pytest.mark.parametrize("name", ["hl7/hl7-to-fhir", "hl7/siu-to-fhir"])

@@ -162,6 +162,13 @@ def test_an_ended_order_without_a_visit_stops_the_move_of_its_period(placed, is_
     assert ("ServiceRequest without a visit" in reason) if is_held else reason is None
 
 
+@pytest.mark.parametrize(("start", "is_held"), [(MORNING, True), ("202002020900+0100", False)])
+def test_a_completed_order_without_a_time_stops_the_move_unless_it_ended_earlier(start, is_held):
+    done = message("O01", "ORC|SC|P2|F2||CM", "OBR||||K")
+    (reason,) = History(done, message("A01", pv1("V1", f44=start), at=1)).send(move(2))
+    assert ("ServiceRequest without a visit" in reason) if is_held else reason is None
+
+
 def test_each_mrg_of_a_move_has_its_own_visit():
     lines = [line for number in ("V1", "V2") for line in (f"MRG|A^^^HOSP||||{number}", pv1(number))]
     history = History(*(message("A01", pv1(f"V{n}")) for n in "123"), message("A45", *lines, patient=B))
