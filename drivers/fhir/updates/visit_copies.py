@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import reduce
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.identity import WITHDRAWN, is_same_time, objects
+from drivers.fhir.results.identity import WITHDRAWN, is_same_day, is_same_time, objects
 from drivers.fhir.updates.event_times import EventTime, parse_event_time
 from drivers.fhir.updates.instructions import with_instructions
 from drivers.fhir.updates.merging import with_newer_parts
@@ -69,11 +69,15 @@ def _before(events: Sequence[VisitEvent], time: EventTime | None) -> list[VisitE
 
 def _are_two_stays(first: Timeline, second: Timeline) -> bool:
     """A sender may count the visits of each patient, or end the one of two that is a duplicate."""
-    statuses = {first.status, second.status}
-    is_same_start = is_same_time(first.start, second.start)
+    stays, statuses = (first, second), {first.status, second.status}
+    is_same_start, has_starts = is_same_time(first.start, second.start), bool(first.start and second.start)
     if statuses == {"planned", "in-progress"}:
-        return False
-    if all(stay.is_admitted or stay.status in {"planned", *CANCELLED} for stay in (first, second)):
+        return has_starts and not is_same_day(first.start, second.start)
+    if all(stay.is_admitted or stay.status in {"planned", *CANCELLED} for stay in stays):
         return len(statuses) > 1 or not is_same_start
-    is_cancelled = "unknown" not in statuses and not statuses.isdisjoint(CANCELLED)
-    return is_cancelled or bool(first.start and second.start and not is_same_start)
+    if "unknown" not in statuses and not statuses.isdisjoint(CANCELLED):
+        return True
+    is_over = "unknown" not in statuses and any(
+        stay.is_admitted and stay.status == "finished" for stay in stays
+    )
+    return (has_starts or is_over) and not is_same_start

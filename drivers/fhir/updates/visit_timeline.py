@@ -225,8 +225,10 @@ class Timeline:
 
     def _move(self, event: VisitEvent) -> None:
         """Insert a transfer. A wrong time does not put it before the bed of the first admission."""
-        if event.movement and any(known.movement == event.movement for known in self.events):
-            return
+        if event.movement and (event.movement, event.recorded) in [
+            (e.movement, e.recorded) for e in self.events
+        ]:
+            return  # it is sent again, and may have been corrected since
         first = next(iter(self._indexes(*_ADMISSIONS)), -1)
         is_known = any(_is_same(event, known) for known in self.events)
         follows = first >= 0 and self.events[first].bed and not (is_known or _is_older(event, self._stored))
@@ -236,7 +238,7 @@ class Timeline:
         """Return the transfer with a correction's number, or else the one to its bed next to its time."""
         transfers = [self.events[at] for at in self._indexes("move")]
         if correction.movement and any(known.movement for known in transfers):
-            return next((known for known in transfers if known.movement == correction.movement), None)
+            return next((known for known in transfers[::-1] if known.movement == correction.movement), None)
         if correction.end or any(known.occurred == correction.occurred for known in self.events):
             return None  # it is about the event with that time
         count = sum(not is_before(correction.occurred, known.occurred) for known in transfers)

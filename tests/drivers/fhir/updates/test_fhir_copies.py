@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from itertools import permutations
+from pathlib import Path
 
 import pytest
 
+from tests.drivers.fhir.server.stored_resources import search_resources, store_documents
 from tests.drivers.fhir.updates.feed_messages import contents, feed
 from tests.drivers.fhir.updates.identity_messages import MORNING, NOON, History, pv1
 from tests.drivers.fhir.updates.update_rig import segment
@@ -87,6 +89,24 @@ def test_two_admissions_before_the_merge_are_joined_only_if_they_agree(start, en
     own = feed("A01", pv1("V1", f44=start), patient=B, at=1)
     history = History(feed("A01", pv1("V1", f44=MORNING)), own, feed(end, pv1("V1"), at=2), merge())
     assert history.visits() == statuses
+
+
+def test_a_merge_neither_ends_a_stay_nor_absorbs_a_later_booking() -> None:
+    past = feed("A01", pv1("1", f44=MORNING)), feed("A03", pv1("1"), at=1)
+    present = feed("A02", pv1("1", f3="W1"), patient=B, at=2)
+    assert History(*past, present, merge()).visits() == ["finished", "in-progress"]
+    booking = feed("A05", pv1("1", f44="202006010800"), patient=B, at=2)
+    assert History(past[0], booking, merge()).visits() == ["in-progress", "planned"]
+
+
+def test_copies_are_joined_on_the_own_server(tmp_path: Path) -> None:
+    transfer = feed("A02", pv1("V1", f3="ICU"), "OBX|1|NM|WT||70", patient=B, at=20)
+    rejections, store = store_documents(tmp_path, feed("A01", pv1("V1", f3="W1")), transfer, merge())
+    visits, (weight,) = (search_resources(store, type_) for type_ in ("Encounter", "Observation"))
+    store.close()
+    (visit,) = [item for item in visits if item["status"] != WRONG]
+    assert (set(rejections), beds(visit)) == ({None}, ["ICU active", "W1 completed"])
+    assert weight["encounter"]["reference"] == f"Encounter/{visit['id']}"
 
 
 @pytest.mark.parametrize(("at", "count"), [(20, 1), (5, 2)])
