@@ -104,6 +104,7 @@ maps: # translation_maps/documents
     when: "If a code has one stored value, `OBX-11` `X` with a new `OBX-14` cancels it, even if the sender means the next point of a series."
     remedy: "Have the sender repeat the earlier point in that message, or give each point its own `OBX-4`."
   visits and chart entries whose messages overtake the merge: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_copies.py, tests/system/hospital/test_visits.py]}
+  diagnoses and procedures whose messages overtake A42, A45 or A50: {status: todo, kind: defect, why: "one that both copies of the visit have is listed twice"}
   a susceptibility leads to its organism: {status: done, proof: [tests/drivers/fhir/results/test_fhir_organisms.py]}
   "ordinary searches: categories, vital signs, repeated readings, the principal diagnosis, PDF files, beds": {status: done, proof: [tests/drivers/fhir/results/test_fhir_measurements.py, tests/system/hospital/test_week_at_hapi.py]}
   a blood pressure as one panel with components: {status: todo, kind: not-planned, why: "each part is an Observation with its own LOINC code and released identifier"}
