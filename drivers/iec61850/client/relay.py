@@ -305,7 +305,7 @@ class Relay:
             if not subscription.is_active:
                 await self._enable(subscription)
         while self._awaited:
-            self.requested |= self._awaited.pop().channels
+            self.requested.update(self._awaited.pop().channels)
 
 
 def _quality_members(channels: Iterable[Channel]) -> list[Member]:

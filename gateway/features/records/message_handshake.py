@@ -351,6 +351,6 @@ class MessageHandshake(MessageRecorder):
             self._state.recorded = {column.key: sample.value for column, sample in record.inputs.items()}
         if record is self._of_level and _is_complete(self.plan, record):
             self._acknowledger.last_record.announce(self.level)
-            record.is_saved = True
+            record.is_withheld = True
         super()._store(record, reason)
         self._file.receipt.on_commit(lambda: self._acknowledger.on_stored(record))

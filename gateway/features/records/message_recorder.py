@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S
@@ -26,7 +27,6 @@ from gateway.features.records.progress import Progress
 from gateway.features.records.reader import Moment, ReadResult
 from gateway.features.records.recorder import RecorderPorts, record_batch
 from gateway.features.records.trigger_file import (
-    JournalMark,
     SavedRecord,
     StateRecord,
     TriggerFile,
@@ -49,7 +49,8 @@ class WaitingRecord(msgspec.Struct, eq=False, kw_only=True):
     since_ns: int  # monotonic
     time_ns: int | None  # the message's own time
     later: Collection[int] = ()  # the fields whose values are not from the time of the message
-    is_saved: bool = False  # a restart may store it again, so it is not sent before it is on disk
+    identity: bytes = b""  # set once the trigger file may have it
+    is_withheld: bool = False  # a restart may store it again, so it is not sent before it is on disk
     may_repeat: bool = False
 
 
@@ -67,7 +68,9 @@ class MessageRecorder:
         self._state: Final = self._initial_state(saved)
         self._values: Final = MessageValues(plan, ports.reader.current, saved.known if saved else {})
         self._polled: Final = [column for column in self._values.reads if column.layout not in plan.pushed]
-        self._waiting: Final = deque(map(self._restore, saved.waiting if saved else ()))
+        self._key: Final = f"waiting {plan.spec.name}"  # of the last saved record that the journal has
+        self._waiting: Final = deque(map(self._restore, self._unstored(saved.waiting if saved else [])))
+        self._is_in_message = False
         self._file.count_waiting(len(self._waiting))
         self._open: WaitingRecord | None = None  # the last record, while further messages may complete it
         self._beside: tuple[int, dict[Column, Sample]] = (0, {})  # values without a trigger, by arrival
@@ -83,21 +86,18 @@ class MessageRecorder:
 
     def state(self) -> TriggerState:
         """Return a copy of the state that must survive a restart, and mark its records as saved."""
-        hub, mark = self._ports.hub, None
         keys = [field.column.key for field in self.plan.fields] if self._waiting else []
+        for record in self._waiting:
+            record.identity = record.identity or current_environment().random_bytes(8)
         waiting = [
             SavedRecord(
                 {key: sample for key, sample in zip(keys, record.samples, strict=True) if sample},
                 record.time_ns,
+                record.identity,
             )
             for record in self._waiting
         ]
-        for record in self._waiting:
-            record.is_saved = True
-        if waiting:
-            by_tag = {point.tag: key for point, key in zip(self.plan.layout.points, keys, strict=True)}
-            mark = JournalMark(hub.position, hub.delivered_streams(self.plan.layout), by_tag)
-        return msgspec.structs.replace(self._state, known=self._values.known(), waiting=waiting, mark=mark)
+        return msgspec.structs.replace(self._state, known=self._values.known(), waiting=waiting)
 
     def attach(self) -> None:
         """Do nothing: messages are observed even before the service starts."""
@@ -145,6 +145,11 @@ class MessageRecorder:
             state.level = self._level_of(self._ports.reader.current(plan.trigger.column))
         return state
 
+    def _unstored(self, saved: list[SavedRecord]) -> list[SavedRecord]:
+        """Return the saved records after the last one that the journal has. They are stored in order."""
+        identities, last = [record.identity for record in saved], self._ports.positions.get(self._key)
+        return saved[identities.index(last) + 1 :] if last and last in identities else saved
+
     def _restore(self, saved: SavedRecord) -> WaitingRecord:
         """Return a record of an earlier run. It may have been sent, and it is too late to read its tags."""
         doubt = UNCONFIRMED if saved.time_ns is None else q.GOOD
@@ -152,7 +157,12 @@ class MessageRecorder:
             Sample(*saved.samples.get(field.column.key, ABSENT)).degraded(doubt) for field in self.plan.fields
         ]
         return WaitingRecord(
-            samples=samples, inputs={}, since_ns=0, time_ns=saved.time_ns, is_saved=True, may_repeat=True
+            samples=samples,
+            inputs={},
+            since_ns=0,
+            time_ns=saved.time_ns,
+            identity=saved.identity,
+            may_repeat=True,
         )
 
     # Messages
@@ -164,7 +174,11 @@ class MessageRecorder:
             self._begin(message, samples, trigger)
         elif not (message.is_past or message.is_state):
             self._supplement(message, samples, trigger)
-        self._store_ready()
+        self._is_in_message = True
+        try:
+            self._store_ready()
+        finally:
+            self._is_in_message = False
         return [self._file.receipt]  # also for a repeat of a message whose record is not on disk yet
 
     def _supplement(self, message: Message, samples: dict[Column, Sample], trigger: Sample | None) -> None:
@@ -273,6 +287,7 @@ class MessageRecorder:
         self._waiting.append(record)
         self._file.count_waiting(1)
         if None in record.samples:
+            record.is_withheld = True
             self._wake.set()
 
     def _may_repeat_state(self, message: Message, trigger: Sample) -> bool:
@@ -371,7 +386,12 @@ class MessageRecorder:
         batch = record_batch(self.plan, samples, self._ports.clock, may_repeat=record.may_repeat)
         if record.time_ns is not None and batch.received_ns - record.time_ns > self.plan.spec.timeout_ns:
             batch.source_time_ns = record.time_ns
-        receipt = self._ports.hub.put_withheld(batch) if record.is_saved else self._ports.hub.put(batch)
+        if record.identity and not self._is_in_message:  # `put_all` cannot be nested
+            receipt = self._ports.positions.put_all([batch], {self._key: record.identity})
+        elif record.identity or record.is_withheld:
+            receipt = self._ports.hub.put_withheld(batch)
+        else:
+            receipt = self._ports.hub.put(batch)
         receipt.on_commit(self._count_stored)
         self._file.save(after=receipt)
         failures = [

@@ -1,14 +1,9 @@
-"""The `records` service, which runs a recorder for each configured record.
-
-Saved records that reached the journal just before a crash are not repeated.
-"""
+"""The `records` service, which runs a recorder for each configured record."""
 
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Iterable, Iterator
-from contextlib import closing
 from typing import Final, TypeAlias
 
 from gateway.aio.tasks.supervisor import Supervisor
@@ -16,12 +11,11 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.ports import Devices, Ports
 from gateway.core.command import Command, CommandResult
 from gateway.core.contracts.resume import ResumePositions
-from gateway.core.errors import StorageError
 from gateway.core.health.components import Component
 from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.ordered_set import OrderedSet
 from gateway.core.pair.duty import Output, OutputGate
-from gateway.core.point import Priority, Value
+from gateway.core.point import Value
 from gateway.features.records.feature import TRIGGERS
 from gateway.features.records.message_handshake import MessageHandshake
 from gateway.features.records.message_recorder import MessageRecorder
@@ -34,7 +28,6 @@ from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.service import FlowService
 from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.journal.reader import Record
 
 Plans: TypeAlias = tuple[RecordPlan, ...]
 
@@ -48,10 +41,6 @@ _COUNTERS: Final = {
     "failed_acknowledgements": "Commands to an acknowledgement tag that failed.",
     "interruptions": "Periods in which a trigger could not be observed.",
 }
-
-_READS: Final = 64  # 16 MB, which keeps the start quick
-
-_log = logging.getLogger("gateway.records")
 
 
 class Records(FlowService[Plans]):
@@ -210,40 +199,4 @@ def create(ports: Ports) -> Records:
         positions=ports.host(ResumePositions),
         triggers=TriggerFile(ports.filesystem, ports.state / TRIGGERS, journal_failure),
     )
-    saved = recorder_ports.triggers.read()
-    drop_journalled(saved, journal)
-    return Records(recorder_ports, ports.supervisor, saved)
-
-
-def drop_journalled(states: dict[str, TriggerState], journal: Journal) -> None:
-    """Remove the waiting records that all their streams have. Blocks.
-
-    Records are stored in order, so these are the first ones. In doubt, a record is kept, and is marked.
-    """
-    marks = {name: state.mark for name, state in states.items() if state.mark is not None}
-    if not marks:
-        return
-    counts = {name: dict.fromkeys(mark.streams, 0) for name, mark in marks.items()}
-    for stored in _read(journal, max(mark.after for mark in marks.values())):
-        name = stored.batch.layout.device
-        count = counts.get(name, {}).get(stored.stream)
-        if count is not None and count < len(states[name].waiting):
-            samples, keys = states[name].waiting[count].samples, marks[name].keys
-            counts[name][stored.stream] += all(
-                samples[key][0] == value
-                for point, value, _, _ in stored.batch.rows()
-                if (key := keys.get(point.tag, "")) in samples
-            )
-    for name, by_stream in counts.items():
-        del states[name].waiting[: min(by_stream.values(), default=0)]
-
-
-def _read(journal: Journal, after: tuple[int, int]) -> Iterator[Record]:
-    with closing(journal.reader(Priority.NORMAL, after)) as reader:
-        try:
-            for _ in range(_READS):
-                yield from reader.read()
-                if reader.is_at_end:
-                    return
-        except StorageError as error:
-            _log.error("cannot read the journal: waiting records may repeat", extra={"reason": str(error)})
+    return Records(recorder_ports, ports.supervisor, recorder_ports.triggers.read())

@@ -2,7 +2,7 @@
 
 The file is written after the records that it accounts for are in the journal, and before their messages are
 acknowledged. So after a crash, each message has its record or is delivered again. A saved record may
-already be in the journal; `service` finds those.
+already be in the journal; a resume position names the last of those.
 """
 
 from __future__ import annotations
@@ -36,14 +36,7 @@ class SavedRecord(msgspec.Struct, frozen=True):
 
     samples: dict[str, tuple[Any, int]]  # value and quality, by `Column.key`
     time_ns: int | None
-
-
-class JournalMark(msgspec.Struct, frozen=True):
-    """Describes where the waiting records will be in the journal."""
-
-    after: tuple[int, int]  # a position before all of them
-    streams: list[str]  # each gets a batch for each record
-    keys: dict[str, str]  # `Column.key`, by the tag's name in the record
+    identity: bytes = b""
 
 
 class StateRecord(msgspec.Struct, frozen=True):
@@ -67,7 +60,6 @@ class TriggerState(msgspec.Struct, kw_only=True):
     changes: tuple[tuple[int, Any], ...] = ()  # the time and level of the last changes, by arrival
     from_states: tuple[StateRecord, ...] = ()  # the last ones that no history has repeated yet
     waiting: list[SavedRecord] = []
-    mark: JournalMark | None = None  # set if records wait
 
 
 class TriggerFile:

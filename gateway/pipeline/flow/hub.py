@@ -169,7 +169,6 @@ class Hub:
         self.abandon_scans = reports.abandon_scans
         self.needs_scan = reports.needs_scan
         self.report_state = reports.report_state
-        self.delivered_streams = reports.delivered_streams
         self.resend = reports.resend
         self.resend_points = reports.resend_points
         self.repeat_in_history = reports.repeat_in_history

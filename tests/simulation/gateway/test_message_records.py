@@ -210,6 +210,7 @@ def test_a_crash_as_a_waiting_record_is_delivered_does_not_repeat_it(tmp_path, h
             assert len(line.records()) < 4
             await (world.start() if how == "kill" else world.boot(after_s=0, clock="with_clock"))
             await asyncio.sleep(3)
+            assert [serial for serial, _ in line.values()] == [1, 2, 3, 4]
         assert not list(each_message_is_recorded(Timeline(line.trace)))
 
     run(story())

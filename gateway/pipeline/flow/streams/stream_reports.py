@@ -258,10 +258,6 @@ class StreamReports:
         """Return the columns of a layout for which any stream has deferred a report."""
         return {column for feed in self.feeds.get(layout, ()) for column in feed.reporter.deferred_columns()}
 
-    def delivered_streams(self, layout: Layout) -> list[str]:
-        """Return the names of the journalled streams that deliver a layout to receivers."""
-        return [feed.name for feed in self.feeds.get(layout, ()) if feed.outboxes and feed.lane is not None]
-
     def resend(self, stream: Stream, scope: ResendScope = ResendScope.ALL) -> None:
         """Resend the current values of a stream, with their own times and qualities."""
         now_ns = self._clock.monotonic_ns()

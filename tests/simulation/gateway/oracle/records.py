@@ -55,9 +55,9 @@ def each_cycle_is_recorded(timeline: Timeline) -> Iterator[Violation]:
 
 
 def each_message_is_recorded(timeline: Timeline) -> Iterator[Violation]:
-    """Each message is acknowledged and has a record. It has no more records than deliveries.
+    """Each message is acknowledged and has a record. Only one of its records is without a mark.
 
-    Only one of them is without a mark, and none is marked without a second delivery or a crash.
+    Without a crash, it has no more records than deliveries, and none is marked unless it came again.
     """
     trace = timeline.trace
     has_crashed = any(run.is_cut for run in trace.runs)
@@ -88,7 +88,7 @@ def each_message_is_recorded(timeline: Timeline) -> Iterator[Violation]:
                 and is_working(timeline, ("plc",), note.at_s, trace.samples[-1].at_s)
             ):
                 yield Violation(f"record of {name} lacks its polled tag", detail)
-            elif counts[serial] > deliveries[serial]:
+            elif counts[serial] > deliveries[serial] and not has_crashed:
                 yield Violation(f"message of {name} recorded twice", detail)
             elif count_as_new(own) > 1:
                 yield Violation(f"message of {name} repeated without a mark", detail)
