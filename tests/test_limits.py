@@ -19,6 +19,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.features.redundancy.commands.receipts.Receipts._dropped": "OVERDUE_MAX; counted as dropped",
     "gateway.features.redundancy.backlog.outbox.PairOutbox._selected": "SELECTED_VALUES_MAX, with a warning",
     "gateway.features.redundancy.sharing.windows.SharedWindows._with_past": "one entry for each window tag",
+    "gateway.pipeline.delivery.listener_backlog.ListenerBacklog._samples": "one for each 5 s of host_silence",
     "drivers.text.driver.TextDriver._held": "HELD_MAX; further lines are counted and reported",
     "gateway.kit.writes.pulses.Pulses._errors": "the first internal error, which restarts the driver",
     "gateway.pipeline.flow.scans.scan_rows.RowReporter._parts": "the parts of one scan, at most one per tag",

@@ -36,17 +36,23 @@ if TYPE_CHECKING:  # the command line imports this module
     from gateway.pipeline.delivery.rejected_requests import RejectedRequestHandler
 
 PATH: Final = "/v1/uplinks/refused"
-_KEYS: Final = ("do", "uplink", "topic", "to", "via", "why", "by")
+_KEYS: Final = ("do", "uplink", "topic", "to", "via", "host", "why", "by")
+_ACTIONS: Final[dict[str, Literal["resend", "discard", "forget"]]] = {
+    "resend": "resend",
+    "discard": "discard",
+    "forget": "forget",
+}
 
 
 class RejectedAction(msgspec.Struct, frozen=True, kw_only=True):
     """A request to resend or discard the rejected messages of an uplink, by default of all topics."""
 
-    do: Literal["resend", "discard"]
+    do: Literal["resend", "discard", "forget"]
     uplink: str
     topic: str | Annotated[tuple[str, ...], msgspec.Meta(min_length=1)] | msgspec.UnsetType = msgspec.UNSET
     to: str = ""  # another topic to resend to
     via: str = ""  # another uplink to resend through
+    host: str = ""  # for `forget`: the Sparkplug host whose waiting values are discarded
     why: str = ""
 
 
@@ -119,7 +125,7 @@ def rejected_message_routes(ports: Ports) -> tuple[Route, ...]:
             path="/uplinks/refused",
             role=Role.ENGINEER,
             handle=change,
-            summary="Resend or discard rejected messages.",
+            summary="Resend or discard rejected messages, or forget a Sparkplug host.",
             served=Listener.API | Listener.SOCKET,
             body=RejectedAction,
             gives=RejectedActionResult,
@@ -142,8 +148,11 @@ def parse_request(query: str, *, who: str) -> RejectedActionRequest:
     fields = parameters(query, _KEYS, repeated=("topic",))
     action, to = printable_parameter(fields, "do"), printable_parameter(fields, "to")
     topics = tuple(dict.fromkeys(fields.get("topic", ())))
-    if action not in {"resend", "discard"}:
-        raise ValueError(f"do: found {action!r}, expected resend or discard")
+    if action not in _ACTIONS:
+        raise ValueError(f"do: found {action!r}, expected resend, discard or forget")
+    host = printable_parameter(fields, "host")
+    if bool(host) != (action == "forget") or (host and topics):
+        raise ValueError("host: expected it with forget, and without topics")
     if to and (action != "resend" or len(topics) != 1 or to in topics):
         raise ValueError("to: expected it only with resend and exactly one other topic")
     if "+" in to or "#" in to:
@@ -152,11 +161,12 @@ def parse_request(query: str, *, who: str) -> RejectedActionRequest:
     if via and (action != "resend" or via == printable_parameter(fields, "uplink")):
         raise ValueError("via: expected it only with resend and another uplink")
     return RejectedActionRequest(
-        action="resend" if action == "resend" else "discard",
+        action=_ACTIONS[action],
         uplink=printable_parameter(fields, "uplink"),
         topics=topics,
         to=to,
         via=via,
+        host=host,
         by=audit_name(who, printable_parameter(fields, "by")),
         why=printable_parameter(fields, "why"),
     )

@@ -17,7 +17,7 @@ from gateway.terminal.url_option import gateway_options
 
 if TYPE_CHECKING:
     from gateway.pipeline.views.network_links import LineInterval, LineView
-    from gateway.pipeline.views.rejected import RejectedMessageView
+    from gateway.pipeline.views.rejected import RejectedActionResult, RejectedMessageView
     from gateway.pipeline.views.source import BudgetStatus
 
 _BARS: Final = " ▁▂▃▄▅▆▇█"
@@ -92,7 +92,7 @@ def resend(uplink: str, topics: tuple[str, ...], state: Path | None, **fields: s
     Applies to the given topics, or to all topics. The request is audited.
     """
     done = change_rejected(state, {"do": "resend", "uplink": uplink, "topic": topics, **fields})
-    write_out(f"retrying {done}; `gateway uplinks refused` shows what remains")
+    write_out(f"retrying {_describe(done)}; `gateway uplinks refused` shows what remains")
 
 
 @uplinks.command(short_help="Delete rejected messages.")
@@ -105,9 +105,27 @@ def discard(uplink: str, topics: tuple[str, ...], state: Path | None, *, is_all:
     """
     if is_all == bool(topics):
         raise click.UsageError("expected either topics or --all")
-    write_out(
-        f"discarded {change_rejected(state, {'do': 'discard', 'uplink': uplink, 'topic': topics, **fields})}"
-    )
+    done = change_rejected(state, {"do": "discard", "uplink": uplink, "topic": topics, **fields})
+    write_out(f"discarded {_describe(done)}")
+
+
+@uplinks.command(short_help="Stop keeping values for a retired Sparkplug host.")
+@click.argument("uplink", metavar="UPLINK")
+@click.argument("host", metavar="HOST")
+@click.option("--why", default="", help="Reason for the audit log.")
+@BY_OPTION
+@state_option()
+def forget(state: Path | None, **fields: str) -> None:
+    """Stop keeping values for a Sparkplug host, and delete those that wait for it.
+
+    The host is remembered again when it next comes online. The request is audited.
+    """
+    records = format_count(change_rejected(state, {"do": "forget", **fields}).messages, "record")
+    write_out(f"forgot the host {fields['host']}, and discarded {records}")
+
+
+def _describe(done: RejectedActionResult) -> str:
+    return f"{format_count(done.messages, 'message')} of {format_count(done.topics, 'topic')}"
 
 
 def format_uplinks(uplinks: Sequence[LineView], *, width: int, is_unicode: bool) -> Iterator[str]:
@@ -251,11 +269,10 @@ def format_rejected(view: RejectedMessageView) -> Iterator[str]:
         yield line if line.isprintable() else line.encode("unicode_escape").decode()
 
 
-def change_rejected(state: Path | None, fields: Mapping[str, str | Sequence[str]]) -> str:
-    """Send a request to resend or discard, and describe what it applied to. Raises `GatewayError`."""
+def change_rejected(state: Path | None, fields: Mapping[str, str | Sequence[str]]) -> RejectedActionResult:
+    """Send a request to resend, discard or forget. Raises `GatewayError`."""
     from gateway.api.rejected import PATH
     from gateway.pipeline.views.rejected import RejectedActionResult
     from gateway.terminal.control_client import call
 
-    done = msgspec.json.decode(call("PUT", PATH, state, fields), type=RejectedActionResult)
-    return f"{format_count(done.messages, 'message')} of {format_count(done.topics, 'topic')}"
+    return msgspec.json.decode(call("PUT", PATH, state, fields), type=RejectedActionResult)

@@ -38,7 +38,9 @@ STATE_FORMATS: Final[Mapping[str, StateFormat]] = MappingProxyType(
     {
         "journal": StateFormat(("journal/",)),  # its segments have the format `log`
         "history": StateFormat(("history-tags", "history-limits"), NO_PART, has_field=True),
-        "backlogs": StateFormat(("renamed-uplinks", "publish-rules", "backlog-at-stop", "budgets")),
+        "backlogs": StateFormat(
+            ("renamed-uplinks", "publish-rules", "backlog-at-stop", "budgets", "listeners")
+        ),
         "earlier-tags": StateFormat(("earlier-tags",), has_field=True),
         "held-streams": StateFormat(("held-streams",), NO_PART),
         "losses": StateFormat(("losses",)),

@@ -38,6 +38,7 @@ RENAMED_UPLINKS: Final = "renamed-uplinks"  # the uplink or server for which eac
 EARLIER_TAGS: Final = "earlier-tags"  # the devices and tags as they were when waiting values were accepted
 RETAINED: Final = "retained"  # has a file for each MQTT uplink, with its retained topics
 HELD_STREAMS: Final = "held-streams"  # the tags that the confirmed rules select, for a probation
+LISTENERS: Final = "listeners"  # the sessions of the hosts for which values are kept
 PUBLISH_RULES: Final = "publish-rules"  # settings with which the backlog of a removed rule is delivered
 SERVED_ADDRESSES: Final = "served-addresses"  # the field point behind each address of a server
 SERVED_EVENTS: Final = "served-events"  # events whose address has changed its meaning

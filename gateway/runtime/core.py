@@ -30,6 +30,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_directory import (
     EARLIER_TAGS,
     HELD_STREAMS,
+    LISTENERS,
     PUBLISH_RULES,
     PULSES,
     RENAMED_UPLINKS,
@@ -50,6 +51,7 @@ from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.earlier_tags import EarlierTags
 from gateway.pipeline.delivery.held_streams import HeldStreams
 from gateway.pipeline.delivery.ledger import Ledger
+from gateway.pipeline.delivery.listeners import Listeners
 from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.delivery.served.addresses import ServedAddresses
 from gateway.pipeline.delivery.served.earlier_events import EarlierEvents
@@ -204,6 +206,15 @@ class Core:
         self.links.use_gate(self.gate)
         self.links.find_clock_warnings_with(self.hub.source_times.warnings)
         consumers = StoredConsumers(AtomicFile(filesystem, state / RENAMED_UPLINKS), reading)
+        earlier_tags = EarlierTags(AtomicFile(filesystem, state / EARLIER_TAGS), reading)
+        listeners = Listeners(
+            AtomicFile(filesystem, state / LISTENERS),
+            reading,
+            store.journal,
+            self.hub,
+            rename=partial(earlier_tags.rename, followed=None),
+            fail=fail,
+        )
         self.deliveries: Final = Deliveries(
             journal=store.journal,
             hub=self.hub,
@@ -211,10 +222,11 @@ class Core:
             least_buffer_bytes=store.min_buffer_bytes,
             spool=store.spool,
             consumers=consumers,
-            earlier_tags=EarlierTags(AtomicFile(filesystem, state / EARLIER_TAGS), reading),
+            earlier_tags=earlier_tags,
             probation=store.probation,
             stored=StoredRules(AtomicFile(store.filesystem, state / PUBLISH_RULES), reading),
             held=HeldStreams(AtomicFile(filesystem, state / HELD_STREAMS), reading, store.journal, consumers),
+            listeners=listeners,
             ledger=Ledger(store.journal, store.spool, losses, consumers),
             fail=fail,
         )

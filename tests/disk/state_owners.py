@@ -56,6 +56,7 @@ OWNERS = (
     Owner("gateway/pipeline/delivery/budgets.py", "budgets"),
     Owner("gateway/pipeline/delivery/earlier_tags.py", "earlier-tags"),
     Owner("gateway/pipeline/delivery/held_streams.py", "held-streams"),
+    Owner("gateway/pipeline/delivery/listeners.py", "listeners", use.listeners),
     Owner("gateway/pipeline/delivery/served/addresses.py", "served-addresses"),
     Owner("gateway/pipeline/delivery/server_event_log.py", "tallies"),
     Owner("gateway/pipeline/delivery/stored_consumers.py", "renamed-uplinks"),

@@ -33,6 +33,7 @@ from gateway.core.contracts.pulses import PulseEnd
 from gateway.core.errors import StorageError
 from gateway.core.health.accounting import DropReason, ReceiverKind
 from gateway.core.meter_entries import MeterEntry
+from gateway.core.point import Priority
 from gateway.core.probation import Probation
 from gateway.core.role import Role
 from gateway.core.service import BacklogEntry
@@ -57,6 +58,8 @@ from gateway.fleet.locations import Locations
 from gateway.kit.mqtt.held_messages import HeldMessages
 from gateway.kit.mqtt.subscriber import Delivery
 from gateway.pipeline.commands.interventions import InterventionFile
+from gateway.pipeline.delivery.listener_backlog import ListenerState
+from gateway.pipeline.delivery.listeners import Listeners
 from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.delivery.served.set_aside import Origin, Record, SetAsideEvents
 from gateway.pipeline.flow.calculated.counters import CounterFile
@@ -378,3 +381,14 @@ def raise_reported(error):
     """Raise the error that an owner reports in its own way, if any."""
     if error:
         raise StorageError(error)
+
+
+async def listeners(ports):
+    worker, cursor = Worker("test"), SimpleNamespace(name="plant (host scada)")
+    journal = SimpleNamespace(orphans=tuple)
+    owner = Listeners(AtomicFile(ports.filesystem, ports.path), worker, journal, None, rename=None, fail=None)
+    owner.of("plant").backlogs.append(
+        SimpleNamespace(lane=Priority.NORMAL, cursor=cursor, state=ListenerState(1))
+    )
+    owner.save()
+    await worker.run(lambda: None)

@@ -164,6 +164,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "milo": Peer(".built/milo", Source.LIBRARY, "Eclipse Milo, with Maven"),
         "kafka": Peer(".built/kafka", Source.LIBRARY, "Apache Kafka, with Maven"),
         "hivemq": Peer(".built/hivemq", Source.LIBRARY, "HiveMQ Community Edition, with Maven"),
+        "tahu": Peer(".built/tahu", Source.LIBRARY, "Eclipse Tahu, with Maven"),
         "moquette": Peer(".built/moquette", Source.LIBRARY, "Moquette, with Maven"),
         "freertos": Peer(".built/freertos", Source.LIBRARY, "the FreeRTOS kernel, with cargo"),
         "g++": Peer("g++", Source.DEBIAN, "g++"),

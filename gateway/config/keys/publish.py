@@ -151,10 +151,11 @@ class Buffer(Model):
     form_hints: ClassVar[FormHints] = FormHints(labels={"max": "Maximum size", "full": "When full"})
 
     keep_ns: Annotated[int, Duration("1s")] = Field(
-        "7d",
+        "3650d",
         validate_default=True,
         alias="keep",
-        description="Maximum time that undelivered values are kept. Only running time counts.",
+        description="Maximum time that undelivered values are kept. Only running time counts. The default "
+        "leaves only the limit of `max`.",
     )
     # Limit (Journal): Undelivered values of one buffer.
     # Beyond: Depends on `full`. By default, the oldest values are dropped and counted.

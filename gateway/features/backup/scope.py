@@ -38,6 +38,7 @@ OPERATING_DATA: Final[dict[str, tuple[str, ...]]] = {
         names.PUBLISH_RULES,
         names.EARLIER_TAGS,
         names.HELD_STREAMS,
+        names.LISTENERS,
         names.RETAINED,
         names.SERVED_ADDRESSES,
         names.SERVED_EVENTS,

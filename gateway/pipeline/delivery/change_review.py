@@ -28,10 +28,6 @@ _REMOVED: Final = (
     "This change removes it, so they will not be delivered. They stay on disk within the buffer's limits, and"
     " are delivered if you restore it."
 )
-_RULE_CHANGED: Final = _Outcome(
-    "This change replaces or removes their rule. If the gateway restarts before they are delivered, they stay"
-    " on disk until you restore the rule."
-)
 _SMALLER_BUFFER: Final = _Outcome(
     "They exceed the new limits of their buffer, so the oldest will be dropped once the change is confirmed.",
     _WAIT,
@@ -126,9 +122,7 @@ def _outcomes(
             _WAIT,
             tuple(taken),
         )
-    if new.kind == "sparkplug" and not is_kept:
-        yield _RULE_CHANGED
-    elif unsendable := [
+    if unsendable := [
         name
         for name, tag in tags.items()
         if (not tag.is_defined if new.kind == "sparkplug" else item.rule.model.table and tag.has_new_unit)

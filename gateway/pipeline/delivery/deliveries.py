@@ -21,6 +21,7 @@ from gateway.pipeline.delivery.earlier_runs import stored_backlog, unacknowledge
 from gateway.pipeline.delivery.earlier_tags import EarlierTags
 from gateway.pipeline.delivery.held_streams import HeldStreams, RuleStreams
 from gateway.pipeline.delivery.ledger import Ledger
+from gateway.pipeline.delivery.listeners import Listeners
 from gateway.pipeline.delivery.spool_cursor import SpoolCursor, safe_position
 from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.delivery.stored_rules import StoredRules
@@ -91,6 +92,7 @@ class Deliveries(MonitoredPart):
         probation: Probation,
         stored: StoredRules,
         held: HeldStreams,
+        listeners: Listeners,
         ledger: Ledger,
         fail: Callable[[BaseException], None],
     ) -> None:
@@ -106,6 +108,7 @@ class Deliveries(MonitoredPart):
         self._fail = fail
         self._has_disk_failed = journal.continues_epoch
         self.ledger = ledger
+        self.listeners = listeners
         # A feature may replace it before the first configuration is applied.
         self.outbox_factory: Callable[[Subscription], Callable[..., Outbox]] = lambda _subscription: Outbox
         self.consumers = consumers
@@ -152,7 +155,7 @@ class Deliveries(MonitoredPart):
         self._stored.update(site, rules, self.consumers.assignment.successors, end, self._has_backlog)
         for lane, name in self._journal.orphans():
             if (name, lane) not in self._draining:
-                self._adopt(name, lane, previous.get((name, lane)))
+                self._adopt(name, lane, previous.get((name, lane)), all_layouts)
         self._order_backlogs()
         self._set_renaming()
         every = self._configured | self._draining
@@ -163,6 +166,7 @@ class Deliveries(MonitoredPart):
         self.ledger.detach_others(every)
         self.consumers.forget(self.ledger.forget_finished(self._is_needed))
         self.stranded.update(self._draining)
+        self.listeners.follow(self.every(), self.consumers.assignment)
         self.routes = RuleCompiler(
             site,
             self.draining_rules() | {name: (rule,) for name, rule in rules.items()},
@@ -252,7 +256,7 @@ class Deliveries(MonitoredPart):
                 },
             )
 
-    def _adopt(self, name: str, lane: Priority, previous: Delivery | None) -> None:
+    def _adopt(self, name: str, lane: Priority, previous: Delivery | None, layouts: IndexedLayouts) -> None:
         """Deliver the backlog of a stream that is not configured in this lane, if any consumer can."""
         cursor = self._journal.saved_cursor(name, lane=lane)
         if previous is None and not (cursor and cursor.waiting) and not self._stored.kind(name):
@@ -264,6 +268,7 @@ class Deliveries(MonitoredPart):
                 subscription, columns = previous.kept.on_uplink(consumer.name), previous.stream.columns
             elif (rule := self._stored.rule(name, self._site, consumer.name)) is not None:
                 subscription = rule_subscription(rule)
+                columns = columns_of(subscription, layouts)[lane if lane in LANES else Priority.NORMAL]
         if subscription is None:
             return
         left = self._delivery(msgspec.structs.replace(subscription, name=name), lane, columns)
@@ -299,6 +304,7 @@ class Deliveries(MonitoredPart):
         cursors = [item.cursor for item in every if item.kept.rule is not None and item.outbox.waiting]
         orphans = (self._journal.saved_cursor(name, lane=lane) for lane, name in self._journal.orphans())
         cursors += [cursor for cursor in orphans if cursor is not None and cursor.waiting]
+        cursors += [item.cursor for item in self.listeners.backlogs() if item.cursor.waiting]
         return self.ledger.has_set_aside or any(cursor.low < until for cursor in cursors)
 
     def _has_backlog(self, name: str, until: Position) -> bool:
@@ -471,7 +477,8 @@ class Deliveries(MonitoredPart):
             f"scans of {first_few(devices, 3)} take more than 2 s, so a crash loses the row of an unfinished "
             "scan: divide the tags among scan classes, or also publish them by tag"
         )
-        return ServiceHealth(warnings=self.stranded.warnings(), notices=(notice,) if devices else ())
+        warnings = (*self.stranded.warnings(), *self.listeners.warnings())
+        return ServiceHealth(warnings=warnings, notices=(notice,) if devices else ())
 
     def backlogs(self) -> list[tuple[Subscription, bool, int]]:
         """Return each delivery's subscription, whether it is configured, and its waiting records."""
@@ -550,6 +557,7 @@ class Deliveries(MonitoredPart):
     def _on_probation_end(self) -> None:
         for delivery in self._configured.values():
             self._cursor(delivery.kept, delivery.lane)
+        self.listeners.follow(self.every(), self.consumers.assignment)
         if self._held.streams:
             self._hub.disconnect_held()
         self._held.confirm(self._rule_streams())
@@ -580,6 +588,8 @@ class Deliveries(MonitoredPart):
         self._has_disk_failed = True
         for delivery in self.every():
             delivery.outbox.disk_failed()
+        for backlog in self.listeners.backlogs():
+            backlog.disk_failed()
 
     def _outbox(self, subscription: Subscription, lane: Priority, cursor: Cursor) -> Outbox:
         journal, hub, spool = self._journal, self._hub, self._spool

@@ -193,7 +193,9 @@ class Ledger:
             self._held_losses.setdefault(loss.cursor, Counter())[reason] += loss.records
             return
         key = loss.cursor, loss.lane
-        if loss.cause is LossCause.EXPIRED and key in self._expiring:
+        cursor = self._journal.saved_cursor(loss.cursor, lane=loss.lane)
+        rule = loss.cursor if cursor is None or cursor.leader is None else cursor.leader.name
+        if loss.cause is LossCause.EXPIRED and (rule, loss.lane) in self._expiring:
             reason = DropReason.EXPIRED
         outbox = self._queues[key].outbox if key in self._queues else None
         if outbox is None or loss.cause is LossCause.UNWRITTEN:

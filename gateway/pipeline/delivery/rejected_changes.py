@@ -22,7 +22,7 @@ class RejectedBuffer(msgspec.Struct, frozen=True):
 
     name: str
     max_bytes: int = 1_000_000_000
-    keep_ns: int = 7 * 86_400 * NS_PER_S
+    keep_ns: int = 3650 * 86_400 * NS_PER_S
     is_blocking: bool = False  # `full: block`: nothing is dropped
     is_keep_configured: bool = False  # the user wrote `keep`
 

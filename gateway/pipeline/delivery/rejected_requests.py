@@ -17,6 +17,7 @@ from gateway.core.formatting import rfc3339
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.delivery.listeners import Listeners
 from gateway.pipeline.delivery.rejected import ORPHAN_ADVICE, RejectedMessages
 from gateway.pipeline.delivery.rejected_changes import ListedMessage
 from gateway.pipeline.views.rejected import (
@@ -42,6 +43,7 @@ class RejectedRequestHandler:
         stores: Mapping[str, RejectedMessages],
         *,
         kinds: Mapping[str, str],
+        listeners: Listeners,
         clock: Clock,
         filesystem: FileSystem,
         state: Path,
@@ -50,6 +52,7 @@ class RejectedRequestHandler:
     ) -> None:
         self._stores: Final = stores
         self._kinds: Final = kinds
+        self._listeners: Final = listeners
         self._clock: Final = clock
         self._filesystem: Final = filesystem
         self._directory: Final = state / "audit"
@@ -65,6 +68,10 @@ class RejectedRequestHandler:
         refused: Callable[[int, str], None],
     ) -> None:
         """Start a request, or raise `ValueError`. Later calls `done`, or `refused` with status and reason."""
+        if request.action == "forget":
+            forget = self._listeners.find(request.uplink, request.host).forget
+            self._launch("forget a host", self._forget(request, forget, done, refused))
+            return
         store = self._store(request.uplink, request.topics)
         targets = [
             name
@@ -137,6 +144,23 @@ class RejectedRequestHandler:
             on_rejected(503, str(error))
         else:
             done(result)
+
+    async def _forget(
+        self,
+        request: RejectedActionRequest,
+        forget: Callable[[str], int],
+        done: Callable[[RejectedActionResult], None],
+        on_rejected: Callable[[int, str], None],
+    ) -> None:
+        try:
+            async with self._lock:
+                await self._audit(request, "asked")
+                records = forget(request.host)
+                await self._audit(request, "done", messages=records)
+        except StorageError as error:
+            on_rejected(503, str(error))
+        else:
+            done(RejectedActionResult(topics=0, messages=records))
 
     async def _check_format(self, request: RejectedActionRequest, store: RejectedMessages) -> str:
         """Return why the uplink `via` cannot send the messages, or an empty string."""

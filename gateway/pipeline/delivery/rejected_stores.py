@@ -126,6 +126,7 @@ class RejectedStores:
             self._requests = RejectedRequestHandler(
                 self.by_uplink,
                 kinds=self.kinds,
+                listeners=self._deliveries.listeners,
                 clock=self._clock,
                 filesystem=self._filesystem,
                 state=self._state,

@@ -40,8 +40,8 @@ class _StoredRule(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     @property
     def is_deliverable(self) -> bool:
-        """False for Sparkplug, which sends only the metrics that its births define."""
-        return self.is_batched or bool(self.settings.get("topic"))
+        """Whether the settings are enough to make the messages. A plug-in's own format may need more."""
+        return self.is_batched or self.kind == "sparkplug" or bool(self.settings.get("topic"))
 
 
 class StoredRules:

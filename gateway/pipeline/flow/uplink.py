@@ -27,6 +27,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.flow.outboxes.listener_queue import ListenerQueue
 from gateway.pipeline.flow.outboxes.outbox import Outbox, Position
 from gateway.pipeline.flow.outboxes.rejected import RejectedStore
 from gateway.pipeline.flow.streams.stream import Stream
@@ -209,6 +210,7 @@ class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
     # (topic, payload); see `DocumentIntake.accept`
     accept_document: Callable[[bytes, bytes], Awaitable[None]]
     refused: RejectedStore | None = None  # stores rejected messages; always set in a running gateway
+    listeners: ListenerQueue | None = None  # always set in a running gateway
     # the counts of a stream, for an uplink that keeps set-aside records in a file of its own
     counts: Callable[[str], RecordCounts] = lambda _stream: RecordCounts()
     key: str = ""  # names the uplink's own files, and outlasts a rename; always set in a running gateway

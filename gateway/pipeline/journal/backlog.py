@@ -15,6 +15,7 @@ import msgspec
 from gateway.disk.record import OVERHEAD_BYTES, Position, SegmentRecord
 from gateway.pipeline.journal.acknowledged import Range
 
+_AFTER: Final = attrgetter("after")
 _UPTO: Final = attrgetter("upto")
 
 
@@ -122,6 +123,18 @@ class Backlog:
             self.size_bytes -= first.size_bytes
         self.records -= records
         return records
+
+    def remove_slices(self, after: Position, upto: Position) -> Range | None:
+        """Remove the slices within (after, upto]. Return the range that this leaves empty, if any."""
+        slices = self.slices
+        first, end = bisect_left(slices, after, key=_AFTER), bisect_right(slices, upto, key=_UPTO)
+        if first >= end:
+            return None
+        emptied = slices[first - 1].upto if first else (0, 0), slices[end - 1].upto
+        for part in slices[first:end]:
+            self.resize(part, records=0, plain_bytes=0, ratio=part.ratio)
+        del slices[first:end]
+        return emptied
 
     def between(self, after: Position, upto: Position) -> list[Slice]:
         """Return the slices that end in (after, upto]."""

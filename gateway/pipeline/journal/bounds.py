@@ -57,7 +57,7 @@ def close_slices(cursors: Collection[Cursor], elapsed_ns: int, *, bytes_min: int
 
 def share_lane(cursors: Collection[Cursor], lane_bytes: int) -> None:
     """Set each `limit_bytes` so that the backlogs fit into the lane together. The largest give way first."""
-    sizes = sorted([cursor.lag_bytes for cursor in cursors if cursor.waiting])
+    sizes = sorted([cursor.lag_bytes - _shared_bytes(cursor) for cursor in cursors if cursor.waiting])
     left = max(0, lane_bytes)
     spare = left - sum(sizes)
     level = left
@@ -67,7 +67,14 @@ def share_lane(cursors: Collection[Cursor], lane_bytes: int) -> None:
             break
         left -= size
     for cursor in cursors:
-        cursor.limit_bytes = min(cursor.max_bytes, max(level, cursor.lag_bytes + spare))
+        cursor.limit_bytes = min(
+            cursor.max_bytes, max(level + _shared_bytes(cursor), cursor.lag_bytes + spare)
+        )
+
+
+def _shared_bytes(cursor: Cursor) -> int:
+    """Return the size of the records that a cursor has in common with its leader. They are stored once."""
+    return 0 if cursor.leader is None else min(cursor.lag_bytes, cursor.leader.lag_bytes)
 
 
 def is_over_limit(cursor: Cursor, age_ns: int, *, was_over: bool) -> bool:

@@ -51,6 +51,7 @@ class Cursor:
         self.max_bytes = max_bytes
         self.full = full
         self.is_configured = True
+        self.leader: Cursor | None = None  # the cursor of the same records that this one trails
         self.dropped = 0  # records dropped, over all runs
         self.dropped_upto: Position = (0, 0)  # position up to which records were dropped
         self.thinned = 0  # values removed by thinning, over all runs
@@ -114,6 +115,12 @@ class Cursor:
         while self.waiting > waiting and self.backlog.remove(upto):  # those in the slice that `upto` divides
             pass
         self._changed()
+
+    def acknowledge_slices(self, after: Position, upto: Position) -> None:
+        """Acknowledge the slices that lie within (after, upto], without reading their records."""
+        if (passed := self.backlog.remove_slices(after, upto)) is not None:
+            self._acknowledged.add(*passed)
+            self._changed()
 
     def skip(self, after: Position, upto: Position) -> None:
         """Pass a range in which a reader found no record. Records that were waiting in it are lost."""

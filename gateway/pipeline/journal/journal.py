@@ -435,6 +435,12 @@ class Journal:
             boots=self._boots,
         )
 
+    def close_slice(self, cursor: Cursor, lane: Priority, *, reached: Position) -> None:
+        """Close a cursor's newest slice if `reached` is in it, so that it can be acknowledged as a whole."""
+        slices = cursor.backlog.slices
+        if slices and slices[-1].closed_ns is None and slices[-1].after < reached:
+            slices[-1].closed_ns = self._lanes[lane].elapsed_ns()
+
     def age_max_ns(self, lane: Priority, cursor: Cursor) -> int:
         """Return an upper bound for the running time since a cursor's oldest record."""
         slices = cursor.backlog.slices

@@ -42,13 +42,14 @@ class RejectedMessagePage(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RejectedActionRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """An operator's request to resend or discard rejected messages."""
+    """An operator's request to resend or discard rejected messages, or to forget a host."""
 
-    action: Literal["resend", "discard"]
+    action: Literal["resend", "discard", "forget"]
     uplink: str
     topics: tuple[str, ...]  # empty means all topics
     to: str = ""  # another topic to resend to
     via: str = ""  # another uplink to resend through
+    host: str = ""  # the host to forget
     by: str
     why: str = ""
 

@@ -320,6 +320,7 @@ class Uplinks(FlowService[CompiledSite]):
             receiver_may_be_empty=partial(self._receiver_may_be_empty, name),
             accept_document=partial(self._accept_document, name),
             refused=self._refused.by_uplink[name],
+            listeners=self._deliveries.listeners.of(self._deliveries.consumers.key(name)),
             counts=self._deliveries.ledger.counts,
             key=self._deliveries.consumers.key(name),
             gate=None if self._site.pair is None else self._ports.host(OutputGate),
@@ -422,6 +423,7 @@ class Uplinks(FlowService[CompiledSite]):
             running.stalled_ns(report, now_ns)
         self._reports.rates.sample(now_ns, counts)
         self._policy.budgets.each_second()
+        self._deliveries.listeners.each_second(now_ns, is_standby=self._is_standby)
         for store in self._refused.by_uplink.values():
             store.each_second()
 

@@ -28,7 +28,7 @@ class Subscriptions:
     ) -> None:
         """Rejections of `optional` filters are not reported. After a hang-up they are no longer requested."""
         self._optional: Final = optional
-        self._omitted: Collection[str] = ()
+        self._omitted: Final[set[str]] = set()
         self.denied: Final = Denials[str]()
         self._uplink: Final = uplink
         self._session: Final = session
@@ -119,8 +119,9 @@ class Subscriptions:
         requested, self._requested = self._requested, ()
         if not requested:
             return False
-        if any(subscription.filter in self._optional for subscription in requested):
-            self._omitted = self._optional
+        if optional := {item.filter for item in requested if item.filter in self._optional}:
+            self._omitted.update(optional)
+            self._accepted.difference_update(optional)
             return True
         first = requested[0].filter
         if len(requested) == 1 and self.denied.is_disruptive(first):
@@ -140,9 +141,13 @@ class Subscriptions:
                 self._deny(first, HANG_UP, now_ns, is_disruptive=True)
         return was_alone
 
-    def restore_optional(self) -> None:
-        """Request the optional filters again on the next connection: a hang-up can have other causes."""
-        self._omitted = ()
+    def restore_optional(self, filters: Collection[str] | None = None) -> None:
+        """Request optional filters again on the next connection: a hang-up can have other causes."""
+        self._omitted.difference_update(self._optional if filters is None else filters)
+
+    def is_accepted(self, topic_filter: str) -> bool:
+        """Return whether the broker has granted a subscription."""
+        return topic_filter in self._accepted
 
     def describe(self) -> str:
         """Describe the rejected filters for the status, or return an empty string."""

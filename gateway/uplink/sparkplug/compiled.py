@@ -40,6 +40,7 @@ from gateway.uplink.sparkplug.birth_echo import EchoHistory
 from gateway.uplink.sparkplug.config import SparkplugUplink as Model
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.echo import UNVERIFIED
+from gateway.uplink.sparkplug.hosts import Hosts
 from gateway.uplink.sparkplug.metric_commands import MetricCommands
 from gateway.uplink.sparkplug.pair_session import PairSession
 from gateway.uplink.sparkplug.plant import GatewayPlant
@@ -105,6 +106,10 @@ class CompiledSparkplug:
             clock=ports.clock,
             password=lambda: opener.access.password,
         )
+        hosts = None
+        # A second copy of the primary host's STATE would count as a new session in Sparkplug 2.2.
+        if ports.listeners is not None and not (model.primary_host and model.host_version == "2.2"):
+            hosts = Hosts(ports.listeners, ports.clock, model.host_version, model.primary_host)
         return SparkplugUplink(
             connection,
             self._settings(),
@@ -121,6 +126,7 @@ class CompiledSparkplug:
             commands=commands,
             storage=self._storage(path, bd_seq, ports),
             pair=pair,
+            hosts=hosts,
             broker=lambda: rotating_opener.current,
         )
 
@@ -133,6 +139,7 @@ class CompiledSparkplug:
             if limits.messages or limits.bytes
             else None,
             hold_ns=0 if model.primary_host is None else model.host_silence_ns,
+            host_silence_ns=model.host_silence_ns,
             has_more_brokers=bool(model.more_brokers),
             needs_echo=model.echo is True,
         )

@@ -73,13 +73,13 @@ class SparkplugUplink(BrokerUplink):
     )
     host_version: Annotated[HostVersion, _UNQUOTED] = Field(
         "3.0",
-        description='Sparkplug version of the primary host. "2.2": its state is the text ONLINE or OFFLINE '
+        description='Sparkplug version of the hosts. "2.2": their state is the text ONLINE or OFFLINE '
         "on the topic STATE/HOST.",
     )
     aliases: bool = Field(
-        True,
-        description="false: births have no aliases and data messages carry metric names, for hosts that "
-        "reject aliases in a repeated DBIRTH.",
+        False,
+        description="true: data messages carry numbers instead of metric names, and are smaller. Some hosts, "
+        "such as Eclipse Tahu, reject these numbers in a repeated DBIRTH.",
     )
     echo: Literal["births", True, False] = Field(
         "births",
@@ -91,7 +91,7 @@ class SparkplugUplink(BrokerUplink):
         "90s",
         validate_default=True,
         alias="host_silence",
-        description="Maximum time between a failure of the primary host and its offline STATE: 1.5 times its "
+        description="Maximum time between a failure of a host and its offline STATE: 1.5 times its "
         "keep-alive. Values sent during this time are resent. 0s: none are resent.",
     )
 
@@ -121,8 +121,6 @@ class SparkplugUplink(BrokerUplink):
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
-        if self.host_version == "2.2" and self.primary_host is None:
-            yield Problem(("host_version",), "host_version without primary_host", "primary_host: as well")
         for index, url in enumerate(self.more_brokers):
             if url.is_tls != self.url.is_tls:
                 expected = f"{self.url.scheme}://, the same as in url"

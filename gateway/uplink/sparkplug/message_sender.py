@@ -10,6 +10,7 @@ from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.kit.mqtt.wire.session import State
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.listener_queue import ListenerQueue
 from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.outboxes.rejected import RejectedStore
 from gateway.pipeline.flow.uplink import Counters
@@ -39,6 +40,7 @@ class MessageSender:
         publisher: MetricPublisher,
         feed: DeliveryQueue,
         held: UnconfirmedDeliveries,
+        missed: ListenerQueue | None,
         forbidden: ForbiddenDevices,
         refused: RejectedStore | None,
         echoes: Echoes | None,
@@ -77,10 +79,12 @@ class MessageSender:
             publisher=publisher,
             feed=feed,
             held=held,
+            missed=missed,
             clock=connection.clock,
             refused=refused,
             counters=counters,
             out=self.out,
+            unconfirmed=self.unconfirmed,
             packet_max=self._packet_max,
             wake=wake,
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, cast
 
-from gateway.core.batch import Batch, BatchCause
+from gateway.core.batch import Batch, BatchCause, columns_of
 from gateway.core.clock import Clock
 from gateway.core.health.accounting import RecordCounts
 from gateway.core.point import Layout
@@ -14,12 +14,14 @@ from gateway.kit.sparkplug.wire.columns import BirthRow
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry, Position
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.uplink.sparkplug.deferred import DeferredBatches
 from gateway.uplink.sparkplug.newest import NewestPublished
 from gateway.uplink.sparkplug.plant import STOP_REASON, Plant
 
 _OVERHEAD_BYTES: Final = 32  # overhead per message besides topic and metrics: headers, timestamp, seq
 
+_SAME_TIME_NS: Final = 1_000_000  # the resolution of a timestamp
 _MORE = 0x80
 
 
@@ -50,6 +52,7 @@ class MetricPublisher:
         self._awaiting_response: Final[set[str]] = set()
         self.deferred: Final = DeferredBatches(counts)
         self._unpublished: set[str] = set()
+        self._has_sent_data = False
 
     @property
     def needs_rebirth(self) -> bool:
@@ -184,11 +187,28 @@ class MetricPublisher:
             if _is_all_bad(batch) and self._must_wait(entry):
                 return
             yield self._device_birth(device)
+        self._has_sent_data = True
         is_deferred = entry.outbox is cast("object", self.deferred)
         is_old = (
             is_past or is_deferred or self._newest.is_historical(entry) or batch.cause is BatchCause.HISTORY
         )
         yield from self._data(entry, packet_bytes_max, historical=is_old)
+
+    def is_in_birth(self, entry: DeliveryEntry) -> bool:
+        """Return whether a record is a first reading that the DBIRTH had, with the same times."""
+        batch = entry.batch
+        if self._has_sent_data or self._unpublished or not self._node.is_device_alive(batch.layout.device):
+            return False
+        if not self._newest.is_historical(entry):
+            return False
+        current = {row.column: row for row in self._plant.current_values(batch.layout)}
+        return all(
+            (row := current[column]).value == value
+            and row.quality == item_at(batch.quality, index)
+            and row.source_time_ns == item_at(batch.source_time_ns, index)
+            and abs(row.received_ns - batch.received_ns) < _SAME_TIME_NS
+            for index, (column, value) in enumerate(zip(columns_of(batch), batch.values, strict=True))
+        )
 
     def _data(self, entry: DeliveryEntry, packet_bytes_max: int, *, historical: bool) -> Iterator[Outgoing]:
         """Yield the DDATA of a record, after a DBIRTH if one of its values needs another datatype."""

@@ -6,6 +6,7 @@ stack: {status: done, how: "custom payload codec and state machine in wire/, see
 peers:
   a host built on sparkplug-payload: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_interop.py]}
   pysparkplug: {status: done, proof: [tests/system/publishing/test_sparkplug_host.py]}
+  Eclipse Tahu: {status: done, proof: [tests/system/publishing/test_tahu.py]}
   a SCADA product: {status: exempt, why: "none was available"}
 
 uplink:
@@ -17,11 +18,7 @@ uplink:
   copies of sent values are never set aside after their tag has changed: {status: todo, kind: defect, why: "they are after a crash, because the sent records are stored only at a stop, and with host_version 2.2, whose STATE identifies no session"}
   data sent between the failure of the primary host and its STATE offline is resent: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_resend.py]}
   a host whose will is older than its STATE online loses nothing when it fails: {status: done, proof: [tests/system/publishing/test_sparkplug_host.py]}
-  delivering the backlog of an edited rule after a restart:
-    status: exempt
-    risk: lost
-    when: "If you edit the `match` of a Sparkplug rule during an outage and the gateway then restarts, the values that waited are held back with a warning, also those of tags that the rule still selects."
-    remedy: "Restore the previous rule until its backlog is delivered."
+  delivering the backlog of an edited rule after a restart: {status: done, proof: [tests/simulation/gateway/test_absent_hosts.py::test_the_backlog_of_an_edited_rule_is_delivered_after_a_restart]}
   nothing is lost at a broker that drops QoS 0 for a slow host:
     status: exempt
     risk: lost
@@ -34,7 +31,7 @@ uplink:
     risk: lost
     when: "If the broker's access rules allow births but forbid DDATA, or change during a connection, the values count as delivered and are lost."
     remedy: "Set [`echo: true`](../send/sparkplug.md#access-rules), which doubles the traffic."
-    why: "QoS 0 has no acknowledgement, and an echo of all data doubles the traffic"
+    why: "QoS 0 has no acknowledgement, and a missing echo of DDATA may only mean that the node cannot read it"
   without read access, a single forbidden topic is detected:
     status: exempt
     risk: lost
@@ -54,14 +51,12 @@ uplink:
   a birth above the broker's maximum packet size: {status: exempt, why: "the standard requires one message for DBIRTH; the uplink reports its size and sends nothing"}
   over MQTT 3.1.1: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
   killing the broker loses no data if there is a primary host: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
-  values wait for a host that is not the primary host:
+  values wait for a host that is not the primary host: {status: done, proof: [tests/simulation/gateway/test_absent_hosts.py, tests/system/publishing/test_tahu.py]}
+  values wait for every absent host:
     status: exempt
     risk: lost
-    common: "Sparkplug hosts"
-    when: "By default, values count as delivered even while no host is listening."
-    remedy: "Set [`primary_host`](../send/sparkplug.md) on the uplink."
-    proof:
-      - tests/system/publishing/test_sparkplug_node.py::test_values_wait_for_primary_host_and_survive_host_and_broker_outages
+    when: "Nothing is kept for a host whose online STATE this gateway has not seen: one that publishes none, one that the access rules hide, or one that left before a takeover. An absent host also misses rejected messages that are resent, and calculated values that waited for a dead device."
+    remedy: "Set [`primary_host`](../send/sparkplug.md#outages) on the uplink."
 
 payload:
   every field of the official schema, encoded and decoded: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_payload.py]}

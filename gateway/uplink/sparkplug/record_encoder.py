@@ -11,6 +11,7 @@ from gateway.core.clock import Clock
 from gateway.core.health.accounting import DropReason
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outboxes.listener_queue import ListenerQueue
 from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.outboxes.rejected import RejectedStore, Rejection, RejectionScope
 from gateway.pipeline.flow.reporting.batch_rows import select_rows
@@ -38,10 +39,12 @@ class RecordEncoder:
         publisher: MetricPublisher,
         feed: DeliveryQueue,
         held: UnconfirmedDeliveries,
+        missed: ListenerQueue | None,
         clock: Clock,
         refused: RejectedStore | None,
         counters: Counters,
         out: MessageQueue,
+        unconfirmed: deque[DeliveryEntry],
         packet_max: Callable[[], int],
         wake: Callable[[], None],
     ) -> None:
@@ -50,10 +53,12 @@ class RecordEncoder:
         self._publisher: Final = publisher
         self._feed: Final = feed
         self._held: Final = held
+        self._missed: Final = missed
         self._clock: Final = clock
         self._rejected: Final = None if refused is None else RejectedRecords(refused)
         self._counters: Final = counters
         self._out: Final = out
+        self._unconfirmed: Final = unconfirmed
         self._packet_max: Final = packet_max
         self._wake: Final = wake
         self._undeliverable: Final = UndeliverableRecords(name, counters)
@@ -67,6 +72,8 @@ class RecordEncoder:
         entry = self._publisher.deferred.take(self._publisher.needs_birth) or (
             self._feed.take() if rejected is None else self._take_alternately(rejected)
         )
+        if entry is None and self._missed is not None and not (rejected and rejected.store.is_full):
+            entry = self._missed.take()
         if entry is None:
             if self._publisher.needs_rebirth and not self._feed.is_behind:
                 self._node.renew()
@@ -101,6 +108,9 @@ class RecordEncoder:
         if (rejected is not None or self._publisher.forbidden) and self._withhold(entry, is_past=is_past):
             return
         if self._publisher.dead and self._publisher.defer(entry):
+            return
+        if not rows and self._publisher.is_in_birth(entry):  # a DDATA could cross a host's rebirth request
+            self._unconfirmed.append(entry)
             return
         queued = len(self._out)
         try:

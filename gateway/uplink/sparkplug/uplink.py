@@ -44,6 +44,7 @@ from gateway.uplink.send_scheduler import SendScheduler
 from gateway.uplink.sparkplug.birth_echo import BirthEchoes, EchoHistory
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.echo import UNVERIFIED, Echoes
+from gateway.uplink.sparkplug.hosts import Hosts
 from gateway.uplink.sparkplug.message_sender import MessageSender
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher
 from gateway.uplink.sparkplug.metrics import metrics_of, names_of, unpublished_tags
@@ -105,6 +106,7 @@ class SparkplugUplink:
         commands: NodeCommands,
         storage: NodeStorage,
         pair: PairSession | None,
+        hosts: Hosts | None = None,
         broker: Callable[[], str],
     ) -> None:
         """`broker()` returns the current broker. `pair` is None unless the gateway has a partner."""
@@ -122,6 +124,7 @@ class SparkplugUplink:
             storage.next_bd_seq if pair is None else lambda: pair.bd_seq(storage.next_bd_seq())
         )
         self._pair: Final = pair
+        self._hosts: Final = hosts
         self._has_rival = False  # the partner has published NBIRTH or NDEATH since the last check
         self._commands: Final = commands
         self._published_failures = 0
@@ -141,11 +144,13 @@ class SparkplugUplink:
         own_topics = own_topics if self._echoes is None else self._echoes.filters
         deaths: tuple[str, ...] = () if pair is None else (pair.death_topic,)
         self._filters: Final = node.subscriptions() + own_topics + deaths
-        self._subscriptions: Final = Subscriptions(
-            name, session, len(self._filters), optional=deaths if settings.needs_echo else own_topics + deaths
-        )
+        # A request of its own, so that a broker that disconnects on it still grants the others.
+        self._host_filters: Final = () if hosts is None else (hosts.filter,)
+        optional = deaths + self._host_filters + (() if settings.needs_echo else own_topics)
+        self._subscriptions: Final = Subscriptions(name, session, len(self._filters), optional=optional)
         self._forbidden: Final = ForbiddenDevices(name, self._publisher.forbidden)
         self._held: Final = UnconfirmedDeliveries(settings.hold_ns)
+        self._host_silence_ns: Final = settings.host_silence_ns
         self._is_accepted = False  # the broker accepted this connection and the node has not disconnected
         self._checks = 0
         self._checks_without_host = 0  # checks without the primary host on this connection
@@ -156,6 +161,7 @@ class SparkplugUplink:
             publisher=self._publisher,
             feed=self._feed,
             held=self._held,
+            missed=None if hosts is None else hosts.queue,
             forbidden=self._forbidden,
             refused=ports.refused,
             echoes=self._echoes,
@@ -200,6 +206,8 @@ class SparkplugUplink:
             await self._echoes.load()
         if self._sent_file is not None:
             self._held.restore(await self._sent_file.load())
+        if self._hosts is not None:
+            self._hosts.queue.attach(self.wake, self._host_silence_ns)
         self._scheduler.start()
         self._check_timer = self._scheduler.create_timer(self._clock, self._periodic_check)
         self._sender.timer = self._scheduler.create_timer(
@@ -210,6 +218,8 @@ class SparkplugUplink:
         finally:
             self._check_timer.cancel()
             self._sender.timer.cancel()
+            if self._hosts is not None:
+                self._hosts.queue.offline()
             if self._sent_file is not None:
                 self._sent_file.stage(self._held.sent_records())
 
@@ -247,6 +257,9 @@ class SparkplugUplink:
 
     def report(self) -> UplinkReport:
         """Return the uplink's state and counters."""
+        unverified, unreadable = UNVERIFIED if self._echoes is None else self._echoes.remark, ""
+        if self.is_connected and self._hosts and not self._subscriptions.is_accepted(self._hosts.filter):
+            unreadable = f"no values are kept for absent hosts, as the broker denies {self._hosts.filter}"
         return build_report(
             self.endpoint,
             self.session,
@@ -259,7 +272,7 @@ class SparkplugUplink:
             restrictions="; ".join(
                 filter(None, (self._subscriptions.describe(), self._forbidden.describe()))
             ),
-            remark=UNVERIFIED if self._echoes is None else self._echoes.remark,
+            remark="; ".join(filter(None, (unverified, unreadable))),
         )
 
     def levels(self) -> tuple[QueueLevel, ...]:
@@ -289,17 +302,19 @@ class SparkplugUplink:
         if self.session.state is not State.CONNECTED:
             return
         self._is_accepted = False
+        # tck-id-payloads-ndeath-will-message-publisher-disconnect-mqtt50; MQTT 3.1.1 has no reason
+        is_v5 = self.session.version is Version.V5
+        reason = ReasonCode.DISCONNECT_WITH_WILL_MESSAGE if is_v5 else ReasonCode.SUCCESS
         if self._sender.has_sent_death:
-            self.session.disconnect()
+            self.session.disconnect(reason)
             return
         # after unsent messages, its `seq` would have a gap
         if not self._sender.out and (notice := self._publisher.stop_notice()):
             self.session.publish(*notice, qos=0, retain=False, token=None)
         topic, payload = self.node.death(self._now_ms())
-        if self.session.publish(topic, payload, qos=0, retain=False, token=None):
-            self.session.disconnect()
-        elif self.session.version is Version.V5:  # the window is full, so let the broker publish the will
-            self.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
+        # If the window is full, only the will reports the death.
+        if self.session.publish(topic, payload, qos=0, retain=False, token=None) or is_v5:
+            self.session.disconnect(reason)
 
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint logs it
         """Handle a lost connection. Unconfirmed records are later resent from the journal."""
@@ -315,9 +330,13 @@ class SparkplugUplink:
         self._monitor.lost(cause, is_explained=is_explained, has_forbidden=bool(self._publisher.forbidden))
         if self._echoes is not None:
             self._echoes.clear()
+        if self.node.is_alive:  # the hang-up that it caused may have had another reason
+            self._subscriptions.restore_optional(self._host_filters)
         self._feed.offline()
         self.node.end()
         self._sender.reset()
+        if self._hosts is not None:
+            self._hosts.queue.offline()
 
     def link_events(self, events: list[Event]) -> None:
         """Handle session events, then send whatever is due."""
@@ -336,6 +355,10 @@ class SparkplugUplink:
             elif not isinstance(event, Message):
                 self._handle_other_event(event)
             elif self._receive_own_topic(event):
+                self.session.acknowledge(event)
+            elif self._hosts is not None and self._hosts.is_state(event.topic):
+                if self._hosts.receive(event):
+                    self.node.renew()
                 self.session.acknowledge(event)
             else:
                 self._on_message(event)
@@ -364,6 +387,9 @@ class SparkplugUplink:
             subscriptions = [Subscription(filter=name, qos=1) for name in self._filters]
             self._is_accepted = True
             self._subscriptions.on_connected(subscriptions, now_ns)
+            if self._hosts is not None:
+                self._hosts.queue.online()
+                self._subscriptions.add([Subscription(filter=self._hosts.filter, qos=1)], now_ns)
             self._check_subscribed()
             if self._check_timer is not None:
                 self._check_timer.set(now_ns + CHECK_INTERVAL_NS)

@@ -38,6 +38,7 @@ SITE = DEVICE + UPLINK
 MOVED = SITE.replace("attributes: {hall: north}", "attributes: {hall: south}")
 ALARMS = "alarms: {own: true}\n"
 TAG_ALARM = "      c: {type: float, write: {min: 0, max: 9}, alarm: {high: 5}}\n"
+YEAR_NS = 365 * 86_400 * 10**9  # `keep` is ten years by default
 TERMS = ("delivered", "waiting", "set_aside", "dropped")
 
 
@@ -103,8 +104,8 @@ class AccountsMachine(Machine):
         await self.outlast_buffer()
 
     async def outlast_buffer(self):
-        for _day in range(10):
-            self.clock.boot_ns -= 86_400 * 10**9
+        for _year in range(13):
+            self.clock.boot_ns -= YEAR_NS
             await asyncio.sleep(2)
         await self.connect()
 
@@ -291,6 +292,19 @@ def test_a_failed_disk_drops_records_for_the_history_and_an_unreachable_receiver
     play(story)
 
 
+def test_an_outage_of_a_year_loses_nothing_by_default(play):
+    async def story(site):
+        await site.begin(SITE)
+        for _month in range(12):
+            site.clock.boot_ns -= YEAR_NS // 12
+            await asyncio.sleep(2)
+        await site.connect()
+        account = await site.account()
+        assert account["delivered"] == account["accepted"] >= 5
+
+    play(story)
+
+
 @pytest.mark.parametrize("is_changed", [False, True])
 def test_expiry_under_the_default_limit_is_a_loss(play, is_changed):
     async def story(site):
@@ -298,8 +312,8 @@ def test_expiry_under_the_default_limit_is_a_loss(play, is_changed):
         if is_changed:
             await site.change(SITE.replace("where: {hall: north}", "match: d/b"))
             await site.restart()
-        for _day in range(10):
-            site.clock.boot_ns -= 86_400 * 10**9
+        for _year in range(13):
+            site.clock.boot_ns -= YEAR_NS
             await asyncio.sleep(2)
         await site.account()
         assert (await site.get("/v1/losses"))["losses"][0]["reason"] == "too_old"
@@ -391,8 +405,8 @@ def test_a_record_that_expires_in_memory_is_counted_once_after_a_power_cut(play)
 
     async def story(site):
         await site.begin(text)
-        for _day in range(10):
-            site.clock.boot_ns -= 86_400 * 10**9
+        for _year in range(13):
+            site.clock.boot_ns -= YEAR_NS
             await asyncio.sleep(2)
         for _ in range(2):
             await site.restart()

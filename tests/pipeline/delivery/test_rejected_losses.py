@@ -80,7 +80,9 @@ def test_messages_of_a_removed_uplink_are_kept_reported_and_can_be_discarded(
             clock=Clock(),
             hub=None,
             deliveries=SimpleNamespace(
-                for_consumer=lambda _name: [], ledger=SimpleNamespace(counts=lambda _stream: RecordCounts())
+                for_consumer=lambda _name: [],
+                listeners=None,
+                ledger=SimpleNamespace(counts=lambda _stream: RecordCounts()),
             ),
             filesystem=RealFileSystem(),
             state=tmp_path,

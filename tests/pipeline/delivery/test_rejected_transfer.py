@@ -39,7 +39,9 @@ async def orphaned_store(state, **kinds):
         clock=Clock(),
         hub=None,
         deliveries=SimpleNamespace(
-            for_consumer=lambda _name: [], ledger=SimpleNamespace(counts=lambda _stream: RecordCounts())
+            for_consumer=lambda _name: [],
+            listeners=None,
+            ledger=SimpleNamespace(counts=lambda _stream: RecordCounts()),
         ),
         filesystem=RealFileSystem(),
         state=state,

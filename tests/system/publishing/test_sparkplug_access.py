@@ -48,7 +48,7 @@ def test_a_wrong_acl_keeps_the_backlog_and_a_write_only_acl_delivers_it(
         assert "delivery is not verified" in str(gateway.get("/v1/status").json)
         kinds = [topic.split("/")[2] for topic, _, _ in listener.heard]
         assert kinds[: kinds.index("DDATA")][-3:] == ["NDEATH", "NBIRTH", "DBIRTH"]
-        assert kinds.count("NDEATH") == 1
+        assert kinds.count("NDEATH") == 2  # the node's own, and its will
         assert gateway.stop()[0] == 0
 
 

@@ -101,10 +101,10 @@ def broker_with_host(folder: Path) -> Iterator[tuple[Broker, Host]]:
 
 
 def received_rows(host: Host, device: str) -> dict[int, dict[str, Any]]:
-    """Return a device's data rows by count, checking that duplicates are identical."""
+    """Return a device's rows in births and data by count, checking that duplicates are identical."""
     rows: dict[int, dict[str, Any]] = {}
     for message in host.follow():
-        if message["kind"] == "DDATA" and message["device"] == device:
+        if message["kind"] in {"DBIRTH", "DDATA"} and message["device"] == device:
             row = {value["name"]: value["value"] for value in message["values"]}
             if row.get("count") is not None:
                 assert rows.setdefault(row["count"], row) == row
@@ -137,11 +137,15 @@ def test_10_000_metrics_have_no_gap_across_rebirth_and_kill(
         gateway.start()
         host.await_kind("DDATA", since=len(host.reports), count=60)
         assert gateway.stop()[0] == 0
-        host.await_kind("NDEATH", count=2)
+        host.await_kind("NDEATH", count=3)  # an orderly stop sends one, and the broker adds the will
         assert host.faults == []
         births = [message for message in host.reports if message["kind"] == "NBIRTH"]
         assert [message["bdSeq"] for message in births] == [0, 0, 1]
-        assert [message["bdSeq"] for message in host.reports if message["kind"] == "NDEATH"] == [0, 1]
+        assert [message.get("bdSeq") for message in host.reports if message["kind"] == "NDEATH"] == [
+            0,
+            1,
+            None,
+        ]
         start = host.reports.index(births[-1])
         last = [message for message in host.reports[start:] if message["kind"] == "DBIRTH"][:50]
         assert sum(len(message["values"]) for message in last) == 10_000

@@ -67,7 +67,7 @@ class SparkplugRig(MosquittoRig):
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self._decoded = 0
-        self._aliases, self._counts = {}, {}
+        self._births, self._counts = {}, {}
 
     def uplink(self, port, folder):
         return {"kind": "sparkplug", "group": "g", "echo": True, **self._uplink(port)}
@@ -77,10 +77,15 @@ class SparkplugRig(MosquittoRig):
             self._decoded += 1
             _, _, kind, _, *devices = topic.split("/")
             for metric in decode_payload(payload).metrics if kind in {"DBIRTH", "DDATA"} else ():
-                if metric.name == "count":
-                    self._aliases[devices[0]] = metric.alias
-                if kind == "DDATA" and metric.alias == self._aliases[devices[0]] and not metric.is_null:
-                    self._counts.setdefault(devices[0], []).append(metric.long_value)
+                if metric.name != "count" or metric.is_null:
+                    continue
+                if kind == "DBIRTH":
+                    self._births[devices[0]] = metric.long_value
+                    continue
+                counts, born = self._counts.setdefault(devices[0], []), self._births.pop(devices[0], None)
+                if not metric.is_historical and born not in {None, metric.long_value, *counts}:
+                    counts.append(born)  # a first reading is only in the birth
+                counts.append(metric.long_value)
         return list(self._counts.get(device, ()))
 
     def refuse_device(self, device):

@@ -34,7 +34,8 @@ def _may_be_overtaken(timeline: Timeline, value: Value, arrival: Arrival) -> boo
     if "live_first" in timeline.trace.site[name] and not timeline.is_calm(name, value.made_s, arrival.at_s):
         return True
     keeps_order = name == "cloud" and "version" not in timeline.trace.site[name]  # "not authorized" in MQTT 5
-    modes = {"hangup"} if keeps_order else {"hangup", "reject"}
+    # What a Sparkplug host has missed follows the uplink's own backlog (docs/send/sparkplug.md).
+    modes = {"hangup", "absent"} if keeps_order else {"hangup", "absent", "reject"}
     return any(fault.mode in modes for fault in timeline.faults(name, value.made_s, arrival.at_s))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+from random import Random
 from typing import Any, ClassVar
 
 from gateway.kit.sparkplug.wire.payload import Metric, decode_payload
@@ -12,7 +13,9 @@ from tests.simulation.gateway.parts import queues
 from tests.simulation.gateway.parts.device import DEVICES
 from tests.simulation.gateway.parts.part import Config
 from tests.simulation.gateway.parts.remote import Remote
-from tests.simulation.gateway.peers.broker import BrokerConnection
+from tests.simulation.gateway.peers.broker import SUBSCRIBE, BrokerConnection
+from tests.simulation.gateway.story import Site
+from tests.simulation.gateway.trace import Fault
 
 
 class Uplink(Remote):
@@ -61,10 +64,14 @@ class BrokerUplink(Uplink):
         if self.connection is not None:
             self.connection.writer.close()
         connection = self.connection = BrokerConnection(writer, self.on_message)
+        connection.after_packet = self.after_packet
         while not writer.is_closing():
             await connection.serve_packet(reader)
             if self.mode == "hangup":
                 return
+
+    def after_packet(self, kind: int, body: bytes) -> None:
+        """Let a subclass react to a packet."""
 
     def publish(self, topic: str, payload: bytes) -> bool:
         """Send a message to the gateway. Return whether it is connected and has subscribed."""
@@ -106,18 +113,63 @@ class Cloud(BrokerUplink):
 
 
 class Scada(BrokerUplink):
-    """A broker with a Sparkplug host, which knows metrics only from the current births."""
+    """A broker with a Sparkplug host, which announces its STATE and knows metrics only from current births.
+
+    A host that `fails` is reported as offline only when its keep-alive expires. It requests no rebirth.
+    """
 
     name, port = "scada", 1884
+    choices: ClassVar = {**BrokerUplink.choices, "aliases": (True,)}
+    WILL_S = 80
+    is_listening = is_announced = True
+    session = 1
+
+    @classmethod
+    def episodes(cls, dice: Random, site: Site) -> list[list[str]]:
+        if site["scada"].keys() & {"spill", "full", "max", "keep"}:  # the oracle models one queue's limits
+            return super().episodes(dice, site)
+        absences = [[f"scada host {how}", "scada host returns"] for how in ("stops", "fails")]
+        return [*super().episodes(dice, site), *absences]
 
     def configure(self, config: Config) -> None:
-        self.add_uplink(config, {"kind": "sparkplug", "group": "plant"}, {})
+        aliases = {"aliases": True} if "aliases" in self.options else {}
+        self.add_uplink(config, {"kind": "sparkplug", "group": "plant", **aliases}, {})
+
+    async def do_host(self, change: str) -> None:
+        if change == "returns" and not self.is_listening:
+            self.is_listening, self.session, self._births = True, self.session + 1, {}
+            self.trace.faults.append(Fault(self.name, "absent", self._left_s, self.world.now_s()))
+            self._announce(is_online=True)
+        elif change != "returns" and self.is_listening:
+            self.is_listening, self._left_s = False, self.world.now_s()
+            self.world.spawn(self._send_will(self.session, self.WILL_S if change == "fails" else 0))
+
+    async def _send_will(self, session: int, after_s: float) -> None:
+        await asyncio.sleep(after_s)
+        if session == self.session:
+            self._announce(is_online=False)
+
+    def _announce(self, *, is_online: bool, retain: bool = False) -> None:
+        self.is_announced = is_online
+        state = json.dumps({"online": is_online, "timestamp": self.session})
+        if self.connection is not None:
+            self.connection.publish("spBv1.0/STATE/scada", state.encode(), retain=retain)
+
+    def after_packet(self, kind: int, body: bytes) -> None:
+        if kind == SUBSCRIBE and b"/STATE/" in body:
+            self._announce(is_online=self.is_announced, retain=True)
+
+    async def heal(self) -> None:
+        await super().heal()
+        await self.do_host("returns")
 
     def on_message(self, topic: str, payload: bytes) -> bool:
         levels = topic.split("/")
         kind, device = levels[2], levels[-1]
+        if not self.is_listening or (kind == "DDATA" and self.session > 1 and device not in self._births):
+            return True
         if kind == "NBIRTH":
-            self._births: dict[str, dict[int, tuple[str, str]]] = {}
+            self._births: dict[str, dict[int | str, tuple[str, str]]] = {}
         elif kind == "DDEATH":
             for tag, _ in self._births.pop(device, {}).values():
                 self.arrive(tag, None, "bad")
@@ -134,20 +186,43 @@ class Scada(BrokerUplink):
         )
         properties = {key: value.string_value or value.int_value for key, value in pairs}
         if is_birth:
-            self._births[device][metric.alias] = f"{device}/{metric.name}", properties.get("engUnit", "")
-        tag, unit = self._births.get(device, {}).get(metric.alias, ("a metric without a birth", ""))
+            self._births[device][metric.alias or metric.name] = (
+                f"{device}/{metric.name}",
+                properties.get("engUnit", ""),
+            )
+        tag, unit = self._births.get(device, {}).get(
+            metric.alias or metric.name, ("a metric without a birth", "")
+        )
         signed = metric.long_value and (metric.long_value + 2**63) % 2**64 - 2**63
         values = (signed, metric.double_value, metric.string_value)
+        number = next((value for value in values if value is not None), None)
         self.arrive(
             tag,
-            next((value for value in values if value is not None), None),
+            number,
             properties.get("Detail")
             or {192: "good", 500: "uncertain", 0: "bad"}[properties.get("Quality", 192)],
             time_ms=metric.timestamp,
             origin=properties.get("TimeOrigin", "gateway"),
             unit=unit,
-            is_response=is_birth,
+            is_response=is_birth and not self._is_first_report(number, metric.timestamp),
             is_historical=bool(metric.is_historical),
+        )
+
+    def _is_first_report(self, number: object, time_ms: int) -> bool:
+        """Return whether a birth has a new value with its original time, so that no DDATA need repeat it."""
+        number = int(number.partition(" ")[0]) if isinstance(number, str) else number
+        value = self.trace.values.get(number)
+        if value is None or not value.sent_s:
+            return False
+        if any(
+            a.number == number and a.receiver == self.name and not a.is_response for a in self.trace.arrivals
+        ):
+            return False
+        offsets_s = {0, *(clock.offset_s for clock in self.trace.clock)}
+        return not self.trace.tags[value.tag].scan_s or any(
+            abs(time_ms - self.world.to_ms(at_s + offset_s)) < 10
+            for at_s in (value.made_s, value.sent_s[0])
+            for offset_s in offsets_s
         )
 
 

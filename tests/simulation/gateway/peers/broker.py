@@ -50,11 +50,11 @@ class BrokerConnection:
     def after_packet(self, kind: int, body: bytes) -> None:
         """Let a subclass react to a packet."""
 
-    def publish(self, topic: str, payload: bytes) -> bool:
+    def publish(self, topic: str, payload: bytes, *, retain: bool = False) -> bool:
         """Send a message with QoS 0 if the client has subscribed to it. Return whether it was sent."""
         if self.writer.is_closing() or not any(pattern.fullmatch(topic) for pattern in self._filters):
             return False
-        self._send(0x30, len(topic).to_bytes(2) + topic.encode() + self._properties + payload)
+        self._send(0x30 | retain, len(topic).to_bytes(2) + topic.encode() + self._properties + payload)
         return True
 
     def _receive(self, body: bytes, *, has_number: bool) -> None:

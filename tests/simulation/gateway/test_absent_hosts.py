@@ -1,0 +1,102 @@
+"""A Sparkplug host that has announced itself gets what it missed, with the default settings."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.simulation.gateway import runner
+from tests.simulation.gateway.story import Story
+from tests.simulation.gateway.trace import Trace
+from tests.simulation.gateway.world import World
+from tests.support.virtual_time import run
+
+pytestmark = pytest.mark.simulation
+
+SITE = {"plc": {}, "scada": {}}
+
+
+def story(steps):
+    return runner.run(Story(1, SITE, tuple(steps.split(","))))
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "scada host stops,wait 10",
+        "scada host fails,wait 120",
+        "scada host fails,wait 20",  # it is back before its will
+        "scada host stops,wait 10,gateway restart,wait 10",
+        "scada host fails,wait 10,gateway power_cut 5,wait 100",
+        "scada host stops,wait 10,scada retune,wait 10",
+        "scada host stops,wait 10,scada goes refuse,wait 10,scada host returns,wait 10",
+        "scada host stops,wait 30,scada host returns,scada host fails,wait 100",
+    ],
+)
+def test_the_host_gets_every_value(steps):
+    trace, violations = story(f"wait 8,{steps},scada host returns,wait 5")
+    assert violations == []
+    assert any(arrival.is_historical for arrival in trace.arrivals)
+
+
+def test_a_host_that_stays_online_is_sent_only_the_last_90_s_again():
+    trace, violations = story(
+        "wait 100,gateway restart,wait 10,scada reset,wait 100,scada host stops,wait 35"
+    )
+    assert violations == []
+    *_, warning = (text for sample in trace.samples for text in sample.warnings if "absent" in text)
+    returned_s = trace.healed_s
+    repeated = [a for a in trace.arrivals if a.is_historical and a.at_s >= returned_s]
+    assert 100 < returned_s - min(trace.values[a.number].made_s for a in repeated) < 35 + 90 + 15
+    assert warning.endswith("run `gateway uplinks forget scada scada`")
+
+
+def test_the_backlog_of_an_edited_rule_is_delivered_after_a_restart(tmp_path):
+    async def main():
+        async with World(1, Trace(SITE), tmp_path) as world:
+            await runner.start_parts(world)
+            await world.start()
+            for step in ("wait 5", "scada goes refuse", "wait 20"):
+                await runner.perform(world, step)
+            world.trace.receivers["scada"] = replace(world.trace.receivers["scada"], tags=("plc/a",))
+            for step in ("gateway reload", "gateway restart", "scada goes up", "wait 40"):
+                await runner.perform(world, step)
+            await world.stop()
+            return world.trace
+
+    trace = run(main())
+    waited = {number for number, value in trace.values.items() if value.sent_s and 5 < value.sent_s[0] < 24}
+    assert {trace.values[number].tag for number in waited} == {"plc/a", "plc/b"}
+    assert waited <= {arrival.number for arrival in trace.arrivals if arrival.receiver == "scada"}
+    assert not trace.samples[-1].warnings
+
+
+def test_a_short_restart_of_the_host_raises_no_warning():
+    trace, _ = story("wait 8,scada host stops,wait 20,scada host returns,wait 20")
+    assert not any(sample.warnings for sample in trace.samples)
+
+
+def test_a_retired_host_never_pauses_the_reading_and_can_be_forgotten(tmp_path):
+    async def main():
+        site = SITE | {"scada": {"full": "block", "keep": 30}}
+        async with World(1, Trace(site), tmp_path) as world:
+            await runner.start_parts(world)
+            await world.start()
+            for step in ("wait 8", "scada host stops", "wait 100"):
+                await runner.perform(world, step)
+            before = world.trace.samples[-1]
+            unknown = (
+                await world.machine.request("PUT", "/v1/uplinks/refused?do=forget&uplink=scada&host=other")
+            ).json()
+            await world.machine.request("PUT", "/v1/uplinks/refused?do=forget&uplink=scada&host=scada")
+            for step in ("gateway restart", "wait 40"):
+                await runner.perform(world, step)
+            await world.stop()
+            return before, unknown, world.trace
+
+    before, unknown, trace = run(main())
+    assert any("the host scada is absent" in warning for warning in before.warnings)
+    assert any(104 < at_s < 108 for value in trace.values.values() for at_s in value.sent_s)
+    assert "expected scada of scada" in str(unknown)
+    assert not any("absent" in warning for warning in trace.samples[-1].warnings)
