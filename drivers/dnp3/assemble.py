@@ -76,6 +76,7 @@ TRIP_CLOSE: Final = {"none": TripClose.NUL, "close": TripClose.CLOSE, "trip": Tr
 SIZES: Final = {"int32": 1, "int16": 2, "float32": 3, "float64": 4}  # variations of group 41
 _ON: Final = Relay(operation=Operation.LATCH_ON)
 _OFF: Final = Relay(operation=Operation.LATCH_OFF)
+_PULSE: Final = Relay(operation=Operation.PULSE_ON)
 
 
 class RemoteParts(msgspec.Struct, frozen=True):
@@ -389,9 +390,15 @@ def write_targets(parts: RemoteParts) -> Iterator[tuple[tuple[str, str], Target]
 
 
 def _output(tag: Dnp3Tag, write: Dnp3Write) -> Output:
-    if tag.at.family.key == "bo":
+    if tag.at.family.key != "ao":
         on, off = (None if pulse is None else _relay(pulse) for pulse in (write.on, write.off))
-        return Output(index=tag.at.index, on=on or _ON, off=off or _OFF)
+        return Output(
+            index=(write.at or tag.at).index,
+            on=on or (_ON if write.off_at is None else _PULSE),
+            off=off or (_OFF if write.off_at is None else _PULSE),
+            off_index=None if write.off_at is None else write.off_at.index,
+            is_double=tag.at.family.key == "dbi",
+        )
     size = write.size or ("int32" if tag.value_type() is ValueType.INT else "float32")
     low, high = (None, None) if tag.is_calculated else (write.min, write.max)
     return Output(index=tag.at.index, variation=SIZES[size], low=low, high=high)

@@ -9,11 +9,13 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.dnp3.link import EventClass, Poll
 from drivers.dnp3.point_address import INDEX_MAX, Family, parse_point_address
+from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.wiring import StationAddress
 from gateway.config.form_hints import LINK_OVERRIDES, MONITORING, FormHints
 from gateway.config.model import Model
 from gateway.config.models import Device
 from gateway.config.parsing.scalars import format_value
+from gateway.config.tag import Tag
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 
@@ -117,6 +119,13 @@ class Dnp3Device(Device):
 
     def station(self) -> str:
         return str(self.remote)
+
+    def field_outputs(self, tag: Tag) -> Iterable[str]:
+        outputs = tag.write.outputs if isinstance(tag, Dnp3Tag) and tag.write is not None else {}
+        return [f"{self.remote} {at}" for at in outputs.values()] or super().field_outputs(tag)
+
+    def polls_total(self, tag: Tag) -> bool:
+        return isinstance(tag, Dnp3Tag) and tag.at.family.key == "ctr" and tag.event_class == 0
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

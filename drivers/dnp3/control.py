@@ -18,6 +18,7 @@ from gateway.core.command import Operation as CommandOperation
 from gateway.core.encoding.float32 import as_singles, shortest_singles
 from gateway.core.formatting import range_text
 from gateway.core.point import Value
+from gateway.core.values.point_kind import DOUBLE_OFF, DOUBLE_ON
 
 _SINGLE_VARIATION: Final = 3
 _TIME_MS_MAX: Final = 0xFFFF_FFFF
@@ -44,9 +45,20 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
     index: int
     on: Relay | None = None
     off: Relay | None = None
+    off_index: int | None = None  # the output that gets `off`, if it is not `index`
+    is_double: bool = False  # its values are those of a double point
     variation: int = 0  # of group 41
     low: float | None = None
     high: float | None = None
+
+    def is_on(self, value: Value) -> bool:
+        """Return the state that a value commands at a binary output. Raises ValueError if it has none."""
+        off, on = (DOUBLE_OFF, DOUBLE_ON) if self.is_double else (0, 1)
+        if value not in (off, on) or (self.is_double and isinstance(value, bool)):
+            raise ValueError(
+                f"found {value!r}, expected {'1 (off) or 2 (on)' if self.is_double else 'true or false'}"
+            )
+        return value == on
 
 
 def build_control(output: Output, value: Value, action: Action = SET) -> Objects:
@@ -55,13 +67,13 @@ def build_control(output: Output, value: Value, action: Action = SET) -> Objects
     Raises ValueError with a user-facing message if it is invalid.
     """
     if not output.variation:
-        relay = output.on if value == 1 else output.off if value == 0 else None
-        if relay is None:
-            raise ValueError(f"found {value!r}, expected true or false")
+        is_on = output.is_on(value)
+        relay = output.on if is_on else output.off
+        assert relay is not None  # a binary output has both
         if action.operation is CommandOperation.PULSE:
             relay = _pulse(relay, action.pulse_ns)
         return crob(
-            output.index,
+            output.index if is_on or output.off_index is None else output.off_index,
             relay.operation,
             trip_close=relay.trip_close,
             count=relay.count,

@@ -7,12 +7,13 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
 
-from drivers.dnp3.point_address import PointAddressField
+from drivers.dnp3.point_address import PointAddress, PointAddressField
 from drivers.dnp3.quality import Flags
 from drivers.dnp3.wire.terms import Flag
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.intermediate_key import SwitchgearTag
 from gateway.config.model import Model, Name
-from gateway.config.tag import Tag, Write
+from gateway.config.tag import Write
 from gateway.config.values import Duration
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
@@ -42,13 +43,23 @@ class Dnp3Write(Write):
 
     form_hints: ClassVar[FormHints] = FormHints(
         common=("mode",),
-        groups={"Output": ("size", "shown_by", "on", "off")},
+        groups={"Output": ("at", "off_at", "size", "shown_by", "on", "off")},
+        labels={"at": "Command address", "off_at": "Address for off"},
         help={
             "on": "For a binary output: the control that switches on. Default: latch on.",
             "off": "For a binary output: the control that switches off. Default: latch off.",
         },
     )
 
+    at: PointAddressField | None = Field(
+        None,
+        description="For a binary or double-bit input: the binary output that commands it, such as `bo:0`.",
+    )
+    off_at: PointAddressField | None = Field(
+        None,
+        description="Binary output that gets the control for off, while `write.at` gets that for on. Both "
+        "are then `{op: pulse_on}` by default.",
+    )
     mode: Literal["direct", "sbo", "direct_no_ack"] = Field(
         "direct",
         description="direct: operate immediately; sbo: select, then operate; direct_no_ack: operate without "
@@ -71,20 +82,35 @@ class Dnp3Write(Write):
         "Default: the output's own status.",
     )
 
+    @property
+    def outputs(self) -> dict[str, PointAddress]:
+        """The separate command addresses, by key."""
+        return {key: at for key, at in (("at", self.at), ("off_at", self.off_at)) if at is not None}
+
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
+        for key, address in self.outputs.items():
+            if address.family.key != "bo":
+                yield Problem((key,), str(address), "a binary output, such as bo:0")
+        if self.off_at is not None and self.at in {None, self.off_at}:
+            found = f"off_at {self.off_at} with {f'at {self.at}' if self.at else 'no at'}"
+            yield Problem(("off_at",), found, "two different outputs in write.at and write.off_at")
+        for key, control in (("on", self.on), ("off", self.off)):
+            if self.off_at is not None and control is not None and control.op.startswith("latch"):
+                expected = "a pulse: a latch would leave both outputs on"
+                yield Problem((key, "op"), f"{control.op} with off_at", expected)
         if self.shown_by is not None and self.verify == "none":
             yield Problem(("shown_by",), "shown_by without verify", "verify: readback, or no shown_by")
 
 
-class Dnp3Tag(Tag):
+class Dnp3Tag(SwitchgearTag):
     """One point of an outstation."""
 
     sends_backlog_first: ClassVar[bool] = True
     form_hints: ClassVar[FormHints] = FormHints(
         common=("at", "type"),
         examples={"at": "ai:0"},
-        groups={"Events": ("event_class", "event_deadband")},
+        groups={"Events": ("event_class", "event_deadband", "suppress_intermediate")},
         hidden=("scan",),
     )
 
@@ -130,14 +156,15 @@ class Dnp3Tag(Tag):
     def device_traits(self) -> PointTraits:
         family, write = self.at.family, self.write
         controls = [] if write is None else [item for item in (write.on, write.off) if item is not None]
-        has_two_coils = any(control.tcc != "none" for control in controls)
+        has_two_outputs = write is not None and write.off_at is not None
+        has_two_coils = has_two_outputs or any(control.tcc != "none" for control in controls)
         is_pulsed = any(control.op in {"pulse_on", "pulse_off"} for control in controls)
         return PointTraits(
             type=self.value_type(),
             kind=family.kind,
             command_kind=family.kind,
             can_pulse=family.key == "bo" and write is not None and not has_two_coils,
-            is_repeatable=not (has_two_coils or is_pulsed),
+            is_repeatable=not (has_two_coils or is_pulsed or (family.key == "dbi" and write is not None)),
         )
 
     @property
@@ -147,7 +174,14 @@ class Dnp3Tag(Tag):
 
     @property
     def is_switch(self) -> bool:
-        return super().is_switch or self.selects
+        return super().is_switch or self.selects or bool(self.write and self.write.outputs)
+
+    @property
+    def shows_position(self) -> bool:
+        return not self.reads_output()
+
+    def reads_output(self) -> bool:
+        return self.write is None or not self.write.outputs
 
     @property
     def jump_flags(self) -> int:
@@ -155,6 +189,11 @@ class Dnp3Tag(Tag):
 
     def place(self) -> str:
         return str(self.at)
+
+    def field_address(self) -> str:
+        outputs = {} if self.write is None else self.write.outputs
+        words = {"at": "write", "off_at": "off"}
+        return " ".join([str(self.at), *(f"{words[key]} {at}" for key, at in outputs.items())])
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
@@ -178,12 +217,16 @@ class Dnp3Tag(Tag):
 
     def _write_problems(self, write: Dnp3Write) -> Iterable[Problem]:
         family = self.at.family
-        if not family.command:
-            yield Problem(
-                ("write",), f"write for {family.with_article}", "no write: only bo and ao can be controlled"
-            )
+        is_input = family.key in {"bi", "dbi"}
+        if not family.command and not (is_input and write.outputs):
+            expected = "no write: only bo and ao can be controlled"
+            if is_input:
+                expected += ", or write.at with the output that commands this input"
+            yield Problem(("write",), f"write for {family.with_article}", expected)
             return
-        misplaced = ("size",) if family.key == "bo" else ("on", "off")
+        misplaced = {"bo": ("size", "at", "off_at"), "ao": ("on", "off", "at", "off_at")}.get(
+            family.key, ("size",)
+        )
         for key in misplaced:
             if getattr(write, key) is not None:
                 yield Problem(("write", key), f"{key} for {family.with_article}", f"no {key}")

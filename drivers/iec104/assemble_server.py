@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -30,6 +30,7 @@ from gateway.core.point import Layout, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.kit.link_keys import open_tls, tls_files
+from gateway.kit.polled_totals import polled_total
 from gateway.kit.served_columns import columns_by_name, served_columns, stale_after
 
 _STATES: Final = frozenset({"single", "double", "step", "bitstring", "packed_single"})
@@ -79,7 +80,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
             if exposed.point.name not in columns:
                 continue  # its device has a configuration error, which is reported separately
             problems += _type_problems(exposed)
-            obj = _build_served_object(site, rule, exposed, *columns[exposed.point.name])
+            obj = _build_served_object(site, rule, exposed, columns)
             problems += _clashes(obj, exposed, by_address)
             served.append(obj)
     tls, tls_problems = open_tls(link, _link(link), is_server=True)
@@ -161,13 +162,13 @@ def make_server(
 
 
 def _build_served_object(
-    site: Site, rule: ExposeRule, exposed: ExposedPoint, layout: Layout, column: int
+    site: Site, rule: ExposeRule, exposed: ExposedPoint, columns: Mapping[str, tuple[Layout, int]]
 ) -> ServedObject:
     model, exposure = exposed.model, rule.model
     assert isinstance(model, Iec104Exposed)
     assert isinstance(exposure, Iec104Exposure)
     device = site.devices.get(exposed.point.device)
-    source, tag = source_of(site, exposed)
+    (source, tag), (layout, column) = source_of(site, exposed), columns[exposed.point.name]
     return ServedObject(
         point=exposed.point,
         layout=layout,
@@ -187,6 +188,7 @@ def _build_served_object(
         source_device=source.name,
         shows_position=model.write and tag.shows_position,
         travel_ns=source.model.travel_ns(tag) if model.write else 0,
+        total=polled_total(site, exposed, columns) if model.type.family.name == "counter" else None,
     )
 
 

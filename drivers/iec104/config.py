@@ -130,6 +130,9 @@ class Iec104Device(Device):
     def station(self) -> str:
         return str(self.common_address)
 
+    def polls_total(self, tag: Tag) -> bool:
+        return self.counters is not None and isinstance(tag, Iec104Tag) and tag.type.family.name == "counter"
+
     def travel_ns(self, tag: Tag) -> int:
         write = tag.write if isinstance(tag, Iec104Tag) else None
         if write is None or write.timeout_ns is None:

@@ -21,9 +21,10 @@ from drivers.iec104.information import (
 from drivers.iec104.wire.elements import QL_MASK, QOC_MASK, CounterFlag, Pulse
 from drivers.iec104.wire.terms import TypeId
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.intermediate_key import SwitchgearTag
 from gateway.config.model import Model
 from gateway.config.parsing.scalars import did_you_mean, format_choices, format_value
-from gateway.config.tag import Tag, Write
+from gateway.config.tag import Write
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
@@ -141,10 +142,12 @@ class Iec104Write(Write):
             yield Problem(("qualifier",), "qualifier and pulse", "only one of them")
 
 
-class Iec104Tag(Information, Tag):
+class Iec104Tag(Information, SwitchgearTag):
     """One information object of a station."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"), hidden=("scan",))
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type"), groups={"Events": ("suppress_intermediate",)}, hidden=("scan",)
+    )
 
     write: Iec104Write | None = Field(
         None, description="Makes the tag writable; without it the tag is read-only."
@@ -166,6 +169,7 @@ class Iec104Tag(Information, Tag):
             kind=family.kind,
             command_kind=command_kind,
             can_pulse=is_single and self.write is not None and qualifier < Pulse.PERSISTENT,
+            takes_duration=False,
             is_repeatable=is_latched if is_single else command_kind not in {PointKind.DOUBLE, PointKind.STEP},
             qualifiers=(QU, QL) if qualifier else passed_on,  # its own qualifier replaces any other
         )

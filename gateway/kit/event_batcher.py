@@ -71,7 +71,7 @@ class EventBatcher:
         self._time_qualities: list[Quality] = []
         self._flagged: dict[int, Value] = {}  # by row
         self._last_flagged: Final[dict[int, Value]] = {}  # by column
-        self._still_flagged: list[int] = []  # pending columns that have the same bad quality as before
+        self._only_changes: list[int] = []  # pending columns that the hub reports only if they differ
         self._done: list[Batch] = []
 
     def begin(self, cause: BatchCause, *, received_ns: int, monotonic_ns: int) -> None:
@@ -102,8 +102,8 @@ class EventBatcher:
                     column, self._flagged[len(self._rows) + row] = columns[row], sent
                     if self._cause is not BatchCause.HISTORY:
                         self._last_flagged[column] = sent
-                    if not self.has_changed(column, None, quality[row]):
-                        self._still_flagged.append(column)
+                    if self._cause is BatchCause.CYCLIC and not self.has_changed(column, None, quality[row]):
+                        self._only_changes.append(column)
         if self._cause is not BatchCause.HISTORY:
             latest = self._latest
             for column, sample in zip(columns, zip(values, quality, native, strict=False), strict=False):
@@ -114,6 +114,10 @@ class EventBatcher:
         self._native += native
         self._times += times
         self._time_qualities += doubts
+
+    def report_only_changes(self, columns: Iterable[int]) -> None:
+        """Have the pending values of these columns update their tags, but be reported only if they differ."""
+        self._only_changes += columns
 
     def mark(self, columns: Iterable[int], quality: Quality) -> None:
         """Degrade these tags to `quality` under the current cause, for example because no data arrived.
@@ -230,10 +234,10 @@ class EventBatcher:
             and columns == all_columns(len(rows))
         ):
             columns = all_columns(len(rows))  # the image stores such a batch without merging
-        deadbands = self._deadbands
-        if self._still_flagged:
-            deadbands = (deadbands or {}) | dict.fromkeys(self._still_flagged, ONLY_CHANGES)
-            self._still_flagged = []
+        deadbands = self._deadbands if self._cause is BatchCause.CYCLIC else None
+        if self._only_changes:
+            deadbands = (deadbands or {}) | dict.fromkeys(self._only_changes, ONLY_CHANGES)
+            self._only_changes = []
         self._done.append(
             Batch(
                 layout=self.layout,
@@ -247,7 +251,7 @@ class EventBatcher:
                 source_time_ns=_collapse_if_uniform(self._times),
                 time_quality=_collapse_if_uniform(self._time_qualities),
                 native=_collapse_if_uniform(self._native),
-                deadbands=deadbands if self._cause is BatchCause.CYCLIC else None,
+                deadbands=deadbands,
                 last_values=self._flagged or None,
             )
         )

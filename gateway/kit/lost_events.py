@@ -16,3 +16,10 @@ def report_lost_events(sink: Sink, device: str, tags: Collection[str] | None = N
     report = getattr(sink, "report_lost_events", None)  # the sinks of tools and tests may lack it
     if report is not None:
         report(device, tags)
+
+
+def report_overflow(sink: Sink, device: str) -> None:
+    """Report that a device has lost events, so that the servers which send its events tell their clients."""
+    report = getattr(sink, "on_overflow", None)
+    if report is not None:
+        report(device)

@@ -67,6 +67,7 @@ from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.calculated.last_value_plan import plan_last_values
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.plan.history_rule import STREAM as HISTORY_STREAM
+from gateway.pipeline.plan.intermediate_times import intermediate_times
 from gateway.pipeline.plan.partial_layouts import message_layouts
 from gateway.runtime.calculated_state import CalculatedState
 from gateway.runtime.connections.links import Links
@@ -355,6 +356,7 @@ class Core:
             time_policies=policies,
             stale_after_ns=stale_after(site, filter(image.has, policies)),
             expressions=compiled.expressions.blocks,
+            intermediate_ns=intermediate_times(site, compiled.layouts),
             last_values=plan_last_values(site, compiled.virtual, image),
             calculated=compiled.virtual,
         )

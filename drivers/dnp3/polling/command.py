@@ -183,12 +183,15 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
         feedback = target.read_back
         if feedback is None:
             return None
+        if target.output.variation:
+            expected = self.rounded(target, value)
+        else:
+            is_on = target.output.is_on(value)
+            expected = (DOUBLE_ON if is_on else DOUBLE_OFF) if feedback.is_double else is_on
         return ReadBack(
             watches=self._channels[target.device].intake.gathered.watches,
             column=feedback.column,
-            expected=(DOUBLE_ON if value else DOUBLE_OFF)
-            if feedback.is_double
-            else self.rounded(target, value),
+            expected=expected,
             within_ns=feedback.within_ns,
             ask=partial(self._read, target.device, feedback.points),
             waits_first=True,

@@ -160,6 +160,7 @@ class Device:
 
     def poll(self) -> None:
         """Queue an integrity poll because values were lost."""
+        self.intake.silent.has_all_events = False
         if self._is_up and not self._is_paused:
             self._tasks.add(self._reads.backlog(), self._reads.everything())
 
@@ -195,6 +196,7 @@ class Device:
         self.parse_errors.record(event.reason, event.octets, is_lost=event.has_values)
         if not event.has_values:
             return []
+        self.intake.silent.has_all_events = False
         is_read_again = isinstance(event.token, Task) and event.token.points is not None  # an explicit read
         if not is_read_again and self._is_up and not self._is_paused:
             self._timetable.set_by("read again", max(now_ns, self._read_again_ns))
@@ -300,6 +302,7 @@ class Device:
     # --- internal indications ------------------------------------------------------------------------------
 
     def _on_overflow(self, now_ns: int) -> None:
+        self.intake.silent.has_all_events = False
         if not self.report.should_handle(Indications.EVENTS_LOST):
             self._timetable.set_by("read again", max(now_ns, self._read_again_ns))
             return
@@ -329,6 +332,7 @@ class Device:
                 self._start(now_ns)
                 return
             if timer == "integrity":
+                self.intake.silent.has_all_events = not self.session.indications & Indications.EVENTS_LOST
                 self._tasks.add(self._reads.everything())
             elif timer == "read again":
                 self._read_again_ns = now_ns + REREAD_NS
@@ -356,6 +360,7 @@ class Device:
 
     def _start(self, now_ns: int, *, fetches_backlog: bool = True) -> None:
         settings = self._settings
+        self.intake.silent.has_all_events = False
         self._tasks.clear()
         self._timetable.clear()
         self._reads.clear_due_classes()

@@ -38,12 +38,13 @@ from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.contracts.resume import ResumePositions
 from gateway.core.driver import LinkReport
+from gateway.core.formatting import first_few
 from gateway.core.frames import FrameLog
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import Sink
 from gateway.kit.ignored_input import IgnoredInput
-from gateway.kit.lost_events import report_lost_events
+from gateway.kit.lost_events import report_lost_events, report_overflow
 from gateway.kit.lost_values import LostValues
 
 GRACE_NS: Final = 2_000_000_000  # time for a lost link to recover before all values go bad
@@ -168,6 +169,14 @@ class Dnp3Driver:
             example = f"unreadable response of {name}: {device.parse_errors.last_loss}"
             self._ignored.follow("unreadable responses", example, total=device.parse_errors.lost, device=name)
             self._ignored.follow("values without a tag", "", total=device.intake.unmapped.count, device=name)
+        if silent := [name for device in self.remotes.values() for name in device.intake.silent.names()]:
+            remark = (
+                f"only the integrity poll updates {first_few(silent, 3)}, which changed without an event: "
+                "set event_class on the tag, or read on the device"
+            )
+            report = msgspec.structs.replace(
+                report, warning="; ".join(filter(None, [report.warning, remark]))
+            )
         report = self._ignored.apply_to(report)
         if not report.is_up or now_ns < self._grace_ns or self._delivers():
             return report
@@ -291,7 +300,12 @@ class Dnp3Driver:
         if isinstance(event, IndicationsChanged):
             if event.indications & (Indications.EVENTS_LOST | Indications.DEVICE_RESTART):
                 report_lost_events(self._sink, remote.name)
+            overflows = remote.events_lost
             remote.on_indications(event, now_ns)
+            if remote.events_lost > overflows:
+                reason = f"events are lost: {remote.name}: the outstation's buffer has overflowed"
+                self._ignored.add("lost events", reason)
+                report_overflow(self._sink, remote.name)
             remote.record_activity(now_ns)
         elif isinstance(event, AcknowledgementDue):
             self._writer.discard_unconfirmed(remote, event, now_ns)

@@ -12,6 +12,7 @@ import msgspec
 from drivers.dnp3.point_address import FAMILIES, FAMILY_OF, Family, PointAddress
 from drivers.dnp3.polling.frozen_totals import FreezeTime, FrozenTotals, Total
 from drivers.dnp3.polling.reading import read_values
+from drivers.dnp3.polling.silent_points import SilentPoints
 from drivers.dnp3.timestamps import UNSYNCHRONISED_TIME, UTC, Zone
 from drivers.dnp3.wire.objects import Objects
 from gateway.core import quality as q
@@ -72,6 +73,8 @@ class Intake:
             if family.command
             for index, column in self.places[family.key].items()
         }
+        counted = [column for key in ("bi", "dbi", "ctr") for column in self.places[key].values()]
+        self.silent: Final = SilentPoints(counted, self.gathered)
         self.totals: Final = FrozenTotals()
         self._doubtful: Final[set[int]] = set()  # columns whose pending total may be of an earlier period
         self._freezes: Final = freezes
@@ -151,6 +154,10 @@ class Intake:
             )
             native, times = select_rows(native, rows), select_rows(times, rows)
             flagged, doubts = flagged and select_rows(flagged, rows), select_rows(doubts, rows)
+        if self.silent.watched and family.value_type is not ValueType.FLOAT:
+            self.silent.record(columns, values, cause)  # type: ignore[arg-type]  # None was filtered out
+        if family.command and cause is BatchCause.INTERROGATION:  # it is read repeatedly after a command
+            self.gathered.report_only_changes(columns)  # type: ignore[arg-type]  # as above
         self.gathered.add(
             columns,  # type: ignore[arg-type]  # None was filtered out
             values=values,

@@ -19,6 +19,8 @@ from drivers.dnp3.wire.objects import Objects, range_objects, single
 from drivers.dnp3.wire.points import static_objects
 from drivers.dnp3.wire.terms import Flag, Indications, Qualifier
 from gateway.core.point import Layout
+from gateway.core.server import DeviceReader
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.values.point_in_time import PointInTimeView, SnapshotGetter
 
 COUNTER: Final = 20
@@ -55,6 +57,7 @@ class StaticData:
         `frozen(rows)` is called with the counters that a master freezes.
         """
         self.look: SnapshotGetter | None = None  # set before the server runs
+        self.devices: DeviceReader | None = None  # for counters whose values are old
         self.changes = 0  # number of deadband writes applied
         self.zone: Final = zone
         self._stale_ns: Final = stale_ns
@@ -98,11 +101,15 @@ class StaticData:
             objects += self._frozen_counters(variation, indexes)
         return objects or Indications.PARAMETER_ERROR
 
-    def freeze(self, chosen: Sequence[ServedPoint]) -> None:
-        """Freeze these counters at their current values."""
+    def values(self, layout: Layout) -> Snapshot:
+        """Return the live values of a layout."""
+        assert self.look is not None  # set before the server runs
+        return self.look(layout)
+
+    def rows(self, chosen: Sequence[ServedPoint]) -> list[Row]:
+        """Return the current values of these points."""
         moment = self._snapshot(chosen)
-        rows = [(point, *moment.read_point(point.layout, point.column)) for point in chosen]
-        self.keep_frozen(rows, self._wall_ns())
+        return [(point, *moment.read_point(point.layout, point.column)) for point in chosen]
 
     def keep_frozen(self, rows: Sequence[Row], at_ns: int, *, is_news: bool = True) -> None:
         """Store frozen counter values. If `is_news` is set, also report them to masters as events."""
@@ -149,9 +156,8 @@ class StaticData:
     # --- helpers --------------------------------------------------------------------------------------------
 
     def _snapshot(self, chosen: Iterable[ServedPoint]) -> PointInTimeView:
-        assert self.look is not None  # set before the server runs
         layouts = {point.layout for point in chosen}
-        return PointInTimeView(self.look, layouts, now_ns=self._now_ns(), stale_ns=self._stale_ns)
+        return PointInTimeView(self.values, layouts, now_ns=self._now_ns(), stale_ns=self._stale_ns)
 
     def _class_0(self) -> list[Objects]:
         objects: list[Objects] = []

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import msgspec
 
 from drivers.dnp3.serving.database import StaticData
-from drivers.dnp3.serving.outstation_events import OutstationEvents
+from drivers.dnp3.serving.outstation_events import OutstationEvents, Row
 from drivers.dnp3.serving.served_point import ServedPoint
 from gateway.aio.tasks.waiting import wait_at_most
+from gateway.core import quality as q
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
+from gateway.kit.polled_totals import OLD, PolledTotal, old_totals, renew_totals
 
 _log = logging.getLogger("gateway.dnp3")
 
@@ -38,18 +40,29 @@ class Freezer:
         self._plans: list[_Plan] = []  # each counter is in at most one plan
         self._has_changed: Final = asyncio.Event()
 
-    def freeze(self, chosen: Sequence[ServedPoint]) -> list[ServedPoint]:
-        """Freeze counters now. Resettable counters are not frozen but returned, for `freeze_resettable`."""
-        resettable = [point for point in chosen if point.is_tally]
-        if len(resettable) < len(chosen):
-            self._data.freeze([point for point in chosen if not point.is_tally])
-        return resettable
+    def freeze_at_once(self, chosen: Sequence[ServedPoint]) -> bool:
+        """Freeze counters now. Return False if that is only provisional, and `freeze` must follow.
 
-    async def freeze_resettable(self, resettable: Sequence[ServedPoint], *, clear: bool = False) -> bool:
-        """Freeze resettable counters and persist the values. With `clear`, also reset them to 0.
-
-        Return False if clearing failed, in which case nothing has changed.
+        A master may read the frozen values without waiting for the response, or asking for one.
         """
+        now_ns = self._clock.monotonic_ns()
+        is_final = not any(point.is_tally for point in chosen) and not self._old(chosen, now_ns)
+        rows = self._data.rows([point for point in chosen if not point.is_tally])
+        self._data.keep_frozen(self._marked(rows, now_ns), self._clock.wall_ns(), is_news=is_final)
+        return is_final
+
+    async def freeze(self, chosen: Sequence[ServedPoint], *, clear: bool = False) -> bool:
+        """Read the counters whose totals are old, and freeze all. The values of resettable ones are stored.
+
+        With `clear`, also reset them to 0. Return False if that failed, in which case nothing has changed.
+        """
+        data, now_ns = self._data, self._clock.monotonic_ns()
+        await renew_totals(self._old(chosen, now_ns), data.devices, data.values, now_ns)
+        resettable = [point for point in chosen if point.is_tally]
+        others = data.rows([point for point in chosen if not point.is_tally])
+        data.keep_frozen(self._marked(others, now_ns), self._clock.wall_ns())
+        if not resettable:
+            return True
         try:
             rows, at_ns = await self._notes.freeze(resettable, clear=clear)
         except StorageError as error:
@@ -59,10 +72,19 @@ class Freezer:
             _log.error(f"counters {consequence}", extra={"reason": str(error)})
             if clear:
                 return False
-            self._data.freeze(resettable)
-        else:
-            self._data.keep_frozen(rows, at_ns)
+            rows, at_ns = data.rows(resettable), self._clock.wall_ns()
+        data.keep_frozen(self._marked(rows, now_ns), at_ns)
         return True
+
+    def _old(self, chosen: Iterable[ServedPoint], frozen_ns: int) -> set[PolledTotal]:
+        return old_totals([point.total for point in chosen], self._data.values, frozen_ns)
+
+    def _marked(self, rows: Sequence[Row], frozen_ns: int) -> list[Row]:
+        old = self._old([row[0] for row in rows], frozen_ns)
+        return [
+            (point, value, q.worst(quality, OLD) if point.total in old else quality, native)
+            for point, value, quality, native in rows
+        ]
 
     def plan(self, chosen: Sequence[ServedPoint], at_ns: int, every_ns: int) -> bool:
         """Schedule a freeze at `at_ns` (UTC), repeated every `every_ns` unless that is 0.
@@ -95,8 +117,7 @@ class Freezer:
             now_ns = self._clock.wall_ns()
             due = [plan for plan in self._plans if plan.due_ns <= now_ns]
             for plan in due:
-                if resettable := self.freeze(plan.points):
-                    await self.freeze_resettable(resettable)
+                await self.freeze(plan.points)
                 if plan.every_ns:
                     plan.due_ns = _next_ns(plan, now_ns)
             self._plans = [plan for plan in self._plans if plan.due_ns > now_ns]

@@ -21,6 +21,7 @@ from gateway.config.server_events import ServerEvent, server_events
 from gateway.config.site import ExposedPoint, ExposeRule, Site
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
+from gateway.kit.polled_totals import polled_total
 from gateway.kit.served_columns import served_columns
 
 _TEXTS: Final = frozenset({ValueType.STRING, ValueType.BYTES})
@@ -73,7 +74,7 @@ def compile_outstation(
             problems.append(
                 Problem((*exposed_point.path, "at"), found, "a unique index, or stride for a pattern")
             )
-        served[id(exposed_point)] = _served_point(site, exposed_point, *columns[exposed_point.point.name])
+        served[id(exposed_point)] = _served_point(site, exposed_point, columns)
     notes = [
         _generated_event(noted_event, served[id(noted_event.exposed)], *columns[noted_event.point.name])
         for noted_event in server_events(rules)
@@ -91,9 +92,9 @@ def compile_outstation(
     return parts, problems
 
 
-def _served_point(site: Site, exposed_point: ExposedPoint, layout: Layout, column: int) -> ServedPoint:
+def _served_point(site: Site, exposed_point: ExposedPoint, columns: ColumnsByName) -> ServedPoint:
     model, point = _exposed_model(exposed_point), exposed_point.point
-    family, index = model.at.family, model.at.index
+    family, index, (layout, column) = model.at.family, model.at.index, columns[point.name]
     device = site.devices.get(point.device)
     tag = None if device is None or point.tag not in device.tags else device.tags[point.tag].model
     return ServedPoint(
@@ -113,6 +114,7 @@ def _served_point(site: Site, exposed_point: ExposedPoint, layout: Layout, colum
         is_writable=model.write,
         needs_select=model.select,
         takes_pulse=model.pulse,
+        total=polled_total(site, exposed_point, columns) if family.key == "ctr" else None,
         is_command_only=model.command_only,
     )
 

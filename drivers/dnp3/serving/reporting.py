@@ -107,7 +107,7 @@ class Reporter:
         self._blocks: dict[Layout, tuple[tuple[int, ...] | None, tuple[Block, ...]]] = {}
         self._seen = changes()
         self._served_columns: Final[dict[Layout, frozenset[int]]] = {}
-        self._lost = 0
+        self._lost = 0, 0  # records that the journal has lost, and overflows of devices
 
     def level(self, consumer: str) -> QueueLevel:
         """Return the number of events in memory."""
@@ -135,8 +135,8 @@ class Reporter:
     def fill(self) -> None:
         """Move events from the journal into the buffer until it is full."""
         buffer, number = self._buffer, self._class
-        if (lost := self.feed.lost) != self._lost:
-            if lost > self._lost:
+        if (lost := (self.feed.lost, self.feed.overflows)) != self._lost:
+            if lost[0] > self._lost[0] or lost[1] > self._lost[1]:
                 buffer.record_loss(number)
             self._lost = lost
         self.fill_status()

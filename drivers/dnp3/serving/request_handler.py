@@ -166,16 +166,15 @@ class RequestHandler:
         *,
         clear: bool = False,
     ) -> None:
-        resettable = self._freezer.freeze(chosen)
-        if resettable:
-            self._launch("dnp3 freeze", self._freeze_resettable(request, resettable, errors, clear=clear))
-        else:
+        if self._freezer.freeze_at_once(chosen):
             self._respond(request, errors)
+        else:
+            self._launch("dnp3 freeze", self._finish_freeze(request, chosen, errors, clear=clear))
 
-    async def _freeze_resettable(
-        self, request: RequestReceived, resettable: Sequence[ServedPoint], errors: Indications, *, clear: bool
+    async def _finish_freeze(
+        self, request: RequestReceived, chosen: Sequence[ServedPoint], errors: Indications, *, clear: bool
     ) -> None:
-        if not await self._freezer.freeze_resettable(resettable, clear=clear):
+        if not await self._freezer.freeze(chosen, clear=clear):
             errors |= Indications.PARAMETER_ERROR  # no more specific IIN bit exists
         self._respond(request, errors)
 

@@ -16,6 +16,7 @@ from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.core.values.conversion import Conversion
 from gateway.core.values.point_kind import PointKind
+from gateway.kit.polled_totals import PolledTotal
 from gateway.pipeline.flow.calculated.resettable_counters import COUNTER_RESTARTED
 
 # a plant has many values but few distinct qualities
@@ -44,6 +45,7 @@ class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     is_writable: bool = False
     needs_select: bool = False
     takes_pulse: bool = False  # PULSE_ON writes true, because the device ends the pulse
+    total: PolledTotal | None = None
     is_command_only: bool = False
 
     def __post_init__(self) -> None:

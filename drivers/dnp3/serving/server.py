@@ -24,6 +24,7 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.driver import LinkReport
 from gateway.core.frames import FrameLog
 from gateway.core.ports import ServerEventLog
+from gateway.core.server import DeviceReader
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
@@ -142,6 +143,11 @@ class Dnp3Server:
         """Set the source of current values."""
         for data in self.data:
             data.look = look
+
+    def read_devices_with(self, devices: DeviceReader) -> None:
+        """Set the reader of devices whose counters are old at a freeze. Implements `ReadsDevices`."""
+        for data in self.data:
+            data.devices = devices
 
     def use_event_log(self, event_log: ServerEventLog) -> None:
         """Set the log for generated events, and restore the counters frozen before a restart."""

@@ -123,6 +123,7 @@ class EventBuffer:
         self._number = 0
         self._reported: list[_BufferedEvents] = []  # entries in the response that awaits a CONFIRM
         self._overflowed: set[int] = set()  # classes that have overflowed and are still full
+        self._is_loss_new = False  # no response with events has followed the last `record_loss`
         self._latest: dict[tuple[int, int], int] = {}  # entry number by (group, point), for `replace`
 
     def add(
@@ -181,6 +182,12 @@ class EventBuffer:
         overflow.
         """
         self._overflowed.add(event_class)
+        self._is_loss_new = True
+
+    def on_indicated(self) -> None:
+        """Record that a response has the `indications`. Without events, no CONFIRM could end an overflow."""
+        if self._overflowed and not self.elsewhere and not any(map(any, self._counts.values())):
+            self._overflowed.clear()
 
     def clear(self) -> None:
         """Discard all events without returning their tokens. No response may be awaiting its CONFIRM."""
@@ -229,6 +236,7 @@ class EventBuffer:
         `choices` is updated in place: counts are reduced, and completed choices are removed.
         """
         out: list[bytes] = []
+        self._is_loss_new = False
         while choices:
             choice = choices[0]
             run: list[Events] = []  # events that share one header
@@ -286,9 +294,8 @@ class EventBuffer:
                 del self._entries[buffered.event_class][buffered.rank][buffered.number]
                 tokens.append(buffered.events.token)
         self._reported.clear()
-        self._overflowed = {
-            event_class for event_class in self._overflowed if self.capacity(event_class) <= 0
-        }
+        if not self._is_loss_new:
+            self._overflowed = {number for number in self._overflowed if self.capacity(number) <= 0}
         return tokens
 
     def requeue_unconfirmed(self) -> list[object]:

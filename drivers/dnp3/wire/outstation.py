@@ -408,6 +408,7 @@ class OutstationSession:
 
     def _indications(self) -> Indications:
         indications = self._state | self.buffer.indications()
+        self.buffer.on_indicated()
         if self._restarted:
             indications |= Indications.DEVICE_RESTART
         return indications | Indications.BROADCAST if self._broadcast is not None else indications

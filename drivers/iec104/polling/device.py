@@ -140,6 +140,9 @@ class Device:
             self._timetable.set("interrogation", now_ns + poll_settings.interrogate_every_ns)
         if poll_settings.counters_every_ns:
             self._timetable.repeat("counters", poll_settings.counters_every_ns, now_ns, by_clock=True)
+            # After a reset, each total is a period's increase, which a further read would count twice.
+            if poll_settings.freeze is not Freeze.FREEZE_AND_RESET:
+                self._read_counters(now_ns)
 
     def on_transfer_stop(self) -> None:
         """Handle the end of data transfer by cancelling all scheduled and pending requests."""
@@ -153,6 +156,9 @@ class Device:
         """Schedule an immediate interrogation if data transfer is started."""
         if self._is_started:
             self._timetable.set("interrogation", now_ns)
+            # If the gateway freezes them, a read would only make the last total look new.
+            if self._poll_settings.counters_every_ns and self._poll_settings.freeze is Freeze.READ:
+                self._read_counters(now_ns)
 
     def handle_report(self, asdu: Asdu, *, received_ns: int, now_ns: int) -> None:
         """Handle an ASDU that carries values."""
@@ -239,7 +245,7 @@ class Device:
                 self._next_reread_ns = now_ns + REREAD_INTERVAL_NS
                 self._interrogate(now_ns)
                 if poll_settings.counters_every_ns:
-                    self._inquiries.enqueue(inquiry.counters(poll_settings.counter_groups), now_ns)
+                    self._read_counters(now_ns)
             # without the freeze, a read would repeat the previous period
             elif poll_settings.freeze is Freeze.READ or not self.guard.is_read_only():
                 self._inquiries.enqueue(
@@ -258,6 +264,9 @@ class Device:
         if self._poll_settings.interrogate_every_ns:
             self._timetable.set("interrogation", now_ns + self._poll_settings.interrogate_every_ns)
         self._inquiries.enqueue(inquiry.interrogation(self._poll_settings.groups), now_ns)
+
+    def _read_counters(self, now_ns: int) -> None:
+        self._inquiries.enqueue(inquiry.counters(self._poll_settings.counter_groups), now_ns)
 
     def _set_clock(self, now_ns: int) -> None:
         self._timetable.set("clock", now_ns + self._poll_settings.set_clock_every_ns)

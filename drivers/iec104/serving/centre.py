@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from drivers.iec104.serving.asdu_queue import AsduQueue, EventAsdu
 from drivers.iec104.serving.event_encoder import EventEncoder
 from drivers.iec104.serving.file_server import FileServer
+from drivers.iec104.serving.freezing import Freezer
 from drivers.iec104.serving.inbox import Inbox
 from drivers.iec104.serving.mirrors import Mirrors
 from drivers.iec104.serving.operating import CommandHandler
@@ -177,7 +178,7 @@ class Client:
             self._file_server,
             self._inbox,
             group.encoder.parameters,
-            freezes=group.encoder.freezes,
+            freezer=Freezer(server.state, group.encoder.freezes, launch=server.launch, clock=server.clock),
             group_clock=group.encoder.clock,
             clock=server.clock,
         )
@@ -325,6 +326,7 @@ class Client:
         encoder, (urgent, other) = self._group.encoder, self._group.feed.windows()
         after = encoder.urgent.taken + urgent, encoder.other.taken + other
         self._answers.append(PendingResponse(asdus, after, name))
+        self.wake()
         return True
 
     def end(self, name: tuple[int, ...]) -> bool:

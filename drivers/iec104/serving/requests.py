@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Final, Protocol
@@ -13,6 +14,7 @@ import msgspec
 
 from drivers.iec104.information import COMMAND_OF
 from drivers.iec104.serving.file_server import Files, FileServer
+from drivers.iec104.serving.freezing import Freezer
 from drivers.iec104.serving.group_clock import VALID_HOURS, GroupClock
 from drivers.iec104.serving.inbox import UPLOAD_TYPES, Inbox
 from drivers.iec104.serving.operating import CommandHandler
@@ -35,6 +37,7 @@ from gateway.core import quality as q
 from gateway.core.clock import Clock, unsynchronised_reason
 from gateway.core.point import Layout
 from gateway.core.server import DeviceReader
+from gateway.core.snapshot import Snapshot
 from gateway.kit.centre_time import CentreTime
 from gateway.pipeline.commands.checks import seconds
 from gateway.pipeline.flow.values.point_in_time import PointInTimeView, SnapshotGetter
@@ -98,8 +101,12 @@ class ServerState(msgspec.Struct, kw_only=True):
 
     def snapshot(self, layouts: Iterable[Layout], now_ns: int) -> PointInTimeView:
         """Return a snapshot of the current values."""
+        return PointInTimeView(self.values, layouts, now_ns=now_ns, stale_ns=self.stale_ns)
+
+    def values(self, layout: Layout) -> Snapshot:
+        """Return the live values of a layout."""
         assert self.look is not None  # set by `bind` before the server runs
-        return PointInTimeView(self.look, layouts, now_ns=now_ns, stale_ns=self.stale_ns)
+        return self.look(layout)
 
 
 class Host(Protocol):
@@ -134,12 +141,11 @@ class Requests:
         inbox: Inbox,
         parameters: Parameters,
         *,
-        freezes: Counter[tuple[int, int]],
+        freezer: Freezer,
         group_clock: GroupClock,
         clock: Clock,
     ) -> None:
-        """`freezes` counts those of the client's group, so that their numbers continue after a reconnect."""
-        self._freezes: Final = freezes
+        self._freezer: Final = freezer
         self._state: Final = state
         self._host: Final = host
         self._command_handler: Final = command_handler
@@ -149,8 +155,6 @@ class Requests:
         self._clock: Final = clock
         self._group_clock: Final = group_clock
         self._warned_ns: int | None = None  # time of the last warning about a command's age
-        # counter snapshots frozen by the client, by common address and counter group
-        self._frozen: Final[dict[tuple[int, int], FrozenCounters]] = {}
         self._handlers: Final[Mapping[int, Callable[[Asdu, ServedStation], None]]] = {
             TypeId.C_IC_NA_1: self._interrogate,
             TypeId.C_CI_NA_1: self._interrogate_counters,
@@ -316,7 +320,12 @@ class Requests:
         # each cause has the same number as its qualifier
         self._respond(asdu, station, [(chunks, None)], cause=qualifier)
 
-    def _interrogate_counters(self, asdu: Asdu, station: ServedStation) -> None:
+    def _interrogate_counters(self, asdu: Asdu, _station: ServedStation) -> None:
+        if not self._freezer.in_turn(partial(self._handle_counter_request, asdu)):
+            self._decline(asdu)
+
+    def _handle_counter_request(self, asdu: Asdu) -> None:
+        station = self._state.stations[asdu.common_address]
         request, freeze = asdu.columns[0][0] & RQT_MASK, asdu.columns[0][0] >> FREEZE_SHIFT
         if request == QCC_GENERAL:
             groups = station.counter_groups
@@ -327,16 +336,14 @@ class Requests:
             return
         if freeze == Freeze.READ or asdu.cause == Cause.DEACTIVATION:
             cause = Cause.REQUESTED_BY_GENERAL_COUNTER + (request if request != QCC_GENERAL else 0)
-            parts = [(groups[group], self._frozen.get((station.common_address, group))) for group in groups]
+            parts = [
+                (groups[group], self._freezer.frozen.get((station.common_address, group))) for group in groups
+            ]
             self._respond(asdu, station, parts, cause=cause)
         elif freeze == Freeze.FREEZE:
-            moment = self._state.snapshot(station.layouts, self._clock.monotonic_ns())
-            for group in groups:
-                key = station.common_address, group
-                self._freezes[key] += 1
-                self._frozen[key] = FrozenCounters(moment, self._freezes[key])
             self.reply(asdu, Cause.ACTIVATION_CONFIRMATION)
-            self.reply(asdu, Cause.ACTIVATION_TERMINATION)
+            terminate = partial(self.reply, asdu, Cause.ACTIVATION_TERMINATION)
+            self._freezer.freeze(station.common_address, groups, terminate)
         else:  # the counters belong to the devices, so the gateway cannot reset them
             self._decline(asdu)
 
@@ -361,7 +368,7 @@ class Requests:
         current = self._state.snapshot(station.layouts, self._clock.monotonic_ns())
         asdus = chain.from_iterable(
             response_asdus(
-                chunks,
+                chunks if frozen is None else frozen.chunks,
                 current if frozen is None else frozen.moment,
                 freeze_number=0 if frozen is None else frozen.number,
                 common_address=station.common_address,

@@ -30,6 +30,7 @@ class FrozenCounters(msgspec.Struct, frozen=True):
 
     moment: PointInTimeView
     number: int
+    chunks: tuple[Chunk, ...]  # the counters that were served then
 
 
 def response_asdus(

@@ -16,6 +16,7 @@ from gateway.core import quality as q
 from gateway.core.point import Layout, Point, Value
 from gateway.core.quality import Quality
 from gateway.core.values.conversion import Conversion
+from gateway.kit.polled_totals import PolledTotal
 
 _WITH_TIME: Final = frozenset(
     type_id for type_id, layout in LAYOUTS.items() if layout.fields[-1:] == ("time",)
@@ -57,6 +58,7 @@ class ServedObject(msgspec.Struct, frozen=True, kw_only=True):
     source_device: str = ""  # the configured device behind `point`
     shows_position: bool = False  # as in `Tag`
     travel_ns: int = 0  # as in `Device`
+    total: PolledTotal | None = None
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "divisor", self.conversion.divisor())

@@ -246,7 +246,6 @@ class Iec104Server:
         client.queue_response(
             response_asdus(chunks, moment, common_address=station.common_address, cause=cause), name
         )
-        client.wake()
 
     def _accept(self, connection: Connection) -> Client | str:
         host = connection.peer.host

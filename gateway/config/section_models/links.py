@@ -207,6 +207,10 @@ class Device(Model):
         """Return whether the device has `sleeps: true`. A plug-in may use that key otherwise."""
         return self.sleeps is True and type(self).model_fields["sleeps"].description == _SLEEPS_DESCRIPTION
 
+    def polls_total(self, tag: Tag) -> bool:  # noqa: ARG002 - used by subclasses
+        """Return whether a counter without a scan class is updated only when the gateway asks for it."""
+        return False
+
     def travel_ns(self, tag: Tag) -> int:
         """Return the time in which a commanded switch must show its position: the command's timeout."""
         write, timeout_ns = getattr(tag, "write", None), getattr(self, "command_timeout_ns", None)

@@ -47,6 +47,7 @@ class PointTraits(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     kind: PointKind
     command_kind: PointKind  # differs from `kind` if, for example, a step position takes a set-point
     can_pulse: bool = False  # the point performs `Operation.PULSE`
+    takes_duration: bool = True  # false if the device alone defines the duration of that pulse
     is_repeatable: bool = True  # false if a write reaches the device as a pulse, a step or a double command
     is_trigger: bool = False  # true starts something, and false is rejected
     qualifiers: tuple[str, ...] = ()  # the names of the `Qualifier`s that it accepts

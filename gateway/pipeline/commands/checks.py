@@ -210,6 +210,13 @@ def _check_operation(writable: Writable, command: Command) -> Rejection | None:
             f"{qualifier.name} 0, or a tag of the sender's protocol whose commands have a {qualifier.name}"
         )
         return rejection(reason, RejectionCause.OPERATION)
+    is_timed_pulse = operation is Operation.PULSE and command.action.pulse_ns is not None
+    if is_timed_pulse and traits.can_pulse and not traits.takes_duration:
+        reason = (
+            f"{command.target}: found a pulse with a duration, expected one without: the station defines the "
+            "duration. If a master must send one, set write.pulse on the tag and pulse: true in expose"
+        )
+        return rejection(reason, RejectionCause.OPERATION)
     if traits.performs(operation):
         if traits.command_kind is not PointKind.STEP or command.value == STEP_CODES.get(operation):
             return None

@@ -33,6 +33,7 @@ from gateway.pipeline.flow.scans.scan_throttle import ScanThrottle
 from gateway.pipeline.flow.stages.ageing import Ageing
 from gateway.pipeline.flow.stages.conversions import Conversions
 from gateway.pipeline.flow.stages.derived_tags import DerivedTags
+from gateway.pipeline.flow.stages.intermediate_states import IntermediateStates
 from gateway.pipeline.flow.stages.manual_values import ManualValues
 from gateway.pipeline.flow.stages.partial_scans import PartialScans
 from gateway.pipeline.flow.stages.recording import Recording
@@ -66,8 +67,9 @@ class Hub:
 
     # For speed: CPython is slower with 30 or more attributes in `__dict__`.
     __slots__ = (
-        "__dict__", "__weakref__", "_checked_routes", "_clock", "_frozen", "_held_ns", "_journal", "_routes",
-        "_sequencer", "_urgent", "counters", "derived", "image", "pace", "staleness",
+        "__dict__", "__weakref__", "_checked_routes", "_clock", "_frozen", "_held_ns", "_intermediates",
+        "_journal", "_routes", "_sequencer", "_urgent", "counters", "derived", "image", "on_overflow", "pace",
+        "staleness",
     )  # fmt: skip
 
     def __init__(
@@ -94,6 +96,7 @@ class Hub:
         self._urgent = self._held_ns = 0
         self.run_id: Final = start_seq or epoch  # also differs between runs that share an epoch
         self.offline_reason: Callable[[str], str] = lambda _device: ""
+        self.on_overflow: Callable[[str], None] = lambda _device: None  # see `gateway.kit.lost_events`
 
         # what the stages share
         self.image = image
@@ -109,6 +112,7 @@ class Hub:
         self._last_values: Final = LastValues(self._sequencer)
         self._times: Final = TimeChecks(clock, marks_time=marks_time)
         self.source_times: Final = self._times.source_times
+        self._intermediates: Final = IntermediateStates(self.arm)
         self._conversions: Final = Conversions()
         self.derived: Final = DerivedTags(self, clock, self._last_values, self.source_times, self.messages)
         self._manual: Final = ManualValues(self, clock, self._frozen, self.derived)
@@ -144,6 +148,7 @@ class Hub:
         # the stages, in order
         checks: list[Stage] = [
             WholeMessages(parts, self._sequencer, self.derived),  # for records and rows of tables
+            self._intermediates,  # holds back the intermediate state of a moving switch
             self._times,  # splits off older events, and marks doubtful times
             PartialScans(self.read_in_parts, reports, self.derived),  # ends a scan that came in parts
             self._conversions,  # raw values become engineering values
@@ -182,6 +187,7 @@ class Hub:
     def configure(self, plan: HubPlan, previous: EarlierState | None = None) -> None:
         """Apply a configuration. Sequence numbers continue, and whatever is unchanged keeps its state."""
         previous = previous or EarlierState()
+        self._intermediates.configure(plan.intermediate_ns)
         self._convert(plan.expressions)
         self.supplied = plan.supplied
         self._connect(plan.streams, plan.image, plan.history)
@@ -361,6 +367,8 @@ class Hub:
         """Emit the heartbeats, deferred changes, derived tags and marks of held values that are due."""
         if self._frozen.held:
             self._ageing.announce_held(now_ns)
+        if self._intermediates.held and not self.is_blocked():
+            self._intermediates.release(now_ns, self.put)
         self.derived.on_deadline(now_ns)
         self._reports.emit_due(now_ns)
         self.arm(not_before_ns=now_ns + 1)
@@ -368,7 +376,11 @@ class Hub:
     def arm(self, *, not_before_ns: int = 0) -> None:
         """Schedule `on_deadline` for the earliest deadline."""
         due_ns = self._reports.heap[0][0] if self._reports.heap else None
-        if (next_ns := self.derived.deadline_ns()) is not None:
+        next_ns = self.derived.deadline_ns()
+        if self._intermediates.held:
+            held_ns = self._intermediates.deadline_ns()
+            next_ns = held_ns if next_ns is None else min(next_ns, held_ns)
+        if next_ns is not None:
             next_ns = max(next_ns, not_before_ns + (BLOCKED_WAIT_NS if self.is_blocked() else 0))
             due_ns = next_ns if due_ns is None else min(due_ns, next_ns)
         if self._frozen.held:  # as soon as the driver returns, so that its whole backlog needs only one mark

@@ -32,6 +32,7 @@ class HubPlan(msgspec.Struct, frozen=True, kw_only=True):
     time_policies: Mapping[Layout, TimePolicy] = {}
     stale_after_ns: Mapping[Layout, int] = {}
     expressions: Mapping[Layout, BlockExpressions] = {}
+    intermediate_ns: Mapping[Layout, Mapping[int, int]] = {}  # see `IntermediateStates`
     last_values: LastValuePlan | None = None
     calculated: VirtualPlan = msgspec.field(default_factory=VirtualPlan)
 

@@ -222,8 +222,8 @@ def test_counters_are_frozen_and_read_on_the_quarter_of_an_hour() -> None:
         await wait_until_started(rig)
         await asyncio.sleep(1800)
         requests = [(at, asdu) for at, asdu in rig.station.asked if asdu.type_id == TypeId.C_CI_NA_1]
-        assert [asdu.column("qcc")[0] for _at, asdu in requests] == [0x45, 0x05] * 2
-        wall_ns = [at * 1_000_000 + rig.clock.wall_ns() - asyncio_ns() for at, _asdu in requests[::2]]
+        assert [asdu.column("qcc")[0] for _at, asdu in requests] == [0x05] + [0x45, 0x05] * 2
+        wall_ns = [at * 1_000_000 + rig.clock.wall_ns() - asyncio_ns() for at, _asdu in requests[1::2]]
         assert all(time_ns % (900 * 10**9) < 10**9 for time_ns in wall_ns)
 
     def asyncio_ns() -> int:

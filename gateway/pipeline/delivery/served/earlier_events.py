@@ -13,6 +13,7 @@ from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.formatting import format_count
+from gateway.core.point import INTERNAL_PREFIX
 from gateway.core.quality import NOT_YET_READ
 from gateway.core.snapshot import reading_of
 from gateway.disk.filesystem import FileSystem
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from gateway.pipeline.delivery.served.client_addresses import ClientAddresses
     from gateway.pipeline.delivery.served.relay import Relay
     from gateway.pipeline.flow.outboxes.replayed_states import ReplayedStates
+    from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
 
 _NAMED: Final = 5  # addresses that a notice lists
 
@@ -65,11 +67,13 @@ class EarlierEvents:
         self._relays: Final[dict[str, Relay]] = {}  # by consumer name
         self._replayed: Final[dict[str, tuple[ReplayedStates, ...]]] = {}  # by consumer name
         self._clients: ClientAddresses | None = None  # only a site with such a server loads it
+        self._feeds: Final[dict[str, ServerFeed]] = {}  # by consumer name
         self._routes: Final[dict[tuple[str, tuple[int, ...], str, str], EventRoutes]] = {}
         self._servers: dict[str, str] = {}  # link names, by stream key
         self._notices: tuple[str, ...] | None = None
         self._is_reload = False  # a start sends every state anyway
         self._new_points: Final[dict[str, dict[str, str]]] = {}  # by consumer name, until they are sent
+        hub.on_overflow = self._on_overflow
 
     def set_site(self, site: Site) -> None:
         """Commit the prepared table. Call it after `Deliveries.set_site`, before the next record."""
@@ -122,6 +126,7 @@ class EarlierEvents:
                 self._addresses, self._deliveries, self._on_rewind
             )
             self._clients.attach(consumer, feed)
+            self._feeds[consumer] = feed
             feed.configured_at = self._hub.position
             feed.ordered_until = self._addresses.stored.ordered_until
             if consumer not in self._replayed:
@@ -149,9 +154,20 @@ class EarlierEvents:
         self.attach(consumer, feed)
 
     def _remove_relay(self, consumer: str) -> None:
+        self._feeds.pop(consumer, None)
         self._replayed.pop(consumer, None)
         if (relay := self._relays.pop(consumer, None)) is not None:
             relay.is_attached = False
+
+    def _on_overflow(self, device: str) -> None:
+        """Tell the feeds that have events of a device that it has lost some."""
+        for consumer, feed in self._feeds.items():
+            layouts = (
+                layout for item in self._deliveries.for_consumer(consumer) for layout in item.stream.columns
+            )
+            if any(layout.device.removeprefix(INTERNAL_PREFIX) == device for layout in layouts):
+                feed.overflows += 1
+                feed.wake()
 
     def origin_of(self, entry: DeliveryEntry) -> Origin | None:
         """Return the origin of a record, or None if it was accepted under the current table."""

@@ -92,6 +92,7 @@ class ServerFeed(DeliveryQueue):
         # Up to here, the second lane may have events of points that are urgent now. Nothing overtakes them.
         self.ordered_until: Position | None = None
         self.lost_ns: Mapping[str, int] = {}  # by device: an outage that began before this feed
+        self.overflows = 0  # of the devices whose events it has
         self.on_start: Callable[[str], bool] = lambda _host: False  # see `start_for`
 
     def connect(self, lanes: Sequence[Sequence[Outbox]]) -> None:

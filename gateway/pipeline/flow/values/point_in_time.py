@@ -39,6 +39,16 @@ class PointInTimeView:
         self._now_ns: Final = now_ns
         self._stale_ns: Final = stale_ns
 
+    def mark_stale(self, places: Iterable[tuple[Layout, int]]) -> None:
+        """Mark the points in these columns as stale, whatever their age."""
+        for layout, column in places:
+            view = self._views[layout]
+            quality = list(
+                view.quality if isinstance(view.quality, tuple) else (view.quality,) * len(view.values)
+            )
+            quality[column] = q.worst(quality[column], _STALE)
+            self._views[layout] = msgspec.structs.replace(view, quality=tuple(quality))
+
     def read_point(self, layout: Layout, column: int) -> tuple[Value, Quality, int | None]:
         """Return the value, quality and native flags of a point."""
         view = self._views[layout]

@@ -44,7 +44,7 @@ def frozen_database(points: int) -> StaticData:
     image = Image([layout])
     image.update(Batch(layout=layout, values=tuple(range(points)), received_ns=1, monotonic_ns=1))
     data.look = image.snapshot
-    data.freeze(data.points(20, None))
+    data.keep_frozen(data.rows(data.points(20, None)), 10**18)
     return data
 
 

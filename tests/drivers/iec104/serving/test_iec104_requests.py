@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from drivers.iec104.information import FAMILIES
 from drivers.iec104.serving.file_server import FileServer, Listing
+from drivers.iec104.serving.freezing import Freezer
 from drivers.iec104.serving.group_clock import GroupClock
 from drivers.iec104.serving.inbox import Inbox
 from drivers.iec104.serving.mirrors import Mirrors
@@ -151,7 +152,7 @@ def station() -> tuple[Host, FakeCommandService, Requests]:
         shelf,
         inbox,
         Parameters(),
-        freezes=Counter(),
+        freezer=Freezer(plant, Counter(), launch=launch, clock=clock),
         group_clock=GroupClock(),
         clock=clock,
     )

@@ -6,6 +6,8 @@ import pytest
 
 from drivers.iec104.wire.asdu import Asdu, confirmation
 from drivers.iec104.wire.terms import Cause, TypeId
+from gateway.core.command import Action, Operation, RejectionCause
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from tests.drivers.iec104.controlled import Master
 from tests.drivers.iec104.station_site import StationSite
 from tests.support.virtual_time import run
@@ -187,3 +189,14 @@ def test_a_moving_switch_blocks_others_only_if_the_site_asks_for_that(tmp_path, 
 
     limit = ("common_address: 3", "common_address: 3\n    commands_at_once: 1")
     play(tmp_path, story, ("pulse: long", keys), *[limit] * is_one_at_a_time)
+
+
+def test_a_timed_pulse_is_an_operation_that_a_station_lacks(tmp_path):
+    async def story(bay):
+        commands = bay.site.gateway._ports.host(CommandDispatcher)
+        pulse = Action(Operation.PULSE, 500_000_000)
+        result = await commands.command("rtu", "horn", True, issuer="test", action=pulse)
+        assert result.cause is RejectionCause.OPERATION
+        assert "pulse: true" in result.reason
+
+    play(tmp_path, story, ("      tap:", "      horn: {at: 8, type: single, write: {}}\n      tap:"))
