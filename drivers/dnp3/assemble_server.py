@@ -28,6 +28,7 @@ from drivers.dnp3.serving.line import Line
 from drivers.dnp3.serving.outstation_events import OutstationEvents
 from drivers.dnp3.serving.outstation_parts import OutstationParts, compile_outstation, expose_rule_model
 from drivers.dnp3.serving.peer import Master, OutstationState
+from drivers.dnp3.serving.point_table import PointTable
 from drivers.dnp3.serving.request_handler import Policy
 from drivers.dnp3.serving.server import Dnp3Server, MakeListener
 from drivers.dnp3.timestamps import Zone, time_ms
@@ -41,11 +42,13 @@ from drivers.dnp3.wire.update_keys import Authority
 from gateway.aio.server.listener import Connection, EvictionPolicy, Listener, Medium
 from gateway.aio.server.listener import Limits as ListenerLimits
 from gateway.config.parsing.scalars import choice
+from gateway.config.resolve.served_tables import session_settings
 from gateway.config.site import LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.ports import CommandService
+from gateway.core.server import CompiledServer
 from gateway.core.tasks import Launch
 from gateway.kit.link_keys import tls_files
 from gateway.kit.served_columns import columns_by_name, stale_after
@@ -55,7 +58,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
     """A compiled outstation link: everything that can be prepared without network I/O."""
 
     link: LinkSpec
-    made_from: tuple[object, ...]  # compared to detect configuration changes
+    made_from: tuple[object, ...]  # if a new configuration changes this, the server restarts
     outstations: tuple[OutstationParts, ...]
     keys: dict[int, tuple[UserKey, ...]]  # Secure Authentication keys, by master address
     authorities: dict[int, Authority]  # key change authorities, by local address
@@ -99,19 +102,9 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
     authorities, authority_faults = _open_authorities(link)
     points = [point for parts in outstations for point in parts.shown]
     used = {point.layout for point in points}
-    attributes = tuple([outstation.says for outstation in outstations])
-    rule_texts = tuple(rule.content() for rule in rules)
     return ServerParts(
         link=link,
-        made_from=(
-            link,
-            rule_texts,
-            frozenset(used),
-            tls_files(model).digest(),
-            attributes,
-            keys,
-            authorities,
-        ),
+        made_from=(link, session_settings(site, link.name), tls_files(model).digest(), keys, authorities),
         outstations=tuple(outstations),
         stale_ns=stale_after(site, used),
         tls=tls,
@@ -128,7 +121,7 @@ def make_server(
     model, name = _link(parts.link), parts.link.name
     notes = [
         OutstationEvents(
-            outstation.notes,
+            (),
             server=server_name(name, outstation.name),
             offline_reason=command_service.offline_reason,
             clock=clock,
@@ -137,16 +130,17 @@ def make_server(
     ]
     data = [
         StaticData(
-            [point for point in outstation.shown if not point.is_command_only],
-            stale_ns=parts.stale_ns,
-            device_attributes=outstation.says,
+            (),
+            stale_ns={},
+            device_attributes={},
             now_ns=clock.monotonic_ns,
             wall_ns=clock.wall_ns,
             frozen=events.frozen,
             zone=Zone(model.time_zone),
         )
-        for outstation, events in zip(parts.outstations, notes, strict=True)
+        for events in notes
     ]
+    tables = [PointTable(static, events) for static, events in zip(data, notes, strict=True)]
     server = Dnp3Server(
         name=name,
         data=data,
@@ -160,9 +154,11 @@ def make_server(
         listener=_listener(name, model, parts.tls, clock) if model.is_listening else None,
         endpoint=None if model.is_listening else make_endpoint(name, model, clock=clock, tls=parts.tls),
         notes=notes,
+        adapt=partial(_adapt, tables),
     )
+    server.adapt(parts)
     security_settings = SecuritySettings(aggressive=model.aggressive_mode == "accept")
-    for outstation, static, events in zip(parts.outstations, data, notes, strict=True):
+    for outstation, static, events, table in zip(parts.outstations, data, notes, tables, strict=True):
         policy = Policy(
             takes_clock=model.clock == "accept",
             takes_restart=model.restart == "accept",
@@ -175,10 +171,8 @@ def make_server(
             outstation=outstation.name,
             local=outstation.local,
             data=static,
-            outputs={
-                (point.family.command, point.index): point for point in outstation.shown if point.is_writable
-            },
-            events_of=outstation.served_points_lookup(),
+            outputs=table.outputs,
+            events_of=table.events_of,
             policy=policy,
             paths=outstation.files,
             read=server.read,
@@ -212,6 +206,12 @@ def make_server(
             for master, master_config in model.masters.items()
         )
     return server
+
+
+def _adapt(tables: Sequence[PointTable], parts: CompiledServer) -> None:
+    assert isinstance(parts, ServerParts)
+    for table, outstation in zip(tables, parts.outstations, strict=True):
+        table.replace(outstation, parts.stale_ns)
 
 
 def _session(

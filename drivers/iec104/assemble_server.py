@@ -14,7 +14,6 @@ from drivers.iec104.serving.requests import Policy, ServerState
 from drivers.iec104.serving.served import (
     Send,
     ServedObject,
-    ServedStation,
     event_type_of,
     type_without_timestamp,
 )
@@ -22,7 +21,7 @@ from drivers.iec104.serving.server import Iec104Server
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
 from gateway.aio.server.listener import EvictionPolicy, Limits, Listener, Medium
-from gateway.config.resolve.served_tables import source_of
+from gateway.config.resolve.served_tables import session_settings, source_of
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
@@ -31,7 +30,7 @@ from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.kit.link_keys import open_tls, tls_files
 from gateway.kit.polled_totals import polled_total
-from gateway.kit.served_columns import columns_by_name, served_columns, stale_after
+from gateway.kit.served_columns import columns_by_name, stale_after
 
 _STATES: Final = frozenset({"single", "double", "step", "bitstring", "packed_single"})
 _TEXTS: Final = frozenset({ValueType.STRING, ValueType.BYTES})
@@ -44,7 +43,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
     """A compiled server: everything that can be built without network I/O."""
 
     link: LinkSpec
-    made_from: tuple[object, ...]  # compared to detect whether a new configuration changes the server
+    made_from: tuple[object, ...]  # if a new configuration changes this, the server restarts
     served: tuple[ServedObject, ...]
     files: dict[tuple[int, int], Path]
     stale_ns: dict[Layout, int]
@@ -87,12 +86,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
     used = {obj.layout for obj in served}
     return ServerParts(
         link=link,
-        made_from=(
-            link,
-            tuple(rule.content() for rule in rules),
-            frozenset(used),
-            tls_files(_link(link)).digest(),
-        ),
+        made_from=(link, session_settings(site, link.name), tls_files(_link(link)).digest()),
         served=tuple(served),
         files=_served_files(rules),
         stale_ns=stale_after(site, used),
@@ -107,14 +101,10 @@ def make_server(
     """Build the server of a link. No socket is opened until `run` is called."""
     model, name = _link(parts.link), parts.link.name
     codec = model.codec()
-    stations = {
-        address: ServedStation(address, [obj for obj in parts.served if obj.common_address == address], codec)
-        for address in sorted({obj.common_address for obj in parts.served})
-    }
-    plant = ServerState(
-        stations=stations,
+    state = ServerState(
+        stations={},
         broadcast=(1 << 8 * codec.sizes.common_address) - 1,
-        stale_ns=parts.stale_ns,
+        stale_ns={},
         zone=Zone(model.time_zone),
         policy=Policy(
             takes_clock=model.clock != "refuse",
@@ -132,13 +122,11 @@ def make_server(
         full=EvictionPolicy(model.full),
         allow=tuple(network for networks in model.clients.values() for network in networks),
     )
-    return Iec104Server(
+    server = Iec104Server(
         name=name,
-        state=plant,
+        state=state,
         groups=model.networks(),
-        objects_of=served_columns(
-            (obj.point.name, obj) for obj in parts.served if obj.send in {Send.SPONTANEOUS, Send.BACKGROUND}
-        ),
+        objects_of=lambda _layout: {},
         settings=model.settings(Acknowledgement.ON_RECEIPT),
         codec=codec,
         command_service=command_service,
@@ -159,6 +147,8 @@ def make_server(
             limits=limits,
         ),
     )
+    server.adapt(parts)
+    return server
 
 
 def _build_served_object(

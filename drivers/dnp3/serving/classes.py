@@ -19,11 +19,11 @@ class Classes:
     def __init__(self, data: StaticData) -> None:
         self.changes = 0  # number of assignment requests applied
         self._data: Final = data
-        self._assigned: Final[dict[ServedPoint, int]] = {}  # bounded by the number of points
+        self._assigned: Final[dict[tuple[int, int], int]] = {}  # by static group and index
 
     def event_class(self, served: ServedPoint) -> int:
         """Return a point's event class for this master; 0 means no events."""
-        return self._assigned.get(served, served.event_class)
+        return self._assigned.get((served.family.static, served.index), served.event_class)
 
     def assign(self, objects: Sequence[Objects]) -> Indications:
         """Apply an ASSIGN_CLASS request, in which each class header is followed by its points.
@@ -31,7 +31,7 @@ class Classes:
         Nothing is applied if any part is rejected. A point that is configured without events accepts only
         class 0.
         """
-        assignments: dict[ServedPoint, int] = {}
+        assignments: dict[tuple[int, int], int] = {}
         number: int | None = None
         for header in objects:
             if header.group == CLASS_GROUP:
@@ -45,7 +45,7 @@ class Classes:
                 return Indications.PARAMETER_ERROR
             if number and not all(point.event_class for point in points):
                 return Indications.PARAMETER_ERROR
-            assignments |= dict.fromkeys(points, number)
+            assignments |= {(header.group, point.index): number for point in points}
         self._assigned.update(assignments)
         self.changes += 1
         return Indications(0) if assignments else Indications.PARAMETER_ERROR

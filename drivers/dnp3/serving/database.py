@@ -37,7 +37,7 @@ _PointState = tuple[int, Any, int]
 
 
 class StaticData:
-    """The `Database` shared by all master sessions. Points are indexed once, at startup."""
+    """The `Database` shared by all master sessions."""
 
     def __init__(
         self,
@@ -58,25 +58,33 @@ class StaticData:
         """
         self.look: SnapshotGetter | None = None  # set before the server runs
         self.devices: DeviceReader | None = None  # for counters whose values are old
-        self.changes = 0  # number of deadband writes applied
+        self.changes = 0  # of the points and their deadbands
         self.zone: Final = zone
-        self._stale_ns: Final = stale_ns
-        self._device_attributes: Final = device_attributes
         self._now_ns: Final = now_ns
         self._wall_ns: Final = wall_ns
         self._on_frozen: Final = frozen
-        everything = sorted(served_points, key=lambda point: (point.family.static, point.index))
-        self._points: Final[dict[int, list[ServedPoint]]] = {}  # by static group, sorted by index
-        for point in everything:
+        self._deadbands: Final[
+            dict[int, float]
+        ] = {}  # of analog inputs, as masters wrote them, in their unit
+        self._frozen: dict[int, _PointState] = {}  # by index; bounded by the number of counters
+        self.set_points(served_points, stale_ns, device_attributes)
+
+    def set_points(
+        self,
+        served_points: Iterable[ServedPoint],
+        stale_ns: Mapping[Layout, int],
+        device_attributes: Mapping[int, attributes.Value],
+    ) -> None:
+        """Replace the points. Deadbands and frozen values stay with their indexes."""
+        self.changes += 1
+        self._stale_ns, self._device_attributes = stale_ns, device_attributes
+        self._points: dict[int, list[ServedPoint]] = {}  # by static group, sorted by index
+        for point in sorted(served_points, key=lambda point: (point.family.static, point.index)):
             self._points.setdefault(point.family.static, []).append(point)
-        self._indexes: Final = {
-            group: [point.index for point in points] for group, points in self._points.items()
-        }
-        self._contiguous_blocks: Final = {
+        self._indexes = {group: [point.index for point in points] for group, points in self._points.items()}
+        self._contiguous_blocks = {
             group: _contiguous_blocks(points) for group, points in self._points.items() if group != OCTETS
         }
-        self._deadbands: Final[dict[ServedPoint, float]] = {}  # written by masters, in the point's unit
-        self._frozen: dict[int, _PointState] = {}  # by index; bounded by the number of counters
 
     def __len__(self) -> int:
         return sum(map(len, self._points.values()))
@@ -136,11 +144,12 @@ class StaticData:
         """Return a point's event deadband in its unit: the value written by a master, or else the configured
         one.
         """
-        return self._deadbands.get(point, point.deadband)
+        is_analog = point.family.static == _ANALOG
+        return self._deadbands.get(point.index, point.deadband) if is_analog else point.deadband
 
     def set_deadbands(self, objects: Sequence[Objects]) -> Indications:
         """Apply written deadbands, given in counts, for all masters. Nothing is applied if any is invalid."""
-        deadbands: dict[ServedPoint, float] = {}
+        deadbands: dict[int, float] = {}
         for header in objects:
             if header.group != DEADBAND or not header.columns:
                 return Indications.OBJECT_UNKNOWN
@@ -148,7 +157,7 @@ class StaticData:
             for index, counts in zip(header.indexes, header.column("value"), strict=True):
                 if index not in points or not 0 <= counts < math.inf:
                     return Indications.PARAMETER_ERROR
-                deadbands[points[index]] = abs(counts * points[index].scale)
+                deadbands[index] = abs(counts * points[index].scale)
         self._deadbands.update(deadbands)
         self.changes += 1
         return Indications(0)

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.dnp3.serving.database import StaticData
+from drivers.dnp3.serving.database import COUNTER, StaticData
 from drivers.dnp3.serving.outstation_events import OutstationEvents, Row
 from drivers.dnp3.serving.served_point import ServedPoint
 from gateway.aio.tasks.waiting import wait_at_most
@@ -27,7 +27,7 @@ _POLL_S: Final = 1.0  # maximum sleep, because the wall clock may be adjusted
 class _Plan(msgspec.Struct):
     due_ns: int  # UTC, since 1970
     every_ns: int  # 0 for a single freeze
-    points: list[ServedPoint]
+    indexes: list[int]
 
 
 class Freezer:
@@ -97,7 +97,7 @@ class Freezer:
         if 0 < every_ns < EVERY_NS_MIN or (not every_ns and at_ns < now_ns):
             return False
         self.unschedule(chosen)
-        plan = _Plan(at_ns, every_ns, list(chosen))
+        plan = _Plan(at_ns, every_ns, [point.index for point in chosen])
         if plan.due_ns < now_ns:
             plan.due_ns = _next_ns(plan, now_ns)
         self._plans.append(plan)
@@ -106,10 +106,10 @@ class Freezer:
 
     def unschedule(self, chosen: Sequence[ServedPoint]) -> None:
         """Cancel all scheduled freezes of these counters."""
-        removed = frozenset(chosen)
+        removed = {point.index for point in chosen}
         for plan in self._plans:
-            plan.points = [point for point in plan.points if point not in removed]
-        self._plans = [plan for plan in self._plans if plan.points]
+            plan.indexes = [index for index in plan.indexes if index not in removed]
+        self._plans = [plan for plan in self._plans if plan.indexes]
 
     async def run(self) -> None:
         """Run the scheduled freezes until cancelled."""
@@ -117,7 +117,7 @@ class Freezer:
             now_ns = self._clock.wall_ns()
             due = [plan for plan in self._plans if plan.due_ns <= now_ns]
             for plan in due:
-                await self.freeze(plan.points)
+                await self.freeze(self._data.points(COUNTER, plan.indexes))
                 if plan.every_ns:
                     plan.due_ns = _next_ns(plan, now_ns)
             self._plans = [plan for plan in self._plans if plan.due_ns > now_ns]

@@ -56,18 +56,21 @@ class OutstationEvents:
         self._server: Final = server
         self._offline_reason: Final = offline_reason
         self._clock: Final = clock
-        notes = tuple(notes)
-        self._frozen: Final = {entry.of: entry.shown for entry in notes if entry.kind == FROZEN}
-        self._commanded: Final = {
+        self.set_notes(tuple(notes))
+
+    def set_notes(self, notes: Sequence[GeneratedEvent]) -> None:
+        """Replace the kinds of events that are generated."""
+        self._frozen = {entry.of.index: entry.shown for entry in notes if entry.kind == FROZEN}
+        self._commanded = {
             (entry.of.family.command, entry.of.index): entry for entry in notes if entry.kind == COMMANDED
         }
-        self._targets: Final[dict[str, list[GeneratedEvent]]] = {}
+        self._targets: dict[str, list[GeneratedEvent]] = {}
         for entry in self._commanded.values():
             self._targets.setdefault(entry.of.point.name, []).append(entry)
 
     def frozen(self, rows: Iterable[Row]) -> None:
         """Record events for counters that a master has frozen."""
-        self._record([(self._frozen[row[0]], *row[1:]) for row in rows if row[0] in self._frozen])
+        self._record([(self._frozen[row[0].index], *row[1:]) for row in rows if row[0].index in self._frozen])
 
     async def freeze(self, resettable: Sequence[ServedPoint], *, clear: bool) -> tuple[list[Row], int]:
         """Freeze resettable counters durably, and return their values and the freeze time.

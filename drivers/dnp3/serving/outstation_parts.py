@@ -11,7 +11,6 @@ import msgspec
 from drivers.dnp3.exposed import FROZEN, Dnp3Exposed, Dnp3Exposure, default_variation
 from drivers.dnp3.point_address import COMMANDS, FAMILIES, PointAddress
 from drivers.dnp3.serving.outstation_events import GeneratedEvent
-from drivers.dnp3.serving.reporting import EventsOf
 from drivers.dnp3.serving.served_point import ServedPoint
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.wire.attributes import Value
@@ -22,7 +21,6 @@ from gateway.config.site import ExposedPoint, ExposeRule, Site
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.kit.polled_totals import polled_total
-from gateway.kit.served_columns import served_columns
 
 _TEXTS: Final = frozenset({ValueType.STRING, ValueType.BYTES})
 _STATES: Final = frozenset({"bi", "dbi", "bo"})
@@ -46,14 +44,6 @@ class OutstationParts(msgspec.Struct, frozen=True, kw_only=True):
     notes: tuple[GeneratedEvent, ...]
     says: dict[int, Value]  # device attributes
     files: dict[str, Path]
-
-    def served_points_lookup(self) -> EventsOf:
-        """Return a function that maps a layout's columns to served points.
-
-        Points are matched by name, because the journal also holds layouts from earlier configurations.
-        """
-        points = [*self.shown, *(generated.shown for generated in self.notes)]
-        return served_columns((point.point.name, point) for point in points if point.event_class)
 
 
 def compile_outstation(

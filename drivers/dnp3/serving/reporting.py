@@ -85,7 +85,7 @@ class Reporter:
     ) -> None:
         """`class_of` returns a point's class, or 0 for no events.
 
-        `changes()` returns a counter that changes whenever `class_of` or `deadband_of` does. `wake()` is
+        `changes()` returns a counter that changes whenever the results of these functions do. `wake()` is
         called when `fill` may have new events.
         """
         self.feed: Final = ServerFeed(wake)
@@ -176,6 +176,11 @@ class Reporter:
 
     def _queue_entry(self, entry: DeliveryEntry, pending: deque[_PendingEvents]) -> None:
         """Put the events of an entry into the empty `pending`. Without any, it is finished immediately."""
+        if (changes := self._changes()) != self._seen:
+            self._seen = changes
+            self._blocks.clear()
+            self._served_columns.clear()
+            self._last = {served: last for served, last in self._last.items() if self._deadband_of(served)}
         if entry.is_historical and not self._serves_all(entry.batch):
             entry.drop_part(DropReason.NOT_CONFIGURED)
         pending += self._events_of_entry(entry)
@@ -273,10 +278,6 @@ class Reporter:
 
     def _blocks_of(self, batch: Batch) -> tuple[Block, ...]:
         """Return the blocks of a batch, cached while the layout's batches have the same columns."""
-        if (changes := self._changes()) != self._seen:
-            self._seen = changes
-            self._blocks.clear()
-            self._last = {served: last for served, last in self._last.items() if self._deadband_of(served)}
         columns, blocks = self._blocks.get(batch.layout, ((), ()))
         if columns != batch.columns:
             blocks = split_into_blocks(

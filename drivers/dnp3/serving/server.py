@@ -24,7 +24,7 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.driver import LinkReport
 from gateway.core.frames import FrameLog
 from gateway.core.ports import ServerEventLog
-from gateway.core.server import DeviceReader
+from gateway.core.server import CompiledServer, DeviceReader
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
@@ -57,6 +57,7 @@ class Dnp3Server:
         listener: MakeListener | None = None,
         endpoint: Endpoint | None = None,
         notes: Sequence[OutstationEvents] = (),
+        adapt: Callable[[CompiledServer], None] = lambda _parts: None,
     ) -> None:
         """Masters either connect to `listener(accept)` or are reached through `endpoint`.
 
@@ -69,7 +70,7 @@ class Dnp3Server:
         self.is_stream: Final = is_stream
         self.clock: Final = clock
         self.frames: Final = FrameLog(describe_log_entry)  # shared by all connections
-        self.points: Final = sum(map(len, data))
+        self.adapt: Final = adapt  # implements `AdaptingServer`
         self.exceptions: Final[Counter[str]] = Counter()  # rejected requests, by reason
         self.masters: Final[dict[tuple[int, int], Master]] = {}  # by (outstation address, master address)
         self.endpoint: Final = endpoint
@@ -82,6 +83,11 @@ class Dnp3Server:
         self.masters.update({(master.local, master.remote): master for master in masters})
 
     # Status
+
+    @property
+    def points(self) -> int:
+        """The number of served points."""
+        return sum(map(len, self.data))
 
     @property
     def feeds(self) -> Mapping[str, DeliveryQueue]:

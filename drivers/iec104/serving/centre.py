@@ -202,6 +202,8 @@ class Client:
             self._server.state.devices.read_now(device)
 
     def _read(self, served: ServedObject) -> tuple[Value, Quality, int | None]:
+        station = self._server.state.stations[served.common_address]
+        served = station.objects.get(served.address, served)  # a reload may have replaced it
         moment = self._server.state.snapshot((served.layout,), self._server.clock.monotonic_ns())
         return moment.read_point(served.layout, served.column)
 

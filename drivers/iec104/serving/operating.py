@@ -28,6 +28,8 @@ IN_PROGRESS_MAX: Final = 1024
 _AUDITED_MAX: Final = 256  # rejections above that limit that wait for the audit; others are only counted
 _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
 
+_Key: TypeAlias = tuple[int, int]
+"""The common address and the address of a command. Unlike its object, it outlasts a reload."""
 Reply: TypeAlias = Callable[..., None]
 """Mirrors a request back to the client: (the client's ASDU, cause, negative=…, reason=…)"""
 
@@ -67,7 +69,7 @@ class CommandHandler:
         self._reply: Final = reply
         self._now_ns: Final = now_ns
         self._select_ns: Final = select_ns
-        self._selections: dict[ServedObject, Selection] = {}  # at most IN_PROGRESS_MAX
+        self._selections: dict[_Key, Selection] = {}  # at most IN_PROGRESS_MAX
         self.in_progress = 0
 
     def handle(self, asdu: Asdu, served: ServedObject) -> None:
@@ -137,16 +139,16 @@ class CommandHandler:
     def expire(self) -> None:
         """Cancel expired selections. Call this once per second."""
         now_ns = self._now_ns()
-        for served, selection in list(self._selections.items()):
+        for key, selection in list(self._selections.items()):
             if selection.until_ns <= now_ns:
-                self._drop_selection(served)
+                self._cancel(self._selections.pop(key))
 
     # Select before operate
 
     def _select(self, asdu: Asdu, served: ServedObject, value: Value, action: Action) -> None:
         self._drop_selection(served)  # a new selection replaces the previous one
         selection = Selection(asdu.type_id, value, action, self._now_ns() + self._select_ns)
-        self._selections[served] = selection
+        self._selections[_key(served)] = selection
         self.in_progress += 1
         self._launch("iec104 select", self._request_selection(asdu, served, selection))
 
@@ -161,13 +163,13 @@ class CommandHandler:
             is_selected = result.outcome is Outcome.ACCEPTED
             if is_selected:
                 selection.id = result.id
-                if self._selections.get(served) is not selection:  # cancelled in the meantime
+                if self._selections.get(_key(served)) is not selection:  # cancelled in the meantime
                     is_selected = False
                     await self._command_service.cancel(result.id)
         finally:
             self.in_progress -= 1
-            if not is_selected and self._selections.get(served) is selection:
-                del self._selections[served]
+            if not is_selected and self._selections.get(_key(served)) is selection:
+                del self._selections[_key(served)]
             reason = _reason(result)
             self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_selected, reason=reason)
 
@@ -176,7 +178,7 @@ class CommandHandler:
         self._reply(asdu, Cause.DEACTIVATION_CONFIRMATION, negative=not was_selected)
 
     def _drop_selection(self, served: ServedObject) -> bool:
-        selection = self._selections.pop(served, None)
+        selection = self._selections.pop(_key(served), None)
         if selection is None:
             return False
         self._cancel(selection)
@@ -189,7 +191,7 @@ class CommandHandler:
     # Execute
 
     def _execute(self, asdu: Asdu, served: ServedObject, value: Value, action: Action) -> None:
-        selection = self._selections.get(served)
+        selection = self._selections.get(_key(served))
         fits = selection is None or (selection.id and (selection.value, selection.action) == (value, action))
         is_selected = selection is not None and selection.until_ns > self._now_ns()
         if not fits or (served.needs_select and not is_selected):
@@ -197,7 +199,7 @@ class CommandHandler:
             self._reject(asdu, _REASONS[RejectionCause.NOT_SELECTED])
             return
         if selection is not None:
-            del self._selections[served]
+            del self._selections[_key(served)]
         self.in_progress += 1
         self._launch("iec104 command", self._operate(asdu, served, value, action, selection))
 
@@ -267,6 +269,10 @@ _REASONS: Final[Mapping[RejectionCause, str]] = MappingProxyType(
 
 The protocol itself does not distinguish the reasons.
 """
+
+
+def _key(served: ServedObject) -> _Key:
+    return served.common_address, served.command_address
 
 
 def _reason(result: CommandResult | None) -> str:

@@ -10,7 +10,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 from drivers.iec104.serving.centre import ANSWERS, ANSWERS_MAX, TOO_MANY_RESPONSES, Client, Group
 from drivers.iec104.serving.event_encoder import EventEncoder, Objects, time_tag
@@ -18,7 +18,7 @@ from drivers.iec104.serving.file_server import Listing, Span, list_station_files
 from drivers.iec104.serving.operating import IN_PROGRESS_MAX, TOO_MANY_COMMANDS
 from drivers.iec104.serving.requests import ServerState
 from drivers.iec104.serving.responses import response_asdus
-from drivers.iec104.serving.served import Chunk, ServedStation
+from drivers.iec104.serving.served import Chunk, Send, ServedStation
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.describe import describe_for_frame_log
 from drivers.iec104.wire.files import FILE_SIZE_MAX
@@ -36,12 +36,16 @@ from gateway.core.frames import FrameLog
 from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Layout
 from gateway.core.ports import CommandService
-from gateway.core.server import DeviceReader
+from gateway.core.server import CompiledServer, DeviceReader
 from gateway.core.tasks import Launch
 from gateway.disk.exchange import read_or_log, write_atomic
 from gateway.kit.parse_error_log import ParseErrorLog
+from gateway.kit.served_columns import served_columns
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
+
+if TYPE_CHECKING:
+    from drivers.iec104.assemble_server import ServerParts
 
 SELECTION_CHECK_NS: Final = 1_000_000_000  # interval between checks for expired selections
 
@@ -97,21 +101,28 @@ class Iec104Server:
         self._due: dict[Cause, int] = {}
         self._timer: DeadlineTimer | None = None
         self._file_worker: Worker | None = None
+        self._objects_of = objects_of
         self.groups: Final = [
             Group(
                 name,
                 networks,
-                EventEncoder(objects_of=objects_of, codec=codec, zone=state.zone, returns=state.returns),
+                EventEncoder(
+                    objects_of=self._current_objects, codec=codec, zone=state.zone, returns=state.returns
+                ),
             )
             for name, networks in groups.items()
         ]
         self.feeds: Final[Mapping[str, DeliveryQueue]] = {group.name: group.feed for group in self.groups}
         self.clients: Final[OrderedSet[Client]] = OrderedSet()
-        self.points: Final = sum(station.point_count for station in state.stations.values())
         self.requests = 0
         self.listener: Final = listener(self._accept)
 
     # Status
+
+    @property
+    def points(self) -> int:
+        """The number of served points."""
+        return sum(station.point_count for station in self.state.stations.values())
 
     @property
     def exceptions(self) -> Counter[str]:
@@ -164,6 +175,32 @@ class Iec104Server:
 
     # Lifecycle
 
+    def adapt(self, parts: CompiledServer) -> None:
+        """Replace the served points, while the clients stay connected. Implements `AdaptingServer`."""
+        compiled = cast("ServerParts", parts)
+        served, self.state.stale_ns = compiled.served, compiled.stale_ns
+        self.state.stations = {
+            address: ServedStation(
+                address, [obj for obj in served if obj.common_address == address], self.codec
+            )
+            for address in sorted({obj.common_address for obj in served})
+        }
+        self._objects_of = served_columns(
+            (obj.point.name, obj) for obj in served if obj.send in {Send.SPONTANEOUS, Send.BACKGROUND}
+        )
+        self._schedule_periodic()
+
+    def _current_objects(self, layout: Layout) -> Objects:
+        return self._objects_of(layout)
+
+    def _schedule_periodic(self) -> None:
+        now_ns = self.clock.monotonic_ns()
+        self._due = {
+            cause: self._due.get(cause, now_ns + period_ns)
+            for cause, period_ns in self._periods.items()
+            if any(_periodic(station, cause) for station in self.state.stations.values())
+        }
+
     def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the current values."""
         self.state.look = look
@@ -175,11 +212,7 @@ class Iec104Server:
     async def run(self) -> None:
         """Serve until cancelled."""
         now_ns = self.clock.monotonic_ns()
-        self._due = {
-            cause: now_ns + period_ns
-            for cause, period_ns in self._periods.items()
-            if any(_periodic(station, cause) for station in self.state.stations.values())
-        }
+        self._schedule_periodic()
         self._timer = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self._on_timer)
         self._timer.set(self._next_check_ns(now_ns))
         self._file_worker = Worker("iec104-files")  # the thread starts when the first file is accessed

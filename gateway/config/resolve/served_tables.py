@@ -40,6 +40,14 @@ def served_version(site: Site) -> str:
     return f"{site.version} {hashlib.sha256(order.encode()).hexdigest()[:16]}"
 
 
+def session_settings(site: Site, server: str) -> str:
+    """Return a digest of the settings that a server with events cannot change while clients are connected."""
+    rules = site.exposed_on(server)
+    stations = sorted({repr(rule.model) for rule in rules if rule.points})
+    clears = sorted({rule.model.server for rule in rules for item in rule.points if item.model.is_clearable})
+    return hashlib.sha256(repr((site.links[server].model, stations, clears)).encode()).hexdigest()[:16]
+
+
 def is_numbered(rule: ExposeRule) -> bool:
     """Return whether a rule's points have addresses. Otherwise clients find them by name."""
     return bool(rule.points) and hasattr(rule.points[0].model, "at")

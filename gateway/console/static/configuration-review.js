@@ -54,7 +54,7 @@ function effects({ restarts, begins, ends, at_next_start: needsRestart, plan = [
     begins.length && `New: ${begins.join(", ")}.`,
     ends.length && `Removed: ${ends.join(", ")}.`,
     ...plan.filter(({ impact }) => impact === "note").map(note),
-    !restarts.length && !ends.length && !needsRestart.length && "No connection is interrupted.",
+    !restarts.length && !ends.length && !needsRestart.length && !plan.some(({ subject }) => subject === "sessions") && "No connection is interrupted.",
   ].filter(Boolean);
   return [
     serious.length && element("div", {}, serious.map((entry) => (entry.answers ? question(entry, answer) : consequence(entry)))),

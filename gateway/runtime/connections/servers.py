@@ -125,6 +125,12 @@ class Servers(FlowService[CompiledSite]):
             doubt = partial(self._addresses.rejection_reason, name)
             commands = self._commands.setdefault(name, BridgedCommandService(self._dispatcher, doubt))
             commands.set(section.bridges.inverses)
+        for name, server in self._running.items():
+            # now, because the next record that it takes may already have the new names
+            if server.driver.feeds and isinstance(server.driver, AdaptingServer) and name in section.servers:
+                server.parts = section.servers[name]
+                server.driver.adapt(server.parts)
+                server.driver.bind(lambda layout: self._snapshot(self._hub.image, layout))
         return ()
 
     async def start(self, section: CompiledSite) -> None:
@@ -132,7 +138,7 @@ class Servers(FlowService[CompiledSite]):
         values.
         """
         image = self._hub.image
-        snapshot = cache(partial(self._snapshot, image)) if self._addresses.warnings else image.snapshot
+        or_bad = cache(partial(self._snapshot, image))
         for name, parts in section.servers.items():
             server = self._running.get(name)
             if server is None:
@@ -154,9 +160,10 @@ class Servers(FlowService[CompiledSite]):
                 if isinstance(driver, FaultReportingDriver) and isinstance(alarms, ReportedAlarms):
                     driver.report_faults_to(alarms)
             running_server = self._running[name]
-            if server is not None and isinstance(running_server.driver, AdaptingServer):
+            has_events = bool(running_server.driver.feeds)  # then `connect` has adapted it
+            if server is not None and not has_events and isinstance(running_server.driver, AdaptingServer):
                 running_server.driver.adapt(parts)
-            running_server.driver.bind(snapshot)
+            running_server.driver.bind(or_bad if has_events or self._addresses.warnings else image.snapshot)
             self._attach_alarms(running_server)
             for consumer, feed in running_server.feeds_by_consumer.items():
                 if isinstance(feed, DeliveryQueue):
@@ -167,7 +174,7 @@ class Servers(FlowService[CompiledSite]):
                 self._supervisor.spawn(running_server.task, running_server.driver.run)
 
     def _snapshot(self, image: Image, layout: Layout) -> Snapshot:
-        """Return the live values of a layout, or bad ones for the placeholders of held addresses."""
+        """Return the live values of a layout. Those of held addresses and of replaced layouts are bad."""
         if image.has(layout):
             return image.snapshot(layout)
         snapshot = Snapshot(layout)

@@ -18,7 +18,7 @@ from gateway.core.probation import Probation
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
 from gateway.disk.state_file import StateFile, as_json
-from gateway.pipeline.delivery.served.event_routes import EventRoutes
+from gateway.pipeline.delivery.served.event_routes import EventRoutes, changed_addresses
 from gateway.pipeline.delivery.served.stored_tables import (
     Period,
     QueueOwner,
@@ -112,7 +112,9 @@ class ServedAddresses:
             is_promoting = _is_promoting(before.table, table)
             after = EarlierTable(table)
             routes = {name: EventRoutes(before, name, after, name) for name in table.servers}
-            self.redefined = [name for name, item in routes.items() if item.reasons]
+            self.redefined = [
+                name for name in before.table.servers if changed_addresses(before.table, table, name)
+            ]
             self.new_points = {name: item.new_points for name, item in routes.items()}
         if is_rollback:
             moves = {name: items for name, items in moves.items() if any(move.is_held for move in items)}

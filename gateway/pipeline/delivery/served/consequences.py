@@ -9,8 +9,8 @@ from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.changes.served_table import ServedTable
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.served.addresses import ServedAddresses
-from gateway.pipeline.delivery.served.event_routes import EventRoutes
-from gateway.pipeline.plan.changes.served_facts import TAG, NamedAddresses
+from gateway.pipeline.delivery.served.event_routes import EventRoutes, changed_addresses
+from gateway.pipeline.plan.changes.served_facts import TAG, NamedAddresses, ServerSessions
 from gateway.pipeline.plan.subscriptions import SERVER_PREFIX
 
 
@@ -19,6 +19,7 @@ def served_consequences(
 ) -> Iterator[Consequence]:
     """Yield the addresses that change their meaning, and the waiting events that this affects."""
     yield from _named(change)
+    yield from _sessions(change)
     table = change.new(ServedTable) or ServedTable()
     comparison = addresses.compare(table)
     if comparison is None:
@@ -32,6 +33,23 @@ def served_consequences(
                 summary = f"Events that wait for these addresses of the server {new} are set aside"
                 advice = "Let its clients receive them first. They are also sent if the change is undone."
                 yield from _entry(summary, reasons, advice, subject="backlogs")
+
+
+def _sessions(change: Change) -> Iterator[Consequence]:
+    old, new = change.old(ServerSessions), change.new(ServerSessions)
+    if old is None or new is None or change.is_start:
+        return
+    tables = [table or ServedTable() for table in (change.old(ServedTable), change.new(ServedTable))]
+    for name, settings in old.settings.items():
+        now = change.succession.links.get(name, name)
+        if now not in new.settings or (old == new and tables[0] == tables[1]):
+            continue
+        if (now, new.settings[now]) == (name, settings):
+            reasons = changed_addresses(tables[0], tables[1], name)
+        else:
+            reasons = ["its link or its stations change"]
+        summary = f"The server {now} restarts, and disconnects its clients"
+        yield from _entry(summary, reasons, "", impact=Impact.NOTE, subject="sessions")
 
 
 def _numbered(comparison: Comparison) -> Iterator[Consequence]:

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from gateway.core.changes.address_moves import EarlierTable
 from gateway.core.changes.outline import Outline, Succession
-from gateway.core.changes.served_table import EventSource, Row, Span
+from gateway.core.changes.served_table import EventSource, Row, ServedTable, Span
 from gateway.core.changes.stepwise_succession import StepwiseSuccession
 from gateway.core.point import Point, ValueType
 from gateway.pipeline.flow.outboxes.addressed_layout import AddressedLayout
@@ -62,6 +62,29 @@ class EventRoutes:
         for (span, kind), (row, source) in current.items():
             for group in () if kind else set(source.groups).difference(known.get((span, kind), ())):
                 self.new_points.setdefault(group, {})[source.point] = row.tag
+
+
+def changed_addresses(old: ServedTable, new: ServedTable, server: str) -> list[str]:
+    """Return why a server with events must restart for a new table. An added address needs no restart."""
+    before = old.servers.get(server, ())
+    if not any(row.events for row in before):
+        return []
+    succession, reasons = Succession(old.outline, new.outline), []
+    current = {row.spans[0]: row for row in new.servers.get(server, ())}
+    for row in before:
+        now = current.get(row.spans[0])
+        reason = "is removed" if now is None else _difference(succession, row, now, {})
+        if now is not None and not reason and row.events and not _queues(row) <= _queues(now):
+            reason = "sends its events through another queue"
+        if now is not None and not reason and not set(row.spans) <= set(now.spans):
+            reason = "loses its command address"
+        if reason:
+            reasons.append(f"{row.spans[0]} ({row.tag}) {reason}")
+    return reasons
+
+
+def _queues(row: Row) -> set[tuple[str, tuple[str, ...], bool]]:
+    return {(source.kind, source.groups, row.is_urgent) for source in row.events}
 
 
 def _sources(side: EarlierTable, server: str) -> Iterator[tuple[SourceId, Row, EventSource]]:

@@ -23,7 +23,7 @@ from gateway.pipeline.plan.changes.load_changes import load_facts
 from gateway.pipeline.plan.changes.retained_changes import retaining_rules
 from gateway.pipeline.plan.changes.returning_writes import write_facts
 from gateway.pipeline.plan.changes.reused_names import without_uid
-from gateway.pipeline.plan.changes.served_facts import named_addresses
+from gateway.pipeline.plan.changes.served_facts import named_addresses, server_sessions
 from gateway.pipeline.plan.changes.topic_facts import topic_facts
 from gateway.pipeline.plan.changes.unit_flow import flow_facts
 from gateway.pipeline.plan.compiled import CompiledSite
@@ -68,6 +68,7 @@ def _facts(compiled: CompiledSite) -> Iterator[msgspec.Struct | None]:
     yield write_facts(compiled.site)
     yield served_table(compiled.site)
     yield named_addresses(compiled.site)
+    yield server_sessions(compiled.site)
     yield delivery_facts(compiled.site)
     yield history_facts(compiled.site)
     yield retaining_rules(compiled.site)

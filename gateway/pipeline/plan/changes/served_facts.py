@@ -1,4 +1,4 @@
-"""The change plan's facts about servers whose addresses are made from names."""
+"""The change plan's facts about servers: addresses that are made from names, and clients' sessions."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.resolve.served_tables import is_numbered, source_tag
+from gateway.config.models import EventServerLink
+from gateway.config.resolve.served_tables import is_numbered, session_settings, source_tag
 from gateway.config.site import Site
 from gateway.core.point import INTERNAL_PREFIX
 
@@ -18,6 +19,18 @@ class NamedAddresses(msgspec.Struct, frozen=True):
 
     formats: dict[str, str]  # by link name: the address of `TAG`
     tags: dict[str, dict[str, list[str]]]  # by link name and device
+
+
+class ServerSessions(msgspec.Struct, frozen=True):
+    """The `session_settings` of each server with events, by link name."""
+
+    settings: dict[str, str]
+
+
+def server_sessions(site: Site) -> ServerSessions | None:
+    """Return what decides whether a reload keeps the clients of servers with events."""
+    names = [name for name, link in site.links.items() if isinstance(link.model, EventServerLink)]
+    return ServerSessions({name: session_settings(site, name) for name in names}) if names else None
 
 
 def named_addresses(site: Site) -> NamedAddresses | None:
