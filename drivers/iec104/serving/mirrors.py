@@ -146,9 +146,18 @@ class Mirrors:
     async def _wait(self, mirror: Mirror, until_ns: int) -> bool:
         served, termination = mirror.served, mirror.termination
         is_switch, read_ns = served.family.name in SWITCHES, until_ns - READ_NS
+        has_waited = False
         while termination.is_positive is not False:
             now_ns = self._clock.monotonic_ns()
             if mirror.is_sent.is_set():
+                return True
+            if (
+                has_waited
+                and self._has_value(mirror)
+                and not self._host.has_waiting_events(only_status=is_switch)
+            ):
+                if not is_switch:  # another event of a switch would be logged as another operation
+                    self._host.send(self._current(served))
                 return True
             if now_ns >= min(until_ns, mirror.commanded.until_ns):  # a later command may have ended it
                 return not mirror.is_required or self._has_value(mirror)
@@ -158,12 +167,7 @@ class Mirrors:
                 read_ns = until_ns
                 self._read_device(served.source_device)
             await wait_at_most(min(POLL_S, (until_ns - now_ns) / NS_PER_S), mirror.is_sent)
-            if mirror.is_sent.is_set() or termination.is_positive is False:
-                continue
-            if self._has_value(mirror) and not self._host.has_waiting_events(only_status=is_switch):
-                if not is_switch:  # another event of a switch would be logged as another operation
-                    self._host.send(self._current(served))
-                return True
+            has_waited = True
         return False
 
     def _release(self, mirror: Mirror) -> None:

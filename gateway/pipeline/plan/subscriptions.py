@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import lru_cache, partial
 from typing import Final
 
@@ -212,7 +212,7 @@ def columns_of(
 
 
 def by_lane(
-    layout: Layout, columns: Sequence[int], urgent: Container[str] = ()
+    layout: Layout, columns: Sequence[int], urgent: Collection[str] = ()
 ) -> Iterator[tuple[Priority, tuple[int, ...]]]:
     """Group a layout's columns by the lane of their points, omitting empty lanes.
 
