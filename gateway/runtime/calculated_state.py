@@ -54,13 +54,14 @@ class CalculatedState(MonitoredPart):
         elif store.is_live_only:
             counters.check_disk(saved_counts)
         self._saved = saved_counts  # held until the first configuration is applied
+        self._positions = store.journal.positions  # likewise
         store.probation.on_end(self._discard_displaced)
         gate.on_change(self._refresh_quality)
         gate.on_totals(self._refresh_quality)
 
     def earlier_state(self, compiled: CompiledSite) -> EarlierState:
         """Return the state from which the hub's calculated tags and windows continue in a configuration."""
-        saved, self._saved = self._saved, ()
+        saved, self._saved, positions, self._positions = self._saved, (), self._positions, {}
         self._has_totals = any(point.is_total for point in compiled.virtual.points)
         # With `stop`, counting ends when the disk fails. In a pair, the partner has the totals.
         self._may_count_unsaved = (
@@ -73,12 +74,13 @@ class CalculatedState(MonitoredPart):
         attached = self._kept.attach(compiled.virtual, saved or self._kept.to_save(self._hub.counts()))
         return EarlierState(
             counts=[*attached, *(count for count in saved if "/" not in count.tag)],  # with those of no tag
+            positions=positions,
             are_totals_unsaved=self._are_totals_unsaved(),
             windows=lambda: self.spans.resume(compiled, saved),
         )
 
     def _commit_with_results(self, compiled: CompiledSite) -> None:
-        """Put the state of totals and windows into the journal, so that no receiver has a later result."""
+        """Put the state of totals, windows and replays into the journal, with what they have reported."""
         names = {point.shown.point.name for point in compiled.virtual.points if "prev" in point.names}
         layouts = [
             layout
@@ -87,21 +89,24 @@ class CalculatedState(MonitoredPart):
         ]
         self._has_prev = bool(names)
         layouts += self.spans.commit_with_results(compiled)
-        self._store.take_positions = self._take_positions if names or layouts else None
-        self._hub.derived.on_edges = self._commit_edges if names else None
+        self._store.take_positions = self._take_positions if compiled.virtual.points or layouts else None
+        self._hub.derived.on_edges = self._commit_edges
         self._hub.withhold(frozenset(layouts) if compiled.site.journal.commit_ns <= WITHHOLD_NS_MAX else ())
         if names:  # the journal continues only a checkpoint, and lacks the state that an edit displaces
             self._counters.save_next()
 
     def _take_positions(self) -> dict[str, bytes]:
-        positions = self.spans.take_positions()
+        positions = self.spans.take_positions() | self._hub.derived.take_replay_positions()
         if self._has_prev:
             positions |= self._committed.positions(self._hub.derived.take_unsaved())
         return positions
 
     def _commit_edges(self) -> None:
-        """Write counters of edges and latches even if no record follows. Other totals wait for one."""
-        if positions := self._committed.positions(self._hub.derived.take_unsaved(only_edges=True)):
+        """Write counters of edges, latches and replayed events even if no record follows."""
+        positions = self._hub.derived.take_replay_positions()
+        if self._has_prev and (counts := self._hub.derived.take_unsaved(only_edges=True)):
+            positions |= self._committed.positions(counts)
+        if positions:
             self._store.journal.append_positions(positions)
 
     def report_ownerless(self) -> None:

@@ -28,6 +28,7 @@ from gateway.core.aggregates.delta_state import (
     DOUBT,
     HAS_VALUE,
     LAST,
+    PACE,
     RISE,
     Change,
     CounterRule,
@@ -38,7 +39,7 @@ from gateway.core.aggregates.delta_state import (
     unpack,
 )
 from gateway.core.aggregates.meter import SUDDEN_COLLAPSE, Meter, Step, advance, increase, pass_over, shift
-from gateway.core.aggregates.meter_pace import is_too_fast_for_span
+from gateway.core.aggregates.meter_pace import is_too_fast_for_span, is_within_pace, next_pace
 
 CHANGES_MAX: Final = 32  # that a carried period keeps
 _UNCARRIED_CHANGES_MAX: Final = 256  # later changes of another period cannot undo a jump of an earlier one
@@ -150,7 +151,7 @@ def _add_changes(delta: Delta, changes: Iterable[Change], limit: int | None = No
 
 def join_rise(older: Any, newer: Any) -> Packed:
     """Return the state of two periods that follow each other."""
-    first, left, rise, doubt, second, previous, has_value, bursts, peak, _ = older
+    first, left, rise, doubt, second, previous, has_value, bursts, peak, pace = older
     right, last, later_rise, later_doubt, later_second, later_previous, has_later, steps, later_peak, _ = (
         newer
     )
@@ -171,7 +172,7 @@ def join_rise(older: Any, newer: Any) -> Packed:
                 else:
                     bursts = (*bursts, (low, after))
     doubt, has_value = later_doubt or doubt, has_value or has_later
-    return first, last, rise + later_rise, doubt, second, None, has_value, bursts, None, None
+    return first, last, rise + later_rise, doubt, second, None, has_value, bursts, None, pace
 
 
 def _join(older: Delta, newer: Delta) -> Delta:
@@ -186,6 +187,8 @@ def _join(older: Delta, newer: Delta) -> Delta:
     if older.is_detached and not older.has_value:
         _add_step(older, newer.first)
         older = replace(_carried(older), is_anchored=newer.is_anchored)
+    if _was_idle(older, newer):
+        older.is_doubtful, older.is_anchored, older.gap_spans = False, True, 0
     is_stale, before = older.is_doubtful and not older.has_value, older.rise - older.estimated
     if _add_step(older, newer.first) is Step.RESET and not (older.has_value or newer.first):
         # A reset at the very start of the span loses nothing.
@@ -198,6 +201,13 @@ def _join(older: Delta, newer: Delta) -> Delta:
     older.is_doubtful |= newer.is_doubtful
     older.is_ended = newer.is_ended
     return older
+
+
+def _was_idle(older: Delta, newer: Delta) -> bool:
+    """Return whether an outage from an earlier span ends with the reading with which it began."""
+    is_out = older.is_doubtful and not older.has_value
+    is_out = is_out and not any(level.after < level.before for level in older.meter.levels)
+    return is_out and newer.has_value and newer.first == older.meter.last == older.first
 
 
 def _add_step(delta: Delta, reading: Any) -> Step:
@@ -249,7 +259,8 @@ def _join_without_step(older: Delta, newer: Delta) -> Delta:
 def carry_rise(state: Any, is_stale: bool) -> Packed:  # noqa: FBT001 - see `Function.carry`
     """Return the state with which the next span starts: the level of the counter, and no rise."""
     if is_plain(state):
-        return state[LAST], state[LAST], 0, is_stale or None, None, None, False, (), None, None
+        pace = next_pace(state[PACE] or 0, state[RISE]) or None
+        return state[LAST], state[LAST], 0, is_stale or None, None, None, False, (), None, pace
     old = unpack(state)
     if old.is_detached and not old.has_value:
         return tuple(state)
@@ -266,7 +277,10 @@ def carry_outage(state: Any, skipped: int) -> Packed:
 
 def _carried(old: Delta) -> Delta:
     meter = shift(old.meter, -old.meter.offset, -old.meter.jumps)
-    return Delta(meter.last, meter, old.rule, has_value=False, is_ended=old.is_ended)
+    doubtful = _undone_drops(old) if old.meter.jumps > 0 else ()  # it may have counted its way back
+    is_exact = not (old.is_estimate or _may_have_restarted(old))
+    pace = next_pace(old.pace, max([abs(old.rise - old.estimated), *doubtful]), is_exact=is_exact)
+    return Delta(meter.last, meter, old.rule, has_value=False, is_ended=old.is_ended, pace=pace)
 
 
 def outdated_rise(state: Any) -> Packed:
@@ -354,7 +368,7 @@ def aligned_rise(partner: Any, own: Any, *, is_fresh: bool) -> Packed | None:
         meter = shift(mine.meter, offset, jumps)._replace(offset=theirs.meter.offset)
         moved = replace(mine, first=theirs.first, meter=meter, added=theirs.added, changes=(), gap=theirs.gap)
         moved.is_doubtful, moved.is_anchored = theirs.is_doubtful, theirs.is_anchored
-        moved.estimated, moved.gap_spans = theirs.estimated, theirs.gap_spans
+        moved.estimated, moved.gap_spans, moved.pace = theirs.estimated, theirs.gap_spans, theirs.pace
         if mine.rule or moved.rise >= min(theirs.rise, 0):
             return pack(moved)
     return None if is_fresh or mine.meter.last < theirs.meter.last else pack(_join(theirs, reading))
@@ -376,6 +390,32 @@ def is_rise_doubtful(state: Any) -> bool:
     return delta.rule == CounterRule.RISING and any(
         is_too_fast_for_span(*change, state[0], state[LAST], delta.rise) for change in delta.changes
     )
+
+
+def could_count(state: Any, amount: Any, steps: int = 1) -> bool:
+    """Return whether the meter may count an amount within a span. `steps` is as for `proven_rise`."""
+    return is_within_pace(abs(amount), _pace(unpack(state), steps))
+
+
+def may_have_restarted(state: Any, steps: int = 1) -> bool:
+    """Return whether the way back from a drop may be the count of another day or batch, not a return."""
+    return not is_plain(state) and _may_have_restarted(unpack(state), steps)
+
+
+def _may_have_restarted(delta: Delta, steps: int = 1) -> bool:
+    return any(is_within_pace(drop, _pace(delta, steps)) for drop in _undone_drops(delta))
+
+
+def _pace(delta: Delta, steps: int) -> Any:
+    return max(abs(delta.rise), delta.pace * steps)
+
+
+def _undone_drops(delta: Delta) -> list[Any]:
+    """Return the depths of the drops to under half of the last reading, if the meter is back from all."""
+    if delta.rule != CounterRule.RISING or delta.meter.offset:
+        return []
+    last = delta.meter.last
+    return [min(before, last) - after for before, after in delta.changes if after < min(before, last / 2)]
 
 
 def proven_rise(state: Any, steps: int = 1) -> float:

@@ -4,8 +4,9 @@ The tuple has the ten fields that older releases read:
 
     first, last, rise, doubt, second, previous, has_value, bursts, peak, trough
 
-A counter that has only risen needs nothing else, and has None for `previous` and `peak`. Any other state
-is stored in `bursts`, as a step that older releases skip, and the ten fields describe it to them.
+A counter that has only risen needs nothing else, and has None for `previous` and `peak`; its pace
+takes the place of `trough`. Any other state, and then its pace, are stored in `bursts` as steps that older
+releases skip, and the ten fields describe it to them.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ Packed: TypeAlias = tuple[Any, ...]
 Change: TypeAlias = tuple[Any, Any]
 """Two consecutive readings."""
 
-LAST, RISE, DOUBT, PREVIOUS, HAS_VALUE, PEAK = 1, 2, 3, 5, 6, 8  # indexes in the tuple
+LAST, RISE, DOUBT, PREVIOUS, HAS_VALUE, PEAK, PACE = 1, 2, 3, 5, 6, 8, 9  # indexes in the tuple
 _SKIPPED: Final = -1e308  # older releases ignore a burst that starts below the first reading
 _DEFAULTS: Final = (None, None, None, False, None, None, True, (), None, None)
 
@@ -52,6 +53,7 @@ class Delta(msgspec.Struct, gc=False):
     estimated: Any = 0  # the part of the rise that was counted across jumps
     gap: Any = 0  # the part of the rise that was counted during an outage which began before the period
     gap_spans: int = 0  # the number of earlier spans that this outage touched; 0 if it is unknown
+    pace: Any = 0  # of the earlier spans; see `next_pace`
 
     @property
     def rise(self) -> Any:
@@ -85,13 +87,13 @@ def pack(delta: Delta) -> Packed:
         or any(after < before for before, after in changes)
     ):  # fmt: skip
         bursts = tuple(changes[second is not None :])
-        return first, meter.last, rise, doubt, second, None, delta.has_value, bursts, None, None
+        return first, meter.last, rise, doubt, second, None, delta.has_value, bursts, None, delta.pace or None
     peak, trough = meter.levels[-1][:2] if meter.levels else (meter.last, meter.last)
     previous = meter.last if delta.is_ended else peak if peak != trough == meter.last else None
-    fields = (first, dump_meter(meter), int(delta.rule), *msgspec.structs.astuple(delta)[3:])
+    fields = (first, dump_meter(meter), int(delta.rule), *msgspec.structs.astuple(delta)[3:-1])
     second = first if delta.is_detached else second
     summary = [first, meter.last, rise, doubt, previous]  # to notice an older release's changes
-    bursts = ((_SKIPPED, (summary, fields)),)
+    bursts = ((_SKIPPED, (summary, fields)), (_SKIPPED, delta.pace))[: 1 + bool(delta.pace)]
     return first, meter.last, rise, doubt, second, previous, delta.has_value, bursts, peak, trough
 
 
@@ -102,8 +104,10 @@ def unpack(state: Sequence[Any]) -> Delta:
     if bursts and bursts[0][0] == _SKIPPED:
         summary, fields = bursts[0][1]
         if summary == [first, last, rise, doubt, previous]:
-            return Delta(first, load_meter(fields[1]), *fields[2:])
-        bursts = bursts[1:]
+            delta = Delta(first, load_meter(fields[1]), *fields[2:])
+            delta.pace = bursts[1][1] if len(bursts) > 1 else 0
+            return delta
+        bursts = [burst for burst in bursts if burst[0] != _SKIPPED]
     meter = Meter(last)
     if peak is not None and peak != trough:
         meter = pass_over(advance(Meter(peak), trough)[0], last)
@@ -121,4 +125,5 @@ def unpack(state: Sequence[Any]) -> Delta:
         is_anchored=doubt is None,
         is_detached=second == first,
         is_ended=previous == last,
+        pace=(peak is None and trough) or 0,
     )

@@ -18,6 +18,7 @@ _BURST_HOURS: Final = 96  # ...and count the average of this many hours at once
 _LIFE_HOURS: Final = 87_600  # a meter has needed at most about ten years for its reading
 _TYPICAL_NS: Final = 24 * _HOUR_NS  # a shorter stretch may be slow only because it is night
 _RESTART_FACTOR: Final = 4  # after a restart, a meter may count this many times as fast as before
+_PACE_KEPT: Final = 0.9  # an exact period that counts less than the pace leaves this part of it
 
 
 class Climb(NamedTuple):
@@ -89,6 +90,19 @@ def too_fast(steps: Sequence[LargeStep], counted: Any, first_ns: int, last_ns: i
             break
         implausible |= found
     return implausible
+
+
+def next_pace(pace: Any, counted: Any, *, is_exact: bool = True) -> Any:
+    """Return about the most that a meter has lately counted in a period, after one with `counted`.
+
+    Windows and served counters keep no times, so their spans and freezes measure the pace.
+    """
+    return max(abs(counted), pace * _PACE_KEPT if counted and is_exact else pace)
+
+
+def is_within_pace(rise: Any, pace: Any) -> bool:
+    """Return whether a meter may have counted `rise` in one period, as `Climb.explains` does with times."""
+    return bool(0 < rise <= _RESTART_FACTOR * pace)
 
 
 def is_too_fast_for_span(before: Any, after: Any, first: Any, last: Any, rise: Any) -> bool:

@@ -196,6 +196,7 @@ class Hub:
         self.source_times.configure(plan.time_policies, self.image)
         self.staleness = Staleness(plan.stale_after_ns)
         self._calculate(plan.calculated, previous.counts, previous.overrides and previous.overrides())
+        self.derived.resume_replay(previous.positions)
         self.derived.set_totals_unsaved(is_unsaved=previous.are_totals_unsaved)
         self.derived.replace_windows(previous.windows())
         self.derived.replace_counters(previous.counters())

@@ -44,6 +44,7 @@ class EarlierState(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     counts: Sequence[Count] = ()  # the saved totals and detectors that belong to the new tags
+    positions: Mapping[str, bytes] = {}  # those of the journal, at a start
     overrides: Callable[[], Mapping[str, OverrideValue]] | None = None  # by their tags' new names
     are_totals_unsaved: bool = False
     windows: Callable[[], Windows | None] = lambda: None

@@ -56,7 +56,6 @@ from gateway.pipeline.windows.snapshot import (
     saved_tags,
 )
 from gateway.pipeline.windows.span_group import SpanGroup
-from gateway.pipeline.windows.stored_arguments import derived_batches
 from gateway.pipeline.windows.sum_corrections import SumCorrections
 
 CLOCK_STEP_NS: Final = NS_PER_S
@@ -383,9 +382,6 @@ class TimeWindows:
         if batch.cause is BatchCause.HISTORY:  # historical values do not change the current state
             if source is not None and not source.is_of_spans:
                 source.add_stored_events(batch)
-            arguments = () if batch.is_late else self.plan.derived.get(batch.layout, ())
-            for derived in derived_batches(batch, arguments):
-                yield from self.after(derived)
             return
         for group in self._conditions.get(batch.layout, ()):
             yield from self._process_condition(group, batch)

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from gateway.core.aggregates.delta import (
     correction_for,
+    could_count,
     is_in_outage,
     without_anchor,
 )
@@ -218,6 +219,7 @@ class LateGroup(Group):
         state = tag.state(time_ns)[0]
         if state is not None and (amount := correction_for(state, value, amount)) is not None:
             if time_ns < span.end_ns:
+                tag.is_partial |= jumps < 0 and could_count(state, amount)
                 tag.corrections = [*tag.corrections, (amount, jumps, is_in_outage(state))]
             else:
                 self._next_corrections.setdefault(column, []).append((amount, jumps, is_in_outage(state)))

@@ -17,7 +17,6 @@ from gateway.core.quality import Quality
 from gateway.pipeline.flow.calculated.virtual_plan import StateKey, VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import TagExpression, ValueAndQuality
 from gateway.pipeline.translate.expressions.expression import Kind, compile_expression
-from gateway.pipeline.windows.stored_arguments import Derived
 
 _IDENTITY: Final = compile_expression("value", value=Kind.FLOAT)
 READING_FUNCTIONS: Final = ("count", "first")  # functions for which unchanged readings matter
@@ -181,7 +180,6 @@ class WindowPlan(msgspec.Struct, frozen=True, kw_only=True):
     counted: Mapping[Layout, Collection[int]] = {}
     # columns for which the history records every reading
     recorded_each_scan: Mapping[Layout, Collection[int]] = {}
-    derived: Mapping[Layout, Sequence[Derived]] = {}  # calculated sources, by the layout of their input
     origin: Callable[[Point], str] = _no_origin  # see `InputOrigins`
     identity: Callable[[str], str] = lambda name: name  # returns the identity of a device or point
     zone: tzinfo

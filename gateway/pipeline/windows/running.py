@@ -9,7 +9,9 @@ from typing import Any, Final, NamedTuple
 from gateway.core.aggregates.delta import (
     has_open_drop,
     is_anchored,
+    is_in_outage,
     may_have_dropped,
+    may_have_restarted,
     proven_rise,
     without_anchor,
 )
@@ -179,16 +181,24 @@ class InnerSpans:
 
 
 def result(
-    tag: WindowTag, point: Point, function: Function, state: State, quality: Quality, *, is_whole: bool
+    tag: WindowTag,
+    point: Point,
+    function: Function,
+    state: State,
+    quality: Quality,
+    *,
+    is_whole: bool,
+    steps: int = 1,
 ) -> tuple[Value, Quality]:
     """Return a tag's value and quality.
 
-    `quality` is the latest input quality, which explains a missing result.
+    `quality` is the latest input quality, which explains a missing result. `steps` are those of `over`.
     """
     value = None if state is None else function.result(state, tag.argument)
     if value is None:
         return None, worst(BAD, quality) if quality else BAD | INVALID
     is_whole = is_whole and not is_doubtful(function, state)
+    is_whole = is_whole and not (tag.function == "delta" and may_have_restarted(state, steps))
     if isinstance(value, bool):
         if not value:
             return False, 0  # false regardless of any gaps
@@ -281,8 +291,9 @@ class RunningTag:
 
     @property
     def bridges_gaps(self) -> bool:
-        """Whether it is a `delta` that knows the reading at its start, so that a gap loses nothing."""
-        return self.tag.function == "delta" and self.before is not None and is_anchored(self.before)
+        """Whether it is a `delta` whose state shows if the reading at its start is known."""
+        before = self.before if self.tag.function == "delta" else None
+        return before is not None and (is_anchored(before) or is_in_outage(before))
 
     def mark_gap(self) -> None:
         """Record that the input was unknown for a while, after the values that have been added."""
@@ -403,7 +414,8 @@ class RunningTag:
             is_whole = is_whole and not self.lacks_spans
             if state is None and self.span_s > 1 and not self.quality:
                 return None, _NEVER_READ  # its first inner span has not ended
-        return result(self.tag, point, self.function, state, self.quality, is_whole=is_whole)
+        steps = 1 if self.sliding is None else len(self.partials)
+        return result(self.tag, point, self.function, state, self.quality, is_whole=is_whole, steps=steps)
 
 
 class LongRunningTag(RunningTag):

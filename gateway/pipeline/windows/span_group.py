@@ -10,6 +10,7 @@ from typing import Final, Self
 from gateway.core.aggregates.delta import (
     corrected_rise,
     correction_for,
+    could_count,
     is_in_outage,
 )
 from gateway.core.aggregates.time_functions import (
@@ -140,6 +141,7 @@ class SpanGroup(Group):
         running = self.running[column]
         state = running.combined_state()
         if state is not None and (amount := correction_for(state, value, amount)) is not None:
+            running.is_partial |= jumps < 0 and could_count(state, amount, len(running.partials) or 1)
             last = running.before if running.state is None else running.state
             last = corrected_rise(last, amount, jumps, is_in_gap=is_in_outage(state))
             running.before, running.state = (last, None) if running.state is None else (running.before, last)

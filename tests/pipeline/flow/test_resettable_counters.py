@@ -115,9 +115,9 @@ def test_a_drop_before_an_outage_may_have_been_a_restart(
     restarts: int, readings: tuple[Value, ...], has_jumped: bool
 ) -> None:
     counters, name = ResettableCounters([BLOCK]), "bridge:meter/in since"
-    for reading in (*(2800, 0) * restarts, 1000, 2000, 2900):
+    for reading in (*(2800, 0) * restarts, *range(100, 3000, 100)):  # a period is too short for a return
         list(counters.after(scan(1, reading, 60)))
-    freeze_and_clear(counters, name, 2900)
+        freeze_and_clear(counters, name, reading)
     for reading in readings:
         list(counters.after(scan(1, reading, 60, quality=(0, q.BAD if reading is None else 0, 0))))
     assert counters.counts[name].has_jumped == has_jumped
@@ -204,3 +204,16 @@ def test_only_the_restart_flags_of_a_station_counter_mark_a_rising_count(tmp_pat
         batch = Batch(layout=block.source, values=(count,), native=flag, received_ns=7, monotonic_ns=7)
         marked += [flag for result in counters.after(batch) if result.kind is BatchKind.EVENT]
     assert marked == expected
+
+
+@pytest.mark.parametrize(
+    ("first", "is_flagged"),
+    [(range(0, 2951, 50), True), ([2800, 0, 1000, 2000, 2950], True), ([2900, 2950], False)],
+)
+def test_a_return_is_flagged_if_the_counter_can_count_that_much_in_a_period(first, is_flagged) -> None:
+    counters, name = ResettableCounters([BLOCK]), "bridge:meter/in since"
+    for period in (first, [2950], *([0, total] for total in range(3000, 4000, 50))):
+        freeze_and_clear(counters, name, 0)
+        for reading in period:
+            list(counters.after(scan(1, reading, 0)))
+    assert counters.counts[name].has_jumped is is_flagged

@@ -46,13 +46,7 @@ WINDOWS = {
     for function, argument in CALLS.items()
     for kind, span in SPANS.items()
 }
-DEFECTS = {
-    (
-        event,
-        "integral",
-    ): "a total omits the time between the last scan and the first, and marks only that step"
-    for event in ("restart", "cold takeover")
-}
+WITH_GAP = ["restart", "cold takeover"]  # an integral omits that time, so the law applies to its steps
 
 
 def check_law(directory, tags, event, moments, seed=0):
@@ -70,7 +64,7 @@ def check_law(directory, tags, event, moments, seed=0):
 
 
 def sound_tags(event):
-    return {name: keys for name, keys in (CALCULATED | WINDOWS).items() if (event, name) not in DEFECTS}
+    return {n: keys for n, keys in (CALCULATED | WINDOWS).items() if n != "integral" or event not in WITH_GAP}
 
 
 @pytest.mark.parametrize("event", EVENTS)
@@ -84,15 +78,17 @@ def test_the_same_with_other_readings_and_moments(tmp_path, event):
     check_law(tmp_path, sound_tags(event), event, range(2, 58), seed=1)
 
 
-@pytest.mark.parametrize(
-    ("event", "name"),
-    [
-        pytest.param(*case, marks=pytest.mark.xfail(strict=True, raises=AssertionError, reason=reason))
-        for case, reason in DEFECTS.items()
-    ],
-)
-def test_the_same_for_totals_that_span_two_scans(tmp_path, event, name):
-    check_law(tmp_path, {name: CALCULATED[name], "used": CALCULATED["used"]}, event, MOMENTS)
+@pytest.mark.parametrize("event", WITH_GAP)
+def test_each_step_of_an_integral_is_that_of_an_uninterrupted_run_or_marked(tmp_path, event):
+    tags, scans = {f"a/{name}": CALCULATED[name] for name in ("integral", "used")}, readings(0)
+    right = [results["a/integral"][0] for results in Run(tmp_path, tags, scans).shown]
+    for at in MOMENTS[::5]:
+        shown = Run(tmp_path, tags, scans, event, at).shown
+        values, marks = zip(*[results["a/integral"] for results in shown], strict=True)
+        assert [second for second, mark in enumerate(marks) if mark == UNCERTAIN | PARTIAL] == [at + 1]
+        for start, end in ((1, at - 1), (at + 1, len(scans) - 1)):
+            assert values[end] - values[start] == pytest.approx(right[end] - right[start])
+        assert right[at] <= values[at + 1] <= right[at + 1]
 
 
 FINISHED = {

@@ -4,6 +4,7 @@ import pytest
 
 from gateway.core.quality import PARTIAL, UNCERTAIN
 from tests.pipeline.windows.interruption_rig import Run
+from tests.pipeline.windows.span_rig import SpanSite
 
 ENERGY = {
     "a/energy-sum": "expr: prev + load * dt, start: 0",
@@ -42,3 +43,19 @@ def test_a_delta_across_the_gap_is_partial_and_later_ones_are_good(tmp_path, gap
 
 def test_a_difference_of_readings_loses_nothing_in_an_outage(tmp_path):
     assert Run(tmp_path, ENERGY, WITH_OUTAGE).shown[37]["a/rise"] == (370, 0)
+
+
+def test_a_peak_with_prev_is_marked_while_it_is_the_increase_of_an_outage(tmp_path):
+    tags = {
+        "a/used": "expr: delta(energy), every: 10s",
+        "a/top": 'expr: "max(prev, used)", start: 0',
+        "a/billed": "expr: prev + used, start: 0",
+    }
+    site = SpanSite(tmp_path, tags)
+    for second in range(81):
+        site.run(1, a=None if 15 < second < 45 else {"energy": 50_000 + min(second, 50)})
+        if second == 65:
+            site.restart()
+    assert (site.current("a/top"), site.current("a/billed")) == ((34, UNCERTAIN | PARTIAL), (50, 0))
+    site.run(10, a={"energy": 50_100})
+    assert site.current("a/top") == (50, 0)

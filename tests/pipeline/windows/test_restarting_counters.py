@@ -85,3 +85,46 @@ def test_a_backfill_with_a_drop_is_exact_only_without_a_gap(
     request.put({0: TagHistory([state], [known_s * SECOND])})
     site.wait(30)
     assert site.published["hall/made"][0][:2] == (150, quality)
+
+
+def with_cycles(directory: Path, cycles: list[list[int]], *, restarts: bool = False) -> SpanSite:
+    """Run one span for each list of readings, of which the last one stays."""
+    site = SpanSite(directory, TAGS | {"x/sliding": f"expr: delta(a/energy), over: {SPAN}s"})
+    for readings in cycles:
+        for second in range(SPAN):
+            site.run(1, a={"energy": readings[min(second, len(readings) - 1)]}, b={"energy": 7})
+        if restarts:
+            site.restart()
+    return site
+
+
+DAY = list(range(0, 2951, 50))
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("idle", [[], [[2950], [2950]], [[2950, 2951], [2952]]])
+@pytest.mark.parametrize("total", [2952, 3100])
+def test_a_day_that_is_counted_in_one_step_is_right_or_marked(tmp_path, total, idle, restarts) -> None:
+    level = (idle or [DAY])[-1][-1]
+    site = with_cycles(tmp_path, [DAY, *idle, [level] * 5 + [0] * 45 + [total], [total]], restarts=restarts)
+    for name in TAGS:
+        value, quality = next(row[1:] for row in site.series(name) if row[0] == SPAN * (1 + len(idle)))
+        assert value == total or quality & PARTIAL, name
+    step_s = SPAN * (1 + len(idle)) + 50
+    *_, (_, value, quality) = (row for row in site.series("x/sliding") if row[0] < step_s + 10)
+    assert value >= total or quality & PARTIAL
+
+
+@pytest.mark.parametrize("first", [DAY, [2800, 0, 1000, 2000, 2950]])
+def test_no_number_of_such_days_makes_one_exact(tmp_path, first) -> None:
+    days = [[total, 0, total + 10] for total in range(2950, 3150, 10)]
+    site = with_cycles(tmp_path, [first, *days])
+    for name in ("x/one", "x/one-late"):
+        assert all(quality & PARTIAL for _, _, quality in site.series(name)[1:]), name
+
+
+def test_dropouts_are_exact_again_once_a_meter_counts_slowly(tmp_path) -> None:
+    slow = [[2950 + number] for number in range(1, 16)]
+    site = with_cycles(tmp_path, [DAY, *slow, [2965, 0, 2968], [2968]])
+    for name in TAGS:
+        assert (16 * SPAN, 3, 0) in site.series(name), name

@@ -144,7 +144,6 @@ def test_only_the_history_revises_the_spans_that_end_in_an_outage_of_an_idle_met
     assert (rows[1].more["delta"], rows[1].reason) == (0, msgspec.UNSET)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a window marks each span that starts in a gap")
 def test_a_window_and_the_history_agree_on_the_span_in_which_that_outage_ends(tmp_path: Path) -> None:
     site, _, _, at_ends = play(tmp_path, IDLE, limit=1000)
     assert differing_deltas(site, at_ends) == []

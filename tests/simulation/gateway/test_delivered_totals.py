@@ -43,3 +43,14 @@ def test_a_counter_of_events_counts_each_once_or_is_marked(seed):
         rows = [row for _, row in messages(Timeline(trace), f"total/{tag}")]
         is_marked = any("partial" in row.get("q", "") for row in rows)
         assert rows[-1]["v"] == truth or (is_marked and rows[-1]["v"] < truth), tag
+
+
+@pytest.mark.parametrize("end", ["gateway kill", "gateway power_cut"])
+def test_the_replayed_trips_of_a_group_are_published_despite_a_kill(end):
+    trips = ["bay flip", "wait 2"] * 6
+    steps = ("wait 3", "bay goes refuse", "wait 1", *trips, "bay goes up", "gateway restart", "wait 0.7", end)
+    site = {part: {} for part in ("plc", "cloud", "follower", "bay")} | {"meter": {"publish": True}}
+    trace, violations = run(Story(1, site, (*steps, "wait 15")))
+    assert violations == []
+    rows = {(row["e"], row["n"]): row["v"] for _, row in messages(Timeline(trace), "total/group")}
+    assert [*rows.values()].count(True) == 3

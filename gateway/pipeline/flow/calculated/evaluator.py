@@ -32,7 +32,8 @@ class Evaluator:
         self.replays: Callable[[Layout], bool] = lambda _: False  # its device sends the events of an outage
         self.awaited_ns: Final[dict[int, int]] = {}  # by slot: when it is overdue if unread; monotonic
         self.showing_gaps: Final[set[CalculatedTag]] = set()  # totals whose mark no scan will end
-        self.older: Collection[str] = ()  # as in `Repeats`
+        self.older: Collection[str] = ()  # this and the next are as in `Repeats`
+        self.probably_older: Collection[str] = ()
         self.stateless: Final[dict[int, CalculatedTag]] = {}  # by slot
         self._alarms: Final = JustifiedAlarms(plan, slots, self.stateless)
         # the tags with `prev` whose state may have changed since it was last taken for the journal
@@ -131,8 +132,11 @@ class Evaluator:
             return tag.point.shown.evaluate(values, quality)
         if tag.detector is not None:
             return tag.detect(values, quality, instant)
-        if self.older and self._would_count_older(tag):
+        is_unsure = bool(self.probably_older) and self._would_doubt_step(tag)
+        if is_unsure or (self.older and self._would_count(tag, self.older)):
             tag.interrupt(instant)
+            if is_unsure and tag.memory is not None:  # the meter may have restarted instead
+                tag.memory.continue_after_gap()
             if "prev" not in tag.point.names:
                 return None, worst(quality, BAD | STALE)
             return tag.point.shown.coerce(tag.prev, worst(quality, UNCERTAIN | STALE))
@@ -151,13 +155,18 @@ class Evaluator:
             self.showing_gaps.add(tag)
         return value, self._with_marks(tag, quality)
 
-    def _would_count_older(self, tag: CalculatedTag) -> bool:
+    def _would_doubt_step(self, tag: CalculatedTag) -> bool:
+        """Return whether a total waits for another reading. Others would lose the one that they skip."""
+        point = tag.point
+        return point.is_total and point.needs_previous_sample and self._would_count(tag, self.probably_older)
+
+    def _would_count(self, tag: CalculatedTag, older: Collection[str]) -> bool:
         """Return whether a tag must wait for a newer reading. Counters of edges and integrals need not."""
         if tag.edges or not (tag.point.needs_previous_sample or tag.adds_each_value):
             return False
         if "prev" in tag.point.names and is_time_a_factor(tag.point.shown.expression.tree):
             return False
-        return any(self._slots.names[slot] in self.older for slot in inputs_behind(tag.slots, self.stateless))
+        return any(self._slots.names[slot] in older for slot in inputs_behind(tag.slots, self.stateless))
 
     def note_unsaved(self, tag: CalculatedTag) -> None:
         """Record that the state of a tag may have changed."""

@@ -129,7 +129,7 @@ def add_interim(point: VirtualPoint, count: Count, interim: Count) -> Count | No
         start = added
     if not (isinstance(before, int | float) and isinstance(since, int | float)):
         return None
-    if not isinstance(start, int | float) or not _is_sum(point.shown.expression.tree):
+    if not isinstance(start, int | float) or not is_sum(point.shown.expression.tree):
         return None
     total, is_partial = count_of(point, before + since - start), count.is_partial or interim.is_partial
     return replace(total, follows=count.follows, merged=count.merged, is_partial=is_partial)
@@ -142,14 +142,14 @@ def _has_moved(interim: Count, point: VirtualPoint, points: Iterable[VirtualPoin
     return any(other.key is not None and other.key.basis == interim.basis for other in points)
 
 
-def _is_sum(node: ast.AST) -> bool:
+def is_sum(node: ast.AST) -> bool:
     """Return whether an expression is `prev` plus an amount that does not depend on `prev`."""
     if isinstance(node, ast.IfExp):
-        return not _uses_prev(node.test) and _is_sum(node.body) and _is_sum(node.orelse)
+        return not _uses_prev(node.test) and is_sum(node.body) and is_sum(node.orelse)
     if isinstance(node, ast.BinOp) and isinstance(node.op, ast.Add | ast.Sub):
         if not _uses_prev(node.right):
-            return _is_sum(node.left)
-        return isinstance(node.op, ast.Add) and not _uses_prev(node.left) and _is_sum(node.right)
+            return is_sum(node.left)
+        return isinstance(node.op, ast.Add) and not _uses_prev(node.left) and is_sum(node.right)
     return isinstance(node, ast.Name) and node.id == "prev"
 
 

@@ -56,7 +56,7 @@ class Memory:
         return self._is_interrupted
 
     def continue_after_gap(self) -> None:
-        """Record that `result` is from an earlier run or configuration, whose last sample is lost."""
+        """Record that the step from `result` may be incomplete, as when its last sample is lost."""
         self._has_gap, self._lacks_step = True, self._point.needs_previous_sample
 
     def end_mark(self) -> bool:

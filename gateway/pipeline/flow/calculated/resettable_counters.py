@@ -11,7 +11,8 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from gateway.core.aggregates.meter import Meter, Step, advance, rebase
+from gateway.core.aggregates.meter import Meter, Step, advance, increase, rebase
+from gateway.core.aggregates.meter_pace import is_within_pace, next_pace
 from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart
 from gateway.core.point import Layout, Value
 from gateway.core.ports import FrozenCounter
@@ -37,6 +38,8 @@ class Count(msgspec.Struct, frozen=True, kw_only=True):
     meter: Meter | None = None
     at_freeze: tuple[int, int] = (0, 0)  # `offset` and `jumps` of the meter at the last freeze
     origin: str = ""  # of the device counter; another origin is another meter
+    counted: int = 0  # since the last freeze
+    pace: float = 0  # of the periods between freezes; see `next_pace`
 
     @property
     def state(self) -> Meter | None:
@@ -65,7 +68,7 @@ class ResettableCounters:
     """Converts batches of device counters into batches of resettable counters. Does no I/O.
 
     The count follows the meter rule. Each step that is not plain is flagged `COUNTER_RESTARTED`, and so is
-    the next frozen value, unless the step has been undone.
+    the next frozen value, unless the step has been undone sooner than the counter can count.
     """
 
     def __init__(
@@ -146,6 +149,8 @@ class ResettableCounters:
                 frozen=frozen_value,
                 meter=meter,
                 at_freeze=_corrections(meter),
+                counted=0,
+                pace=next_pace(count.pace, count.counted, is_exact=not count.has_jumped),
             )
         return updated
 
@@ -170,6 +175,8 @@ class ResettableCounters:
                 frozen=requested.frozen,
                 meter=now.state,
                 at_freeze=requested.at_freeze,
+                counted=requested.counted,
+                pace=requested.pace,
             )
             if base != now.base:
                 changed.add(name)
@@ -250,7 +257,7 @@ class ResettableCounters:
                 # A counter that restarts repeatedly may count its way back unseen, so no return is exact.
                 self.counts[name] = replace(count, at_freeze=(count.at_freeze[0], _NEVER_EXACT))
             return value, 0
-        before, base = count.state, count.base
+        before, base, at_freeze, pace = count.state, count.base, count.at_freeze, count.pace
         if before is None:
             meter, has_jumped = (
                 Meter(value, jumps=int(count.has_jumped or is_marked)),
@@ -266,17 +273,23 @@ class ResettableCounters:
             else:
                 meter, step = advance(before, value, may_fall=name in block.falling)
                 has_jumped = is_marked or step is not Step.PLAIN
+                if step is Step.RETURN and value > before.last:  # or else another day or batch
+                    pace = max(pace, count.counted, value if meter.jumps > before.jumps else 0)
+                    if is_within_pace(value - before.last, pace):
+                        at_freeze = at_freeze[0], _NEVER_EXACT
                 if is_marked:  # the device confirms the jump, so no later reading undoes it
                     meter = Meter(value, meter.offset, before.jumps + 1)
             base -= meter.offset - before.offset
         self.counts[name] = Count(
             base=base,
             last=value,
-            has_jumped=_corrections(meter) != count.at_freeze,
+            has_jumped=_corrections(meter) != at_freeze,
             frozen=count.frozen,
             meter=meter,
-            at_freeze=count.at_freeze,
+            at_freeze=at_freeze,
             origin=origin,
+            counted=count.counted + increase(before or meter, meter),
+            pace=pace,
         )
         return value - base, COUNTER_RESTARTED if has_jumped else 0
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from enum import Enum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -19,6 +19,8 @@ if TYPE_CHECKING:  # a site without calculated tags does not load them
     from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
     from gateway.pipeline.flow.calculated.span_series import SpanSeries
     from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
+
+REPLAY_PAGE: Final = "replay "  # the start of the keys of `WaitingLog` among the journal's positions
 
 
 class Cause(Enum):

@@ -14,12 +14,14 @@ from gateway.core.batch import BatchCause
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
+from gateway.pipeline.flow.calculated.kept_counts import is_sum
 from gateway.pipeline.flow.calculated.memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 
 WAIT_NS: Final = 10 * NS_PER_S  # how long a span waits for its remaining inputs
 MISSING: Final[ValueAndQuality] = (None, BAD | PARTIAL)
+_MARK: Final = UNCERTAIN | PARTIAL
 _start_ns: Final = attrgetter("start_ns")
 
 
@@ -162,10 +164,15 @@ class SpanSeries:
             return self._resume(span, sample)
         if before is not None and any(source.is_before for source in point.inputs):
             # After a bad span, `prev(tag)` is from an older one.
-            quality = worst(
-                quality, UNCERTAIN | PARTIAL if before.input_quality & BAD else before.input_quality
-            )
-        return memory.update(sample, quality)
+            quality = worst(quality, _MARK if before.input_quality & BAD else before.input_quality)
+        return self._update(memory, sample, quality)
+
+    def _update(self, memory: Memory, sample: Sample, quality: Quality) -> ValueAndQuality:
+        """Calculate a span. Estimates add up, but a total that keeps one in another way stays marked."""
+        before, result = memory.result, memory.update(sample, quality)
+        if quality & PARTIAL and self.point.is_total and memory.result != before:
+            memory.is_partial = not is_sum(self.point.shown.expression.tree)
+        return result
 
     def _is_counted(self, arrival: Arrival) -> bool:
         """Return whether the saved value includes a span."""
@@ -182,14 +189,15 @@ class SpanSeries:
         memory = span.memory = Memory(
             point, point.start if saved is None else saved_value(point, saved), sample
         )
+        memory.is_partial = saved is not None and saved.is_partial
         if point.needs_previous_sample:
             return None, worst(quality, BAD | NOT_YET_READ)
         if saved is not None and self._is_counted(span.arrival):
             is_correction = span.start_ns == saved.span_ns and span.arrival.cause is not BatchCause.INTEGRITY
             if not is_correction or saved.before is None or "dt" in point.names:
-                return point.shown.coerce(memory.result, quality)
+                return point.shown.coerce(memory.result, worst(quality, _MARK if memory.is_partial else 0))
             memory.result = saved_value(point, msgspec.structs.replace(saved, value=saved.before))
-        return memory.update(sample, quality)
+        return self._update(memory, sample, quality)
 
     def exclude_repetitions(self) -> None:
         """Treat a repeated span as included in the initial value of `prev`."""
@@ -205,6 +213,7 @@ class SpanSeries:
         point, saved, last = self.point, self._saved, self._before(len(self._spans))
         value = point.start if saved is None else saved_value(point, saved)
         span_ns, before = None if saved is None else saved.span_ns, None
+        is_partial = saved is not None and saved.is_partial
         if saved is not None and saved.before is not None:
             before = saved_value(point, msgspec.structs.replace(saved, value=saved.before))
         if last is not None and last.memory is not None:
@@ -212,9 +221,10 @@ class SpanSeries:
                 earlier = self._before(bisect_left(self._spans, last.start_ns, key=_start_ns))
                 previous = value if earlier is None or earlier.memory is None else earlier.memory.result
                 span_ns, before = last.start_ns, previous if isinstance(previous, int | float | str) else None
-            value = last.memory.result
+            value, is_partial = last.memory.result, last.memory.is_partial
         assert isinstance(value, int | float | str)
-        return msgspec.structs.replace(count_of(point, value), span_ns=span_ns, before=before)
+        count = count_of(point, value)
+        return msgspec.structs.replace(count, span_ns=span_ns, before=before, is_partial=is_partial)
 
     def can_follow(self, partner: Count) -> bool:
         """Return whether a partner's value of `prev` differs, and has every span that is counted here."""
@@ -228,7 +238,7 @@ class SpanSeries:
         last = self._before(len(self._spans))
         self._saved, self._base, self._spans = count, None, []
         if last is not None and last.memory is not None and last.start_ns == count.span_ns:
-            last.memory.result = value
+            last.memory.result, last.memory.is_partial = value, count.is_partial
             self._spans.append(last)  # for `prev(tag)` and for corrections
 
     def continue_as(self, point: VirtualPoint) -> bool:

@@ -20,7 +20,7 @@ from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.instants import event_at
 from gateway.pipeline.flow.calculated.resettable_counters import ResettableCounters
-from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total, by_identity
+from gateway.pipeline.flow.calculated.snapshot import REPLAY_PAGE, Cause, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.scans.schedule import ScanGrid
 from gateway.pipeline.flow.stages.routes import Route, end_of_route
@@ -67,7 +67,7 @@ class DerivedTags:
         self._overridden: Collection[str] = ()
         self.windows: Windows | None = None
         self.counters = ResettableCounters()
-        self.on_edges: Callable[[], None] | None = None  # a counter of edges or a latch may have changed
+        self.on_edges: Callable[[], None] | None = None  # edges, latches or waiting events may have changed
         self._is_putting_windows = False  # further results of the same instant may follow
 
     # Configuration, in the order of `Hub.configure`
@@ -92,6 +92,7 @@ class DerivedTags:
                 self.calculated = Calculator(plan, now_ns=now_ns, grid=self.scan_grid)
             self.calculated.on_earlier_deadline = self._hub.arm
             self.calculated.network.evaluator.older = self._repeats.older
+            self.calculated.network.evaluator.probably_older = self._repeats.probably_older
             self._follow_buffering_devices(plan)
             if replay is not None:
                 self._start_replay().adopt(replay)
@@ -247,8 +248,16 @@ class DerivedTags:
         if self._spans is not None and batch.layout.is_of_spans:
             self._spans.join.add(batch)
         if self.windows is not None:  # completed windows may be reported again
-            receipts += self._put(self.windows.after(batch))
+            for past in (batch, *self._arguments_of(batch)):
+                receipts += self._put(self.windows.after(past))
         return receipts
+
+    def _arguments_of(self, past: Batch) -> Iterable[Batch]:
+        """Return what a window such as `hours(power > 100)` gets of values from a device's history."""
+        if past.is_late or past.layout.is_of_spans or self.calculated is None:
+            return ()
+        self._follow(past)
+        return () if self._replay is None else self._replay.results_of_history(past)
 
     def uncalculated(self, past: Batch) -> Sequence[int]:
         """Return the columns of a batch of the past that the calculated tags did not use."""
@@ -392,6 +401,16 @@ class DerivedTags:
         if counts or not only_edges:
             counts += self._repeats.take_unsaved()
         return counts if only_edges or self._spans is None else counts + self._spans.join.take_unsaved()
+
+    def take_replay_positions(self) -> dict[str, bytes]:
+        """Return what has changed for the results that wait for the end of a replay."""
+        return {} if self._replay is None else self._replay.take_positions()
+
+    def resume_replay(self, positions: Mapping[str, bytes]) -> None:
+        """Continue from the journal's positions, among which are those of `take_replay_positions`."""
+        if self.calculated is not None and positions.get(f"{REPLAY_PAGE}0"):
+            self._start_replay().resume(positions, self._clock.monotonic_ns())
+            self._hub.reroute()
 
     def last_events(self) -> Iterable[Count]:
         """Return the records by which the next run recognises the events that this one has counted."""

@@ -3,6 +3,7 @@
 Only a device time or the retained flag is proof. A *repeat* has the time and value of one of its tag's last
 events. Devices other than stations may send equal readings within a tick of their clock, so theirs are
 repeats only when they return from an outage. A measurement that then predates the newest one is *older*.
+Without a time, it is *probably older* if it then repeats an earlier value, or is retained and lower.
 """
 
 from __future__ import annotations
@@ -70,6 +71,7 @@ class _LastEvents:
         "returned",
         "returning_ns",
         "top_ns",
+        "undated",
     )
 
     def __init__(self, key: str) -> None:
@@ -80,6 +82,7 @@ class _LastEvents:
         self.last_ns = self.newest_ns = 0  # of the last event, and of the current reading
         self.newest: Value = None  # the value at `newest_ns`
         self.returned: Value = None  # the last one since the outage that was no newer
+        self.undated: tuple[float, ...] = ()  # the last measurements, if the device dates none
         self.top_ns = 0  # no event was later
         self.returning_ns = _OUT  # monotonic: until when it may send older readings
 
@@ -112,6 +115,7 @@ class Repeats:
     def __init__(self) -> None:
         self.watched: dict[Layout, dict[int, _LastEvents]] = {}  # by column
         self.older: Final[dict[str, Value]] = {}  # the tags whose current value is an older reading
+        self.probably_older: Final[set[str]] = set()
         self._tags: dict[str, _LastEvents] = {}  # by key
         self._unsaved: Final[dict[_LastEvents, None]] = {}
 
@@ -137,6 +141,7 @@ class Repeats:
                         self.watched.setdefault(layout, {})[column] = events
         for name in self.older.keys() - set(names):
             del self.older[name]
+        self.probably_older.intersection_update(names)
 
     def check(self, batch: Batch) -> Repeated | None:
         """Record a batch of a watched layout, bring `older` up to date, and return its repeats, if any."""
@@ -147,9 +152,14 @@ class Repeats:
             if (events := watched.get(column)) is None:
                 continue
             value, time_ns = batch.values[row], times[row] if isinstance(times, tuple) else times
-            if time_ns is None and not (events.last_ns or batch.is_retained):  # its device dates nothing
-                continue
             quality = of_value(item_at(qualities, row)) if qualities else 0
+            if time_ns is None and not events.last_ns:  # its device dates nothing
+                if not is_past:
+                    self._order_undated(events, batch, column, value, quality)
+                if not batch.is_retained:
+                    continue
+            elif self.probably_older:
+                self.probably_older.discard(batch.layout.points[column].name)
             if time_ns is not None:
                 is_repeat = self._is_repeat(events, batch, (time_ns, (value, quality)))
             else:
@@ -184,6 +194,26 @@ class Repeats:
         if events.is_station:
             self._unsaved[events] = None
         return False
+
+    def _order_undated(
+        self, events: _LastEvents, batch: Batch, column: int, value: Value, quality: Quality
+    ) -> None:
+        """Record the new current value of a tag whose device dates nothing."""
+        point, earlier, now_ns = batch.layout.points[column], events.undated, batch.monotonic_ns
+        if quality & BAD or (quality & STALE and not batch.is_retained):
+            events.returning_ns = _OUT
+            return
+        if not isinstance(value, int | float) or is_state(point):
+            return
+        is_returning = now_ns < events.returning_ns and batch.cause is _EVENT
+        events.returning_ns = min(events.returning_ns, now_ns + RETURN_NS)
+        newest = earlier[-1] if earlier else value
+        if value != newest and (value < newest if batch.is_retained else is_returning and value in earlier):
+            self.probably_older.add(point.name)
+        else:
+            self.probably_older.discard(point.name)
+            if value != newest or not earlier:
+                events.undated, events.returning_ns = (*earlier[1 - EVENTS_KEPT :], value), 0
 
     def _order(
         self,

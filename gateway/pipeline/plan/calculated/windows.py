@@ -17,7 +17,6 @@ from gateway.core.errors import Problem
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.conversion.expressions import TagExpression
 from gateway.pipeline.flow.values.image import stale_after_ns
 from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.calculated.signatures import Signatures
@@ -32,7 +31,6 @@ from gateway.pipeline.plan.calculated.window_identity import WindowKeys
 from gateway.pipeline.plan.calculated.window_order import WindowOrder
 from gateway.pipeline.plan.history_rule import journaled_columns, recorded_each_scan
 from gateway.pipeline.windows.plan import READING_FUNCTIONS, ValuePosition, WindowGroup, WindowPlan, WindowTag
-from gateway.pipeline.windows.stored_arguments import Derived
 
 _TYPES: Final = {  # allowed input types by window function; the default is numbers
     "count": set(ValueType),
@@ -119,7 +117,6 @@ def compile_windows(
         recorded=journaled_columns(site, [layout for layout in all_sources if not layout.is_inner]),
         counted=counted,
         recorded_each_scan=recorded_each_scan(site, counted),
-        derived=derived_sources(groups, virtual, layout_index),
         origin=origin,
         identity=points.identity,
         zone=load_zone(site.time_zone),
@@ -332,29 +329,3 @@ def _cycles(grouped: Sequence[GroupedWindowTags], needs: Mapping[str, Sequence[s
                 if name not in seen:
                     seen.add(name)
                     waiting += needs.get(name, ())
-
-
-def derived_sources(
-    groups: Iterable[WindowGroup], virtual: VirtualPlan, layouts: LayoutIndex
-) -> dict[Layout, list[Derived]]:
-    """Return the derivable window inputs, keyed by the layout of the tag they are calculated from."""
-    points = {point.shown.point.name: point for point in virtual.points}
-    calculated = set(virtual.layouts)
-    used = dict.fromkeys(
-        (group.sources[tag.source], tag.column)
-        for group in groups
-        if not calculated.isdisjoint(group.sources)
-        for tag in group.tags
-    )
-    derived: dict[Layout, list[Derived]] = {}
-    for layout, column in used:
-        name, steps = layout.points[column].name, list[TagExpression]()
-        while (point := points.get(name)) is not None and len(steps) < len(points):
-            if point.is_stateful or point.rule is not None or len(point.inputs) != 1:
-                break
-            name = point.inputs[0].tag
-            steps.insert(0, point.shown)
-        origin = layouts.find_point(name)
-        if steps and point is None and origin is not None and not origin[0].is_of_spans:
-            derived.setdefault(origin[0], []).append(Derived(origin[1], tuple(steps), layout, column))
-    return derived

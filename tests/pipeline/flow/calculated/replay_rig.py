@@ -64,21 +64,28 @@ def compiled(text):
 
 
 class ReplayRig:
-    def __init__(self, text=SITE, *, now_ns=56 * 365 * 86_400 * S, counts=(), **policy):
+    def __init__(self, text=SITE, *, now_ns=56 * 365 * 86_400 * S, counts=(), positions=(), **policy):
         self.site, self.policy, self.rig = compiled(text), policy, Rig(layouts=())
         self.hub = self.rig.hub
         self.rig.clock.now_ns = now_ns
         self.text = text
-        self.configure(counts)
+        self.positions = dict(positions)  # as in the journal
+        self.hub.derived.on_edges = self._commit
+        self.configure(counts, dict(positions))
+
+    def _commit(self):
+        self.positions |= self.hub.derived.take_replay_positions()
 
     def restarted(self, *, is_killed=False):
         """Return the next run, which has read nothing yet."""
         if not is_killed:
             self.hub.derived.finish_replays()
         counts = msgspec.json.decode(msgspec.json.encode([*self.hub.counts()]), type=list[Count])
-        return ReplayRig(self.text, now_ns=self.now + 30 * S, counts=counts, **self.policy)
+        self._commit()
+        now_ns = self.now + 30 * S
+        return ReplayRig(self.text, now_ns=now_ns, counts=counts, positions=self.positions, **self.policy)
 
-    def configure(self, counts=()):
+    def configure(self, counts=(), positions=()):
         site = self.site
         columns = {layout: tuple(range(len(layout))) for layout in site.layouts}
         stream = Stream(name="all", policy=ReportPolicy(), lane=Priority.NORMAL, columns=columns)
@@ -94,7 +101,7 @@ class ReplayRig:
             calculated=site.virtual,
             time_policies=policies,
         )
-        self.hub.configure(plan, EarlierState(counts=counts))
+        self.hub.configure(plan, EarlierState(counts=counts, positions=dict(positions)))
 
     @property
     def now(self):

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from gateway.core.batch import BatchCause
-from gateway.core.quality import STALE, UNCERTAIN
+from gateway.core.quality import PARTIAL, STALE, UNCERTAIN
 from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.calculated.replay_rig import SITE, X, started
 from tests.pipeline.flow.hub_rig import S
@@ -120,3 +120,39 @@ def test_equal_messages_within_a_tick_of_the_clock_all_count():
         rig.put([("x/u", 5.0, rig.now)])
     rig.wait(300_000)
     assert rig.records("readings")[0].value == 1 + 3
+
+
+def without_times(sender, readings):
+    rig = started(TEXT + "      added: {expr: prev + x/u, start: 0}\n", **SENDERS[sender])
+    for value in readings:
+        rig.put([("x/u", value, None)])
+    rig.lose(["x/u"])
+    rig.wait(8000)
+    return rig
+
+
+@pytest.mark.parametrize(
+    ("sender", "older", "is_retained"),
+    [*((sender, [101.0, 102.0], False) for sender in SENDERS), ("broker", [50.0], True)],
+)
+def test_an_older_reading_without_a_time_is_no_reset(sender, older, is_retained):
+    rig = without_times(sender, [101.0, 102.0, 103.0])
+    for value in older:
+        rig.put([("x/u", value, None)], is_retained=is_retained)
+    assert rig.current("reset") == (102, UNCERTAIN | STALE)
+    rig.put([("x/u", 104.0, None)])
+    assert rig.current("reset") == (103, UNCERTAIN | PARTIAL)  # it may also have restarted
+    rig.put([("x/u", 105.0, None)])
+    assert [rig.current(name) for name in TOTALS] == [(104, 0), (104, 0), (208, 0)]
+
+
+def test_a_meter_without_times_that_restarts_in_an_outage_counts_at_once():
+    rig = without_times("broker", [101.0, 102.0])
+    rig.put([("x/u", 3.0, None)])
+    assert rig.current("reset") == (104, 0)
+
+
+def test_a_weight_without_a_time_counts_although_an_earlier_one_was_equal():
+    rig = without_times("broker", [5.0, 6.0])
+    rig.put([("x/u", 5.0, None)])
+    assert rig.current("added")[0] == 1 + 5 + 6 + 5

@@ -1,5 +1,7 @@
 """Single cases of replayed events. test_replay_model.py has the random ones."""
 
+import random
+
 import pytest
 
 from gateway.core import quality as q
@@ -254,11 +256,73 @@ def test_a_stop_during_a_replay_keeps_the_trip_and_invents_no_reset():
     assert rig.records("own")[-1][1:3] == (False, 0)
 
 
-@pytest.mark.xfail(strict=True, reason="late results wait in memory for the end of the replay")
-def test_the_trip_of_a_group_is_stored_together_with_its_event():
+COMBINED = ("own", "group", "both", "nested", "load", "mixed")
+
+
+def late_results(seed, policy, *, kills):
+    """Replay random events in random batches. Return what the history then has of each tag's past."""
+    chance, rig, state, events = random.Random(seed), started(**policy), X | Y | {"y/a": True}, []
+    rig.put([("y/a", True, rig.now)])
+    rig.put([("x/u", 1.0, rig.now - 20 * S)], BatchCause.HISTORY)  # from now on, any device replays
+    rig.put([("y/b", False, rig.now - 20 * S)], BatchCause.HISTORY)
+    rig.wait(4000)
+    rig.lose(X)
+    start_ns = rig.now
+    for number in range(chance.randrange(1, 60)):
+        name = chance.choice(list(X))
+        state[name] = float(chance.randrange(3)) if name == "x/u" else not state[name]
+        events.append((name, state[name], start_ns + (1 + number) * 100 * MS))
+    rig.wait(8000)
+    while events:
+        size = chance.randrange(1, 9)
+        rig.put(events[:size], BatchCause.HISTORY)
+        del events[:size]
+        if chance.random() < 0.1:
+            rig.configure()
+    rig.respond({name: state[name] for name in X})
+    runs = [rig]
+    for wait_ms in kills:
+        runs[-1].wait(wait_ms)
+        runs.append(runs[-1].restarted(is_killed=True))
+        for names in (X, Y):
+            runs[-1].respond({name: state[name] for name in names})
+    runs[-1].wait(4000)
+    assert not any(runs[-1].restarted().positions.values())
+    return {tag: [row for run in runs for row in run.late(tag) if row[0] > start_ns] for tag in COMBINED}
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_kills_during_a_replay_change_no_late_result(seed):
+    policy, kills = {"replays_events": seed % 2 == 0}, [[0], [900, 900], [3000]][seed % 3]
+    expected = late_results(seed, policy, kills=())
+    assert any(expected.values())
+    assert late_results(seed, policy, kills=kills) == expected
+
+
+def test_trips_before_a_kill_are_published_although_the_station_stays_away():
+    rig = started()
+    on, off = replay(rig, [True, False])
+    rig = rig.restarted(is_killed=True)
+    rig.wait(4000)
+    assert rig.late("own") == [(on, True, 0), (off, False, 0)]
+
+
+def test_stored_events_are_not_used_for_another_calculation():
     rig = started()
     on, _ = replay(rig, [True, False])
-    assert (on, True, 0) in rig.late("own")
+    rig.text = SITE.replace("any(x/a, x/b)", "any(x/a, y/b)")
+    rig = rig.restarted(is_killed=True)
+    rig.wait(4000)
+    assert (rig.late("own"), rig.late("group")[0]) == ([], (on, True, 0))
+
+
+def test_a_long_replay_writes_only_the_last_page_again():
+    rig, written = started(), []
+    rig.hub.derived.on_edges = lambda: written.extend(rig.hub.derived.take_replay_positions().values())
+    rig.lose(X)
+    for number in range(1000):
+        rig.put([("x/a", number % 2 == 0, rig.now - 4 * S + number)], BatchCause.HISTORY)
+    assert max(map(len, written)) < 2500
 
 
 def test_a_counter_of_one_input_counts_a_trip_that_precedes_the_first_response():

@@ -29,6 +29,7 @@ from gateway.pipeline.flow.calculated.replay.memories import for_memories, past_
 from gateway.pipeline.flow.calculated.replay.recall import PastStates, expect_rise, recall
 from gateway.pipeline.flow.calculated.replay.review import Moment, Review
 from gateway.pipeline.flow.calculated.replay.tracks import CHANGES_KEPT, OUTAGE, Change, change_at
+from gateway.pipeline.flow.calculated.replay.waiting import WaitingLog
 from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
 from gateway.pipeline.flow.values.image import Image
 
@@ -52,6 +53,8 @@ class Replay:
         self._withheld: Final[set[Leaf]] = set()  # the live calculation lacks their current values
         self._uncounted: Final[set[Result]] = set()  # group signals whose counters may lack late results
         self._unsettled: set[str] = set()  # the totals that may lack events which wait here
+        self._log = WaitingLog()
+        self._touched: Final[set[Leaf | Result]] = set()  # since `take_positions`, while a result is due
         self._totals: Final = {
             tag.point.shown.point.name: tag for tag in calculated.network.tags if tag.point.is_total
         }
@@ -102,6 +105,24 @@ class Replay:
                 if old in before._uncounted:
                     self._uncounted.add(node)
         self._replayed.update(before._replayed)
+        self._log = before._log
+
+    def resume(self, positions: Mapping[str, bytes], now_ns: int) -> None:
+        """Wait again for the results that the previous run has left in the journal's positions."""
+        self.follow(self._log.read(positions, self._calculated.plan.read), replays=False)
+        for result, oldest_ns in self._log.restore(self.graph, self._replayed).items():
+            self._make_due(result, oldest_ns, now_ns)
+            for leaf in result.leaves:
+                leaf.track.origin.busy_ns = now_ns
+
+    def take_positions(self) -> dict[str, bytes]:
+        """Return the positions for `resume` that have changed. They must be committed with the events."""
+        if not (self._due or self._log.pages):
+            return {}
+        waiting = {result: oldest_ns for result, (oldest_ns, _) in self._due.items() if result.is_combined}
+        positions = self._log.positions(waiting, self._touched, self._replayed)
+        self._touched.clear()
+        return positions
 
     def withhold_again(self) -> None:
         """After a reload, treat the withheld inputs as lost until their next values."""
@@ -133,6 +154,7 @@ class Replay:
             for column, leaf in leaves.items() if layout.device == device else ():
                 if tags is None or layout.points[column].tag in tags:
                     leaf.track.lose(wall_ns)
+                    self._touched.add(leaf)
 
     # Current values
 
@@ -216,13 +238,18 @@ class Replay:
         leaves = self.graph.leaves.get(batch.layout)
         if leaves is None:
             return []
-        return [(row, leaves[column]) for row, column in enumerate(columns_of(batch)) if column in leaves]
+        rows = [(row, leaves[column]) for row, column in enumerate(columns_of(batch)) if column in leaves]
+        if self._due:
+            self._touched.update(leaf for _, leaf in rows)
+        return rows
 
     def _record_results(self, batch: Batch) -> None:
         if (results := self.graph.results.get(batch.layout)) is not None:
             for row, column in enumerate(columns_of(batch)):
                 if (result := results.get(column)) is not None:
                     result.track.add(change := change_at(batch, row, column))
+                    if result in self._due:
+                        self._touched.add(result)
                     if batch.cause is BatchCause.INTEGRITY and result.track.changes == [change]:
                         result.track.first_state = result.track.changes[0]
                     if len(result.track.changes) > 2 * _CHANGES_KEPT_ALONE:
@@ -280,6 +307,12 @@ class Replay:
             self._await_review(leaf, event, late.monotonic_ns)
             events.append((leaf, event))
         yield from self._publish_alone(events, late, is_message=is_message)
+
+    def results_of_history(self, past: Batch) -> Iterator[Batch]:
+        """Yield the results that need no other input, for values that a driver has read from a history."""
+        for row, leaf in self._leaves_of(past):
+            moment = self._moment_of({leaf: change_at(past, row, leaf.column)}, is_message=True)
+            yield from moment.batches(past.received_ns, past.monotonic_ns)
 
     def _publish_alone(
         self, events: Iterable[tuple[Leaf, Change]], batch: Batch, *, is_message: bool
@@ -388,23 +421,7 @@ class Replay:
         """Yield the results of each moment as older events, then the lasting changes, such as a count."""
         past: list[PastStates] = []
         for moment in moments:
-            by_layout: dict[Layout, list[Result]] = {}
-            for result in moment.results:
-                by_layout.setdefault(result.layout, []).append(result)
-            for layout, results in by_layout.items():
-                batch = Batch(
-                    layout=layout,
-                    columns=tuple([result.column for result in results]),
-                    values=tuple([moment.results[result][0] for result in results]),
-                    quality=tuple([moment.results[result][1] for result in results]),
-                    kind=BatchKind.EVENT,
-                    cause=BatchCause.HISTORY,
-                    is_late=True,
-                    source_time_ns=moment.time_ns,
-                    time_quality=moment.time_quality,
-                    received_ns=wall_ns,
-                    monotonic_ns=now_ns,
-                )
+            for batch in moment.batches(wall_ns, now_ns):
                 self._record_results(batch)
                 yield batch
             if states := for_memories(self.graph, moment, counts_events=counts_events):

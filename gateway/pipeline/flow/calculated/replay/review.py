@@ -6,6 +6,8 @@ from collections.abc import Collection, Iterator, Mapping
 from itertools import groupby
 from typing import Final, NamedTuple
 
+from gateway.core.batch import Batch, BatchCause, BatchKind
+from gateway.core.point import Layout
 from gateway.core.quality import BAD, GOOD, Quality, worst
 from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
 from gateway.pipeline.flow.calculated.formulas import UNKNOWN, Known
@@ -28,6 +30,26 @@ class Moment(NamedTuple):
         for event in self.events.values():
             quality = worst(quality, event.time_quality)
         return quality
+
+    def batches(self, wall_ns: int, now_ns: int) -> Iterator[Batch]:
+        """Yield the results as older events."""
+        by_layout: dict[Layout, list[Result]] = {}
+        for result in self.results:
+            by_layout.setdefault(result.layout, []).append(result)
+        for layout, results in by_layout.items():
+            yield Batch(
+                layout=layout,
+                columns=tuple([result.column for result in results]),
+                values=tuple([self.results[result][0] for result in results]),
+                quality=tuple([self.results[result][1] for result in results]),
+                kind=BatchKind.EVENT,
+                cause=BatchCause.HISTORY,
+                is_late=True,
+                source_time_ns=self.time_ns,
+                time_quality=self.time_quality,
+                received_ns=wall_ns,
+                monotonic_ns=now_ns,
+            )
 
 
 class Review:

@@ -134,6 +134,15 @@ class InputTrack(Track):
         self.returned_ns = 0  # when it was read again
         self._is_sampled = False  # its changes come without the device's time, so none is replayed
 
+    def facts(self) -> list[bool]:
+        """Return what `state_after` needs besides the changes. The first is `Origin.is_timed`."""
+        return [self.origin.is_timed, self.origin.replays, self._is_sampled]
+
+    def resume(self, facts: list[bool]) -> None:
+        """Continue from the `facts` of the previous run."""
+        _, replays, self._is_sampled = facts
+        self.origin.replays |= replays
+
     def add_current(self, batch: Batch, row: int, column: int) -> Change | None:
         """Record a current value, and return it if it is an event."""
         change, changes, was_out = change_at(batch, row, column), self.changes, self.is_out
