@@ -50,12 +50,10 @@ reports:
   resuming a buffer that has neither entryID nor timeStamp: {status: todo, kind: not-planned, why: "nothing identifies an entry, so the relay decides where to continue, and the status warns of lost or repeated events"}
   a group signal reports replayed trips: {status: done, proof: [tests/conformance/test_replayed_events.py, tests/pipeline/flow/calculated/test_replay_model.py]}
   late results of calculated tags outlast a kill:
-    status: todo
-    kind: defect
-    risk: lost
-    proof: [tests/pipeline/flow/calculated/test_replay.py::test_the_trip_of_a_group_is_stored_together_with_its_event]
-    when: "If the gateway is killed or loses power within about 2 s after a device has replayed events, calculated tags with several inputs lack their late results. This applies to every driver. The events themselves are stored."
-    remedy: "Give the inputs of a group signal their own alarms."
+    status: done
+    proof:
+      - tests/pipeline/flow/calculated/test_replay.py::test_kills_during_a_replay_change_no_late_result
+      - tests/simulation/gateway/test_delivered_totals.py::test_the_replayed_trips_of_a_group_are_published_despite_a_kill
   a counter of edges is right or marked after an outage or a restart: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py, tests/runtime/test_saved_counts.py]}
   a counter of edges outlasts a kill, and counts a repeated event once:
     status: done

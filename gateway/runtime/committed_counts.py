@@ -28,7 +28,7 @@ class _Group:
 
     def __init__(self, key: str) -> None:
         self.key: Final = key
-        self.names: Final[dict[str, list[Any]]] = {}
+        self.names: Final[dict[str, Any]] = {}
         self.states: Final[dict[str, list[Any]]] = {}
 
 
@@ -55,21 +55,22 @@ class CommittedCounts:
         """Return the positions to append for the current state of some totals."""
         changed: dict[_Group, bool] = {}  # whether its names have changed too
         for count in counts:
-            if self._latest.get(count.tag) == count:
+            tag, readings = count.tag, count.readings
+            if self._latest.get(tag) == count:
                 continue
-            self._latest[count.tag], self._has_changes = count, True
-            group = self._groups.get(count.tag) or self._add(count.tag)
-            names = [count.tag, count.of, count.basis, [*count.units], [[*key] for key, _ in count.readings]]
-            changed[group] = changed.get(group) or group.names.get(count.tag) != names
-            group.names[count.tag] = names
-            group.states[count.tag] = [
-                self._number, count.value, count.is_partial, count.span_ns, count.before,
-                *[reading for _, reading in count.readings],
-            ]  # fmt: skip
+            self._latest[tag], self._has_changes = count, True
+            group = self._groups.get(tag) or self._add(tag)
+            names = tag, count.of, count.basis, count.units, readings and [key for key, _ in readings]
+            changed[group] = changed.get(group) or group.names.get(tag) != names
+            group.names[tag] = names
+            state = group.states[tag] = [self._number, count.value]
+            if readings or count.is_partial or count.span_ns is not None or count.before is not None:
+                state += count.is_partial, count.span_ns, count.before, *[value for _, value in readings]
         positions = {_STATES + group.key: encode_values([*group.states.values()]) for group in changed}
         for group, has_new_names in changed.items():
             if has_new_names:
-                positions[_NAMES + group.key] = encode_values([self._run, *group.names.values()])
+                listed = [[*own, [*units], [*map(list, keys)]] for *own, units, keys in group.names.values()]
+                positions[_NAMES + group.key] = encode_values([self._run, *listed])
         return {self._prefix + key: position for key, position in positions.items()}
 
     def _add(self, identity: str) -> _Group:
@@ -109,7 +110,8 @@ def _newer(checkpoint: Count, positions: Mapping[str, bytes], prefix: str) -> It
         if names[0] != checkpoint.of:
             continue
         for (tag, of, basis, units, keys), state in zip(names[1:], states, strict=True):
-            number, value, is_partial, span_ns, before, *values = state
+            number, value, *more = state
+            is_partial, span_ns, before, *values = more or (False, None, None)
             if number >= checkpoint.value:
                 yield Count(
                     tag, of, value, basis, tuple(units), span_ns=span_ns, before=before,

@@ -11,7 +11,7 @@ figures:
     status: todo
     kind: defect
     risk: lost
-    when: "After a crash or power cut, some windows continue from a state that is up to a minute old. A count or peak can then fall, or a `while` result be repeated with a lower value, marked as partial. With `late` or `while`, the last result is not shown again. This applies to a `delta` of several meters, with its windows and its device's other tags with the same spans, and beyond 200 tags or 50 groups (a device's tags with the same spans) with `so_far`, `late`, `while` or inner windows. Inner windows count as tags, and so do 500 inner spans, or 25 with `over`. Spans of 1 s count ten times."
+    when: "After a crash, a count or peak can fall back by up to a minute, marked as partial. This applies to a `delta` of several meters, and to sites with over about 200 tags or 50 devices with `so_far`, `late`, `while` or inner windows."
     remedy: "For billed demand, take the peak from the history of the inner window."
     why: "each result would write the state again, which wears the card"
   a correction is not taken back after a power cut: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_kill_takes_back_no_finished_span]}
@@ -36,8 +36,9 @@ figures:
   an older reading that nothing identifies:
     status: exempt
     risk: wrong
-    when: "An older reading that a broker or server sends again reaches `prev(tag)` if it has no device time, or arrives over 10 s after the device's return. Only a tag's last 24 events are recognised as repeats."
+    when: "An older reading that a broker or server sends again reaches `prev(tag)` if it arrives over 10 s after the device's return. Without a device time, it also does unless it has one of the tag's last 24 values, or is retained and lower."
     remedy: "Use `delta` with `every`, or the plain `prev + energy - prev(energy)`."
+  an older reading without a time is no reset: {status: done, proof: [tests/pipeline/flow/calculated/test_repeats.py::test_an_older_reading_without_a_time_is_no_reset]}
   a total marks the step that it omits at a restart: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py::test_a_total_that_restarts_without_its_last_reading_marks_the_step]}
   a total that comes from a backup is marked: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py]}
   a meter that was stuck at 0 is replaced without a note: {status: todo, kind: defect, why: "the amounts are right, but have the note that an entry does not fit, because the readings show no step"}
@@ -49,7 +50,7 @@ figures:
     when: "A total such as `prev + power * dt` omits the time of an outage or a restart. Only its first result afterwards is marked, so a receiver that misses that result gets a low and good difference."
     remedy: "Use `delta` in a window or in the history, or `total`. They mark such a span as partial."
     why: "a total never ends, so its mark would never end either"
-    proof: [tests/pipeline/windows/test_continuity.py::test_the_same_for_totals_that_span_two_scans]
+    proof: [tests/pipeline/windows/test_continuity.py::test_each_step_of_an_integral_is_that_of_an_uninterrupted_run_or_marked]
 
 counters:
   a span is exact, or else marked: {status: done, proof: [tests/pipeline/windows/test_consumed.py, tests/pipeline/windows/test_monthly_meters.py]}
@@ -66,7 +67,7 @@ counters:
     status: todo
     kind: defect
     risk: wrong
-    when: "The `delta` of the span that ends an outage contains all that was counted during it. A tag with `prev` that uses such results can therefore raise a `high` alarm."
+    when: "The `delta` of the span that ends an outage contains all that was counted during it. A tag with `prev` that uses such a result is marked, but can raise a `high` alarm."
     remedy: "Put the alarm on a `delta` with the longer span."
   a meter whose first reading is a wrong 0 is recognised:
     status: done
@@ -83,13 +84,17 @@ counters:
     when: "Wrong readings count, as an estimate, if they rise by similar steps on a meter under 1,000 counts, as in 413, 8,123, 16,000, 413, or to the very same reading under 10,000, as in 4,000, 0, 2,000, 4,000. So do four or more in a row, or two that are within 4 % of each other, if they rise by an eighth of the jump. On a meter that shows 0 or under 100 counts, two different ones in a row can count too. A wrong first 0 is recognised only on a meter of 1,000 counts or more."
     remedy: "Give the tag a `range`. For a bill, [leave out that day](../operate/consumption.md#entries) and add \"same meter\"."
     why: "a counter that is reset after a few readings has the same ones"
+  a day or batch that is counted in one step is right or marked:
+    status: done
+    proof:
+      - tests/pipeline/windows/test_restarting_counters.py::test_a_day_that_is_counted_in_one_step_is_right_or_marked
+      - tests/pipeline/flow/test_resettable_counters.py::test_a_return_is_flagged_if_the_counter_can_count_that_much_in_a_period
   a counter that restarts is told from a dropout:
-    status: todo
-    kind: defect
+    status: exempt
     risk: lost
-    when: "If a daily or batch counter goes from about 0 to about its previous total in one step, a window or a served counter takes the restart for a dropout, and loses that day or batch. The result is marked after an outage, but can otherwise be exact. Equal batches of 10,000 counts or more that are read only two or three times can count 0, as an estimate."
-    remedy: "Take the figure from the history, or use the device's lifetime counter. For batches, give the counter a shorter `scan`."
-    why: "the rule sees the readings without their times"
+    when: "A daily or batch counter that goes from about 0 to about its previous total in one step looks like the end of a dropout. A window or served counter then lacks that day or batch. It is marked only if the counter, or the sum that contains it, was lately seen to count a quarter of that within one span."
+    remedy: "Use the device's lifetime counter, or a shorter `scan`."
+    why: "a meter with a dropout gives the same readings"
   alarms that the known inputs do not settle:
     status: exempt
     risk: lost
@@ -98,9 +103,7 @@ counters:
   a span that ends just after a crash has the rise of the downtime:
     status: todo
     kind: defect
-    risk: lost
-    when: "If the gateway returns from a crash less than a second before a span ends, its `delta` and the sums of that can lack the rise during the downtime. A total such as `prev + quarter` can also fall briefly after a crash. These results are partial."
-    remedy: "Use `delta` with the longer span, or the history."
+    why: "if the gateway returns less than a second before a span ends, its `delta` can lack that rise, and is partial"
   a wrong reading at the end of a period is recognised:
     status: exempt
     risk: wrong
@@ -133,7 +136,7 @@ counters:
   over and the span of an expression are converted to another unit:
     status: todo
     kind: defect
-    why: "they start again, and are partial unless the history can convert their values; see docs/connect/windows.md"
+    why: "they start again, and are partial unless the history can convert their values"
   a scale or host that changes together with the upgrade from 0.3.0 is detected: {status: todo, kind: defect, why: "only the tag addresses and units of its spans can be compared; see docs/operate/upgrading-earlier.md"}
   a plug-in's own keys of a tag count as a change: {status: done, proof: [tests/pipeline/windows/test_input_origins.py::test_any_key_of_a_plugin_is_part_of_its_scaling]}
   a plug-in's own keys of a device count as a change:
@@ -157,9 +160,7 @@ counters:
   open windows are joined after a late answer to an ambiguous edit:
     status: todo
     kind: defect
-    risk: lost
-    when: "If the gateway starts with an ambiguous edit of names and addresses, open windows start again. They stay partial until their span ends, even after you answer."
-    remedy: "Apply edits with a reload, which asks first. The history is joined, and can give the span's result."
+    why: "after a start with such an edit they begin again, and are partial until their span ends"
   a corrected unit label leaves the earlier count unconverted: {status: done, proof: [tests/runtime/test_changed_inputs.py::test_a_unit_that_was_only_a_wrong_label_converts_nothing]}
   a corrected unit label leaves a total with prev unconverted: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_corrected_unit_label_leaves_a_total_unconverted]}
   a replaced meter at the same address is detected:
@@ -178,5 +179,5 @@ counters:
   a window and the history judge the same delta alike:
     status: todo
     kind: defect
-    proof: [tests/pipeline/windows/test_same_aggregates.py::test_a_window_and_the_history_agree_on_the_span_in_which_that_outage_ends]
-    why: "a window marks the span in which an outage ends even if the meter has not moved; and only the history can revise a span after later readings"
+    proof: [tests/pipeline/windows/test_same_aggregates.py::test_windows_history_and_opc_ua_agree]
+    why: "a window marks some spans that are right, because only the history has the times of the readings and can revise a span"

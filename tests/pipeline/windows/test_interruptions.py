@@ -123,8 +123,7 @@ def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = Fa
     """
     names = ("mean", "max", "count", "delta", "last")
     tags = [f"{name}: {{expr: {name}(rtu/u), {keys}}}" for name in names]
-    site = WindowsRig(directory, *tags, f"starts: {{expr: starts(rtu/u > 50), {keys}}}")
-    [inner] = [layout for layout in site.compiled.layouts if layout.is_inner]
+    site = WindowsRig(directory, *tags, f"starts: {{expr: starts(rtu/on), {keys}}}")
     [station] = [layout for layout in site.compiled.layouts if layout.device == "rtu"]
 
     def current(value: int | None, second: int) -> None:
@@ -138,7 +137,7 @@ def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = Fa
             )  # fmt: skip
         else:
             site.put_events(("u", value, time_ns), quality=quality)
-        site.put_events(("starts", value and value > 50, time_ns), quality=quality, device=inner.device)
+        site.put_events(("on", value and value > 50, time_ns), quality=quality)
 
     current(0, 0)
     site.wait(10)
@@ -152,8 +151,8 @@ def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = Fa
         site.wait(3)
         # aggregates the values received so far
         tuple(site.windows.states_to_save(lambda: site.now_ns - site.wall_offset_ns))
-        site.put_events(("u", 100, START + 10 * SECOND), cause=BatchCause.HISTORY)
-        site.put_events(("u", 0, START + 25 * SECOND), cause=BatchCause.HISTORY)
+        for value, at_ns in ((100, START + 10 * SECOND), (0, START + 25 * SECOND)):
+            site.put_events(("u", value, at_ns), ("on", value > 50, at_ns), cause=BatchCause.HISTORY)
     site.wait((START + 60 * SECOND - site.now_ns) / SECOND)
     return {name: site.published[f"hall/{name}"][0][0] for name in (*names, "starts")}
 

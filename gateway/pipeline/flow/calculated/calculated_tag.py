@@ -41,7 +41,7 @@ class CalculatedTag:
     """The triggers and the state of one calculated tag."""
 
     __slots__ = (
-        "_is_arithmetic", "_is_rate", "_scanned_ns", "adds_each_value", "block", "detector", "edges",
+        "_is_arithmetic", "_is_rate", "_last_count", "_scanned_ns", "adds_each_value", "block", "detector", "edges",
         "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input", "has_own_scan",
         "has_scanned_dt", "index", "is_discrete", "is_only_scanned", "is_outdated", "is_simple",
         "is_stateless", "is_unsettled", "joint", "memory", "order", "pick", "point", "saved", "slots",
@@ -95,6 +95,7 @@ class CalculatedTag:
         self.unseen: UnseenChanges | None = None  # only if `edges` has a calculated or polled input
         self.memory: Memory | None = None
         self.saved: Count | None = None  # from which it continues while it has no memory
+        self._last_count: Count | None = None  # of an integral; only for speed
         self.has_missed_input = False  # since `saved`
         self.detector: DetectorRunner | None = None
         if point.detector is not None:
@@ -123,7 +124,9 @@ class CalculatedTag:
 
     def count(self, *, is_for_restart: bool = True) -> Count | None:
         """Return the record from which a tag with `prev` continues, or None if it cannot be saved."""
-        point, memory = self.point, self.memory
+        point, memory, saved = self.point, self.memory, self._last_count
+        if saved is not None and memory is not None and not memory.is_partial and not self.is_unsettled:
+            return msgspec.structs.replace(saved, value=memory.result)
         if point.key is None or not isinstance(value := self.prev, int | float | str):
             return None
         count = count_of(point, value)
@@ -132,7 +135,9 @@ class CalculatedTag:
             return msgspec.structs.replace(count, is_partial=True)
         if self.adds_each_value:
             return msgspec.structs.replace(count, span_ns=self._counted_ns)
-        if not is_for_restart or memory is None or "dt" in point.names:  # `dt` omits the time in between
+        if "dt" in point.names and point.is_total:  # it omits the time in between, so only its value changes
+            self._last_count = count
+        if not is_for_restart or memory is None or "dt" in point.names:
             return count
         # After a restart, a device may repeat older events. A plain difference undoes that drop, but a
         # condition can take it for a reset.

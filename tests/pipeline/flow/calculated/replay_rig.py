@@ -114,14 +114,14 @@ class ReplayRig:
             self.hub.each_second()
         self.rig.run_until(end_ns)
 
-    def put(self, rows, cause=BatchCause.EVENT, quality=0, time_quality=0, *, is_retained=False):
+    def put(self, rows, cause=BatchCause.EVENT, quality=0, time_quality=0, *, is_retained=False, is_new=True):
         """Put (device/tag, value, device time) as one batch."""
         names, values, times = zip(*rows, strict=True)
         places = [self.hub.image.place(*name.split("/")) for name in names]
         batch = Batch(
             layout=places[0][0], columns=tuple(column for _, column in places), values=values,
             quality=quality, kind=BatchKind.EVENT, cause=cause, source_time_ns=times if any(times) else None,
-            received_ns=self.now, monotonic_ns=self.now, is_late=cause is BatchCause.HISTORY,
+            received_ns=self.now, monotonic_ns=self.now, is_late=cause is BatchCause.HISTORY and is_new,
             time_quality=time_quality, is_retained=is_retained,
         )  # fmt: skip
         self.hub.put(batch)

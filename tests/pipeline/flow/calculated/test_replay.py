@@ -6,6 +6,7 @@ import pytest
 
 from gateway.core import quality as q
 from gateway.core.batch import BatchCause
+from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.calculated.replay_rig import (
     LOST,
     PARTIAL,
@@ -331,3 +332,20 @@ def test_a_counter_of_one_input_counts_a_trip_that_precedes_the_first_response()
     rig.respond(X)
     rig.wait(4000)
     assert rig.current("n") == (1, 0)
+
+
+@pytest.mark.parametrize("replays", [False, True])
+@pytest.mark.parametrize("late", ["", ", late: 1h"])
+def test_a_window_of_an_expression_gets_the_history_of_its_input_which_other_tags_ignore(late, replays):
+    text = SITE + f'      high: {{expr: "hours(double > 100)", every: 1m{late}}}\n'
+    rig = started(text, replays_events=replays, is_always_current=True)
+    rig.hub.derived.replace_windows(TimeWindows(rig.site.windows, wall_ns=rig.now, monotonic_ns=rig.now))
+    rig.put([("x/u", 2.0, start_ns := rig.now)])
+    rig.wait(2000)
+    rig.lose(["x/u"])
+    rig.wait(30_000)
+    rig.put([("x/u", 3.0, rig.now)])
+    stored = [("x/u", 60.0, start_ns + 5 * S), ("x/u", 3.0, start_ns + 23 * S)]
+    rig.put(stored, BatchCause.HISTORY, is_new=False)
+    rig.wait(30_000)
+    assert (rig.records("high")[-1].value, rig.late("double")) == (18 / 3600, [])
