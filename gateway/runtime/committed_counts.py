@@ -69,7 +69,9 @@ class CommittedCounts:
         positions = {_STATES + group.key: encode_values([*group.states.values()]) for group in changed}
         for group, has_new_names in changed.items():
             if has_new_names:
-                listed = [[*own, [*units], [*map(list, keys)]] for *own, units, keys in group.names.values()]
+                listed: list[Any] = [
+                    [*own, [*units], [*map(list, keys)]] for *own, units, keys in group.names.values()
+                ]
                 positions[_NAMES + group.key] = encode_values([self._run, *listed])
         return {self._prefix + key: position for key, position in positions.items()}
 

@@ -41,8 +41,8 @@ class CalculatedTag:
     """The triggers and the state of one calculated tag."""
 
     __slots__ = (
-        "_is_arithmetic", "_is_rate", "_last_count", "_scanned_ns", "adds_each_value", "block", "detector", "edges",
-        "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input", "has_own_scan",
+        "_is_arithmetic", "_is_rate", "_last_count", "_scanned_ns", "adds_each_value", "block", "detector",
+        "edges", "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input", "has_own_scan",
         "has_scanned_dt", "index", "is_discrete", "is_only_scanned", "is_outdated", "is_simple",
         "is_stateless", "is_unsettled", "joint", "memory", "order", "pick", "point", "saved", "slots",
         "tallied", "unseen",

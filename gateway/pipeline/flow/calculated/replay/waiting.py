@@ -96,11 +96,11 @@ class WaitingLog:
     def restore(self, graph: Graph, replayed: set[int]) -> dict[Result, int]:
         """Fill the tracks of the results whose calculation is unchanged, and return those results."""
         waiting = {
-            node: entry.facts[0]
+            result: entry.facts[0]
             for name, entry in self._restored.items()
-            if isinstance(node := graph.nodes.get(name), Result) and entry.facts[1] == _digest(node)
+            if isinstance(result := graph.nodes.get(name), Result) and entry.facts[1] == _digest(result)
         }
-        for node in {node for result in waiting for node in (result, *result.leaves)}:
+        for node in set[Leaf | Result](waiting).union(*[each.leaves for each in waiting]):
             if isinstance(node, Leaf):
                 node.track.resume(self._restored[node.name].facts)
             for name, track in _tracks(node).items():
