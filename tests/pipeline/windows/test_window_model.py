@@ -127,3 +127,8 @@ def test_windows_equal_the_model_for_every_packing(tmp_path, seed):
 def test_windows_equal_the_model_or_are_marked_across_an_interruption(tmp_path, seed):
     plant, interruption = Plant(seed), INTERRUPTIONS[seed % len(INTERRUPTIONS)]
     check(plant, play(tmp_path, plant, plant.random.choice(PACKINGS), interruption), interruption)
+
+
+def test_the_argument_of_a_window_gets_the_values_from_a_history(tmp_path):
+    plant = Plant(70_007)
+    check(plant, play(tmp_path, plant, "rows"))

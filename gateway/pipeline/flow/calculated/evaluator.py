@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from gateway.core.batch import BatchCause
@@ -20,6 +20,7 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
 
 IN_TRANSIT_NS: Final = 1_000_000_000  # an event delayed by up to this long does not count as late
+_NOTHING_HIDDEN: Final[Mapping[int, ValueAndQuality]] = {}
 
 
 class Evaluator:
@@ -53,17 +54,18 @@ class Evaluator:
             # Its own inputs do not show what has changed behind a bad one, or behind an unfinished instant.
             is_hidden = is_waiting or (tag.has_alarm and slots.qualities[tag.index])
             if tag.is_outdated or is_hidden or not (tag.is_stateless or tag.skips_unchanged(instant)):
-                tag.is_outdated = is_waiting
+                tag.is_outdated, before = is_waiting, _NOTHING_HIDDEN
                 if is_waiting:
                     assert joint is not None
                     joint.scan.follow(instant)
-                    result = self._result_before(tag, joint, instant)
+                    before = mixed = joint.before.copy()
+                    result = self._result_before(tag, joint, mixed, instant)
                 elif tag.tallied is None:
                     result = self._result(tag, tag.pick(slots.values), tag.pick(slots.qualities), instant)
                 else:
                     result = self._coerce(tag, *tag.tallied.result())
                 if tag.has_alarm and result[1] & BAD:
-                    self._alarms.set_result(tag, result, joint.before if joint and is_waiting else {})
+                    self._alarms.set_result(tag, result, before)
                 else:
                     slots.set_result(tag.index, *result)
             if slots.has_times:
@@ -108,14 +110,17 @@ class Evaluator:
         slots.source_ns[tag.index] = newest_ns
         slots.time_quality[tag.index] = worst_of(doubts) if any(doubts) else GOOD
 
-    def _result_before(self, tag: CalculatedTag, joint: JointTags, instant: Instant) -> ValueAndQuality:
-        """Return a tag's result without the scans of an unfinished instant."""
-        states = [
-            self._result_before(joint.mixed[slot], joint, instant)
-            if slot in joint.mixed and slot not in self._slots.hidden
-            else joint.before.get(slot) or (self._slots.values[slot], self._slots.qualities[slot])
-            for slot in tag.slots
-        ]
+    def _result_before(
+        self, tag: CalculatedTag, joint: JointTags, before: dict[int, ValueAndQuality], instant: Instant
+    ) -> ValueAndQuality:
+        """Return a tag's result without the scans of an unfinished instant. Add its inputs to `before`."""
+        slots = self._slots
+        for slot in tag.slots if joint.mixed else ():
+            if (inner := joint.mixed.get(slot)) and slot not in slots.hidden and slot not in before:
+                result = self._result_before(inner, joint, before, instant)
+                is_open = inner.has_alarm and result[1] & BAD
+                before[slot] = self._alarms.settled(inner, result, before) if is_open else result
+        states = [before.get(slot) or (slots.values[slot], slots.qualities[slot]) for slot in tag.slots]
         values, qualities = zip(*states, strict=True)
         return self._result(tag, values, qualities, instant)
 

@@ -55,6 +55,14 @@ class JustifiedAlarms:
         else:
             slots.set_result(tag.index, *bad)
 
+    def settled(
+        self, tag: CalculatedTag, bad: ValueAndQuality, before: Mapping[int, ValueAndQuality]
+    ) -> ValueAndQuality:
+        """Return what the users of a tag would see after `set_result`."""
+        assert tag.point.alarm is not None
+        low, high = self._bounds(tag, before)
+        return (low, REPLACED) if low == high and tag.point.alarm.holds(low) else bad
+
     def _bounds(self, tag: CalculatedTag, before: Mapping[int, ValueAndQuality]) -> Bounds:
         slots, behind = self._slots, [tag]
         known: dict[int, Bounds] = {}

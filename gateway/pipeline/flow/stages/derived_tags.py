@@ -127,7 +127,7 @@ class DerivedTags:
         """Begin to follow the layout of a batch with device times."""
         if self._replay is None or not self._replay.is_timed(batch.layout):
             assert self.calculated is not None
-            is_of_device = batch.is_late or self._times.policy_of(batch.layout) is not None
+            is_of_device = batch.cause is _HISTORY or self._times.policy_of(batch.layout) is not None
             if is_of_device and batch.layout in self.calculated.plan.read:
                 self._start_replay().follow([batch.layout], replays=False, arriving=batch)
                 self._hub.reroute()

@@ -11,7 +11,8 @@ from tests.pipeline.flow.calculated.instant_model import Reading, combined, deci
 from tests.pipeline.flow.calculated.replay_rig import LOST, ReplayRig
 from tests.pipeline.flow.hub_rig import MS
 
-SEEDS = [*range(24), 10_443, 10_444, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(24, 524))]
+REGRESSIONS = [10_443, 10_444, 70_025, 70_026, 70_039, 70_051]
+SEEDS = [*range(24), *REGRESSIONS, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(24, 524))]
 SITE = """
 version: 1
 gateway: {name: gw}
