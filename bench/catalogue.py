@@ -161,6 +161,7 @@ def rows(programs: Programs, folder: Path, plan: Plan, baseline: str) -> dict[st
         "hl7 source": lambda: hl7.measure_receiving(folder / "hl7", plan),
         "hl7 edit": lambda: hl7_edits.measure_edit(folder / "hl7-edit", plan),
         "fhir maps": lambda: fhir_maps.measure_maps(folder / "fhir-maps", plan, baseline),
+        "fhir results": lambda: fhir_maps.measure_results(folder / "fhir-results", plan, baseline),
         "fhir monitor": lambda: fhir_maps.measure_monitor(folder / "fhir-monitor", plan, baseline),
         "document search": lambda: document_search.measure_search(folder / "document-search"),
         "hl7 beside modbus": lambda: hl7.measure_polling_jitter(programs, folder / "hl7-modbus", plan),

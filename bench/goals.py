@@ -200,6 +200,7 @@ GOALS: Final = (
          "hl7 source", "medplum x", 1.0, at_least=True),
     Goal("HL7, CPU per forwarded message, with an edit vs without", "hl7 edit", "edit x", 1.5, gate=1.5),
     Goal("HL7 to FHIR, CPU per message vs the previous release", "fhir maps", "maps x", 1.05, gate=1.05),
+    Goal("HL7 to FHIR, a laboratory message, CPU vs the previous release", "fhir results", "maps x", 0.5),
     Goal("HL7 to FHIR, a monitor's 15 values, CPU vs the previous release", "fhir monitor", "monitor x", 0.5),
     Goal("HL7 to FHIR, a monitor's 15 values, requests", "fhir monitor", "requests", 3),
     Goal("Search for a patient among 100,000 documents vs reading all",

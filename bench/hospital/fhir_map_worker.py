@@ -1,7 +1,8 @@
 """Translates an ordinary feed with the maps in the working directory, once for each line of input.
 
-Each transaction is also completed for an empty server. It prints the CPU time per message in µs. The packages
-are those of the version under test, so this file imports nothing from `bench`.
+The arguments are the number of patients, and the maps to use. With `--complete`, each transaction is also
+completed for an empty server. It prints the CPU time per message in µs. The packages are those of the version
+under test, so this file imports nothing from `bench`.
 """
 
 from __future__ import annotations
@@ -48,23 +49,29 @@ class _EmptyServer:
         return None
 
 
-async def _main(count: int) -> None:
+async def _main(count: int, names: list[str], *, completes: bool) -> None:
     maps = Path("translation_maps/documents/hl7")
     translators = {
         name: document_translator(load_document_map(maps / f"{name}.yaml"), gateway="gw", site="site")
-        for name in FEED
+        for name in names
     }
     server: Any = _EmptyServer()
     for turn, _ in enumerate(sys.stdin):
         started_s = time.process_time()
         for number in range(turn * count, (turn + 1) * count):
-            for name, (type_, *segments) in FEED.items():
+            for name in names:
+                type_, *segments = FEED[name]
                 header = f"MSH|^~\\&|HIS|CLINIC|||20260131080000+0100||{type_}|{number}|P|2.5"
                 data = "\r".join([header, *segments]).format(n=number + 1).encode()
                 (written,) = translators[name].forward(Document.of("hl7v2", data))
-                await complete(json.loads(written.document.data or b""), server, now_s=time.time())
-        print((time.process_time() - started_s) * 1e6 / count / len(FEED), flush=True)
+                if completes:
+                    await complete(json.loads(written.document.data or b""), server, now_s=time.time())
+        print((time.process_time() - started_s) * 1e6 / count / len(names), flush=True)
 
 
 if __name__ == "__main__":
-    asyncio.run(_main(int(sys.argv[1])))
+    asyncio.run(
+        _main(
+            int(sys.argv[1]), [name for name in FEED if name in sys.argv], completes="--complete" in sys.argv
+        )
+    )

@@ -64,10 +64,20 @@ def _response(type_: str, **elements: object) -> Response:
 
 def measure_maps(folder: Path, plan: Plan, baseline: str) -> Figures:
     """Measure the CPU per admission, order and result, in turns with the baseline."""
-    count = str(max(1, round(plan.window_s * PATIENTS_PER_S)))
-    before_us, now_us, ratio = _compare("fhir_map_worker.py", [[count], [count]], folder, baseline)
+    words = ["adt-to-fhir", "orm-to-fhir", "oru-to-fhir", "--complete"]
+    return _measure_feed("fhir maps", words, folder, plan, baseline)
+
+
+def measure_results(folder: Path, plan: Plan, baseline: str) -> Figures:
+    """Measure the CPU to convert a laboratory message with eight results, in turns with the baseline."""
+    return _measure_feed("fhir results", ["oru-to-fhir"], folder, plan, baseline)
+
+
+def _measure_feed(row: str, words: list[str], folder: Path, plan: Plan, baseline: str) -> Figures:
+    arguments = [str(max(1, round(plan.window_s * PATIENTS_PER_S))), *words]
+    before_us, now_us, ratio = _compare("fhir_map_worker.py", [arguments, arguments], folder, baseline)
     return Figures(
-        row="fhir maps",
+        row=row,
         extra={"maps x": ratio, "release us": before_us, "message us": now_us},
         lines=[f"CPU per message: {now_us:.0f} us, {ratio:.3f} x that of {baseline}"],
     )
