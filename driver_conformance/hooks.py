@@ -45,6 +45,7 @@ from gateway.core.documents.document import (
     IndexedKind,
     NodeKind,
     ReadableKind,
+    SparseKind,
     StreamingKind,
 )
 from gateway.core.documents.document_editing import (
@@ -197,6 +198,7 @@ OPTIONAL_PROTOCOLS: Final[Mapping[type, tuple[type, ...]]] = {
         RepeatingKind,
         SegmentListingKind,
         SegmentedKind,
+        SparseKind,
         StreamingKind,
         SubjectKind,
         TimeFormatKind,

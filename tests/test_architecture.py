@@ -41,8 +41,12 @@ NEVER_IMPORTED_BY_PURE = NEVER_LOADED_BY_PURE | frozenset(
     "ctypes getpass glob http logging os pathlib platform shutil sqlite3 sys time urllib uuid".split()
 )
 NEVER_CALLED_BY_PURE = frozenset({"open", "print", "input", "breakpoint", "exec", "eval", "__import__"})
-# It evaluates only a syntax tree whose nodes have all been validated: see docs/development/translation.md
-MAY_CALL = {"gateway/pipeline/translate/expressions/expression.py": frozenset({"eval"})}
+MAY_CALL = {  # see docs/development/translation.md
+    # It evaluates only a syntax tree whose nodes have all been validated.
+    "gateway/pipeline/translate/expressions/expression.py": frozenset({"eval"}),
+    # Its source text contains nothing from a map.
+    "gateway/pipeline/translate/body_code.py": frozenset({"exec"}),
+}
 MAY_IMPORT = {
     "drivers/opcua/wire/values.py": frozenset({"uuid"}),  # for the UUID class
     "gateway/core/contracts/document_transport.py": frozenset({"pathlib"}),  # for an annotation

@@ -14,8 +14,7 @@ from drivers.hl7.editing import paths as edit_paths
 from drivers.hl7.editing.coding import target_coding
 from drivers.hl7.editing.new_segments import NewSegment, compile_segment
 from drivers.hl7.editing.segments import Hl7SegmentDraft
-from drivers.hl7.groups import SegmentGroups
-from drivers.hl7.nodes import Node, compile_nodes, value_of
+from drivers.hl7.nodes import Node, compile_nodes, input_of, populated_inputs, root_node, value_of
 from drivers.hl7.orders import OrderReader
 from drivers.hl7.patient_changes import read_patient_changes
 from drivers.hl7.subjects import read_subjects
@@ -263,16 +262,17 @@ class Hl7Documents:
 
         See `NodeKind.parse_nodes`.
         """
-        root = Node(SegmentGroups(parse(data)))
+        root = root_node(parse(data))
         return compile_nodes(f"{each}[*]")(root) if each else [root]
 
     def nodes(self, path: str) -> Callable[[Node], Sequence[Node]]:
         """Compile a node path (see `NodeKind.nodes`). `groups.py` defines which segments belong together."""
         return compile_nodes(path)
 
-    def value(self, node: Node) -> Leaf | Absent:
-        """Return the value of a node. See `NodeKind.value`."""
-        return value_of(node)
+    # Maps call these for every node, so they are not wrapped in methods. See `NodeKind` and `SparseKind`.
+    value = staticmethod(value_of)
+    populated = staticmethod(populated_inputs)
+    input_of = staticmethod(input_of)
 
     def write_body(self, template: Any) -> Callable[[Any], bytes]:
         """Return the writer for a template that lists segments in order. See `body.py`."""

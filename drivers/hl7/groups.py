@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from itertools import chain
 from typing import Final
 
 from drivers.hl7.wire.message import Message
@@ -33,10 +34,6 @@ class SegmentGroups:
 
     def __init__(self, message: Message) -> None:
         self.message: Final = message
-        delimiters = message.delimiters
-        self.has_plain_delimiters: Final = not any(
-            map(str.isalnum, delimiters.component + delimiters.subcomponent)
-        )
         self._positions: Final[dict[str, list[int]]] = {}
         self._first: Final[dict[tuple[str, int], int | None]] = {}
         self._patients: Final[list[int]] = []
@@ -58,6 +55,12 @@ class SegmentGroups:
                 is_complete = True
         # start positions of the groups within a patient, outermost first
         self._levels: Final = [*self._levels_above_orders(message_type), self._orders]
+        # for each segment, the first one for which `_spans` is the same, except for annotations
+        self._peers: Final[list[int]] = []
+        starts = {-1, *self._patients, *chain.from_iterable(self._levels)}
+        for position in range(len(message.segments)):
+            is_new = position in starts or position - 1 in starts
+            self._peers.append(position if is_new else self._peers[-1])
 
     def _levels_above_orders(self, message_type: str) -> list[list[int]]:
         """Return the positions of specimens and containers, unless the sender put them after the orders."""
@@ -81,22 +84,22 @@ class SegmentGroups:
 
         With `is_strict`, enclosing groups are not searched.
         """
-        positions = self._positions.get(name, ())
+        positions = self._positions.get(name)
+        if positions is None:
+            return range(0)
         for start, stop in self._spans(name, at)[: 1 if is_strict else None]:
             if found := range(bisect_left(positions, start), bisect_left(positions, stop)):
                 return found
         return range(0)
 
     def first(self, name: str, at: int) -> int | None:
-        """Return the position of the segment with this name that applies to segment `at`, which may be `at`
-        itself.
-        """
-        key = name, at
+        """Return the position of the first segment of `all`, or None."""
+        key = name, at if at < 0 or name in _ATTACHED else self._peers[at]
         if key not in self._first:  # cached because it is needed for every field
             if len(self._first) > _CACHE_SIZE_MAX:
                 self._first.clear()
-            is_itself = at >= 0 and self.message.segments[at][0] == name
-            self._first[key] = at if is_itself else next(iter(self.all(name, at)), None)
+            indexes = self.indexes(name, at)
+            self._first[key] = self._positions[name][indexes.start] if indexes else None
         return self._first[key]
 
     def _spans(self, name: str, at: int) -> Sequence[_Span]:

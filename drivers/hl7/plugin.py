@@ -47,6 +47,7 @@ class Hl7Plugin(DriverPlugin):
             "RepeatingKind",
             "SegmentListingKind",
             "SegmentedKind",
+            "SparseKind",
             "StreamingKind",
             "SubjectKind",
             "TimeFormatKind",

@@ -137,6 +137,10 @@ class Message:
         start = name + self.delimiters.field
         return sum([candidate.startswith(start) for candidate in self._lines])
 
+    def contains(self, text: str) -> bool:
+        """Return whether the raw text of any segment contains this text."""
+        return any(text in line for line in self._lines)
+
     def _fields(self, line: str) -> tuple[str, ...]:
         field = self.delimiters.field
         fields = line.split(field, _FIELDS_SPLIT)

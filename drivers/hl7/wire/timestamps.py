@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from calendar import monthrange
+from functools import lru_cache
 from typing import Final
 
 _DTM: Final = re.compile(
@@ -19,6 +20,7 @@ _ISO: Final = re.compile(
 _LIMITS: Final = ((1, 12), (1, 31), (0, 23), (0, 59), (0, 59))
 
 
+@lru_cache(maxsize=16)  # the results of a message usually have the same time
 def to_iso(text: str) -> str:
     """Convert a timestamp to ISO 8601, such as `2008-08-15T10:30-07:00`.
 

@@ -149,6 +149,23 @@ class NodeKind(Protocol):
         ...
 
 
+ANY_NULL: Final = "null"
+"""The input of `SparseKind` that is populated if `NodeKind.value` may be None for any node."""
+
+
+@runtime_checkable
+class SparseKind(Protocol):
+    """A `NodeKind` whose documents leave most fields empty. Maps skip their parts that need only those."""
+
+    def input_of(self, path: str) -> str | None:
+        """Return a name for what must be populated for a valid path to find a node, or None if unknown."""
+        ...
+
+    def populated(self, node: Any) -> frozenset[str]:
+        """Return the inputs of all paths that find something from this node. It may include others."""
+        ...
+
+
 @runtime_checkable
 class BodyKind(Protocol):
     """A `DocumentKind` that is written from nested objects and lists."""

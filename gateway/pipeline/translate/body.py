@@ -9,37 +9,55 @@ for missing data. Examples:
 
 A shape is a named, reusable body. Its field paths may be relative to the node it is applied to: `CX.4.1`,
 `.family`.
+
+This module reads the syntax. `body_parts.py`, `body_fields.py` and `body_conditions.py` give each part its
+Python code, which `body_code.py` compiles.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import Mapping, Sequence
 from itertools import takewhile
 from typing import Any, Final, NoReturn, TypeAlias
 
-from gateway.core.documents.document import ABSENT, Conversion, NodeKind, own_node
+from gateway.core.documents.document import Conversion, NodeKind, SparseKind
 from gateway.core.errors import Problem, split_found_expected
+from gateway.pipeline.translate.body_code import code, function_of
+from gateway.pipeline.translate.body_conditions import (
+    Condition,
+    if_allowed,
+    if_later,
+    if_null,
+    if_present,
+    with_variables,
+)
+from gateway.pipeline.translate.body_fields import (
+    FieldPath,
+    Shape,
+    apply_steps,
+    populated_inputs,
+    shape_part,
+    value_part,
+)
 from gateway.pipeline.translate.body_parts import (
-    UUID_DIRECTIVES,
+    NOTHING,
     WEIGHT_CONSTANT,
     WEIGHT_CONTENT,
     WEIGHT_POINTER,
     CompiledPart,
-    Render,
-    Scope,
-    apply_steps,
-    cached_text,
-    if_conditions,
-    if_later,
-    if_null,
-    render_joined,
-    weight_of,
-    with_variables,
+    first_part,
+    joined_part,
+    list_part,
+    literal_part,
+    merged_part,
+    object_part,
+    text_part,
+    uuid_part,
 )
+from gateway.pipeline.translate.body_scope import UUID_DIRECTIVES
 from gateway.pipeline.translate.errors import did_you_mean
-from gateway.pipeline.translate.steps import SCALAR, NotScalarError, Step, Tables, compile_step, to_text
+from gateway.pipeline.translate.steps import SCALAR, Step, Tables, compile_step
 
 DEPTH_MAX: Final = 40  # maximum nesting of shapes
 _PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
@@ -60,12 +78,7 @@ _DIRECTIVES: Final = ("$when", "$with", "$null", "$include", *_EXCLUSIVE_DIRECTI
 # directives whose string results are worth caching
 _CACHED_DIRECTIVES: Final = frozenset({"$first", "$uuid", "$identity"})
 _SEPARATORS: Final = {"$lines": "\n", "$words": " "}  # separators of the directives that join strings
-_new_scope: Final = partial(tuple.__new__, Scope)  # several times faster than `Scope._replace`
 Path: TypeAlias = tuple[str | int, ...]
-
-
-class MissingPathError(ValueError):
-    """An error at the field path `.` in a shape. The shape's caller adds the actual path."""
 
 
 class BodyCompiler:
@@ -86,13 +99,18 @@ class BodyCompiler:
         `constants` does the same for names whose values do not come from the document.
         """
         self._source: Final = source
+        self._sparse: Final = source if isinstance(source, SparseKind) else None
+        self._populated: Final = populated_inputs(source)
         self._fields: Final = fields
         self._constants: Final = constants
         self._shapes: Final = shapes
         self._tables: Final = tables
         self._conversions: Final = conversions
-        self._compiled: Final[dict[str, CompiledPart]] = {}
+        self._placeholders: Final[dict[tuple[str, ...], CompiledPart]] = {}
+        self._compiled: Final[dict[str, Shape]] = {}
+        self._paths: Final[dict[str, FieldPath]] = {}
         self._open: Final[list[str]] = []
+        self._numbered: Final[set[str]] = set()  # the shapes that have {#}
         self._includes = 0  # current nesting depth of `$include`
         self._is_recursive = False
         self.problems: Final[list[Problem]] = []
@@ -105,46 +123,17 @@ class BodyCompiler:
             has_directive = any(key in _DIRECTIVES for key in body)
             return self._directive(body, path) if has_directive else self._object(body, path)
         if isinstance(body, list):
-            return self._list(body, path)
-        return CompiledPart(lambda _scope: body, WEIGHT_CONSTANT)
+            return list_part(self._items(body, path))
+        return literal_part(body)
 
-    # Objects and lists
+    def _items(self, body: Sequence[Any], path: Path) -> list[CompiledPart]:
+        return [self.compile(item, (*path, number)) for number, item in enumerate(body)]
 
     def _object(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
         for key in body:
             if str(key).startswith("$"):
                 self._add_problem((*path, key), repr(key), self._describe_choices(key, _DIRECTIVES))
-        parts = [(str(key), self.compile(item, (*path, key))) for key, item in body.items()]
-        weight = max((part.weight for _, part in parts), default=WEIGHT_CONSTANT)
-        renders = [(key, part.make, part.weight == weight) for key, part in parts]
-
-        def make(scope: Scope) -> Any:
-            result: dict[str, Any] = {}
-            is_found = not weight
-            for key, render, is_decisive in renders:
-                value = render(scope)
-                if value is not ABSENT:
-                    result[key] = value
-                    is_found = is_found or is_decisive
-            return result if result and is_found else ABSENT
-
-        return CompiledPart(make, weight)
-
-    def _list(self, body: Sequence[Any], path: Path) -> CompiledPart:
-        parts = [self.compile(item, (*path, number)) for number, item in enumerate(body)]
-        weight = weight_of(parts)
-
-        def make(scope: Scope) -> Any:
-            result: list[Any] = []
-            is_found = not weight
-            for part in parts:
-                value = part.make(scope)
-                if value is not ABSENT:
-                    result += value if part.is_many else [value]
-                    is_found = is_found or part.weight == weight
-            return result if result and is_found else ABSENT
-
-        return CompiledPart(make, weight)
+        return object_part([(str(key), self.compile(item, (*path, key))) for key, item in body.items()])
 
     # Directives
 
@@ -156,7 +145,7 @@ class BodyCompiler:
         if len(alone) > 1 or (alone and rest):
             actual = ", ".join([*alone, *rest])
             self._add_problem(path, actual, f"{alone[0]} without other keys")
-            return CompiledPart(lambda _scope: ABSENT, WEIGHT_CONTENT)
+            return NOTHING
         inner = (
             self._exclusive_directive(alone[0], body[alone[0]], path) if alone else self._object(rest, path)
         )
@@ -184,7 +173,7 @@ class BodyCompiler:
                 self._add_problem(
                     ("shapes", included), f"the shape {included} including itself", "no recursion"
                 )
-                return CompiledPart(lambda _scope: ABSENT, WEIGHT_CONTENT)
+                return NOTHING
             others = {key: item for key, item in shape.items() if key not in local_items}
             merged: dict[str, Any] = {}
             for key, item in body.items():
@@ -193,58 +182,21 @@ class BodyCompiler:
             compiled_part = self.compile(merged, path)
             self._includes -= 1
             return compiled_part
-        return self._conditional(
-            self._compile_merge(self.compile(included, (*path, "$include")), local_items, path), body, path
-        )
-
-    def _compile_merge(
-        self, included: CompiledPart, local_items: Mapping[str, Any], path: Path
-    ) -> CompiledPart:
+        other = self.compile(included, (*path, "$include"))
         rest = self._object({key: item for key, item in local_items.items() if key not in _DIRECTIVES}, path)
-
-        def make(scope: Scope) -> Any:
-            value, merged = included.make(scope), rest.make(scope)
-            if not isinstance(value, dict):
-                return merged if rest.weight else ABSENT
-            if merged is ABSENT:
-                return value
-            for key, item in value.items():
-                before = merged.get(key, [])
-                if isinstance(item, list) and isinstance(before, list):
-                    merged[key] = before + item
-                else:
-                    merged.setdefault(key, item)
-            return merged
-
-        return CompiledPart(make, max(included.weight, rest.weight))
+        return self._conditional(merged_part(other, rest), body, path)
 
     def _exclusive_directive(self, key: str, body: Any, path: Path) -> CompiledPart:
         path = (*path, key)
         if key == "$then":
             return self.compile(body, path)
         if key == "$refuse":
-            return CompiledPart(lambda _scope: _reject(body), WEIGHT_CONTENT)
+            return CompiledPart(code("$($)", _reject, body), WEIGHT_CONTENT)
         if key in UUID_DIRECTIVES:
-            inner, make = self.compile(body, path), UUID_DIRECTIVES[key]
-            return CompiledPart(
-                lambda scope: make(inner.make(scope), scope),
-                WEIGHT_POINTER if key == "$link" else WEIGHT_CONTENT,
-            )
-        parts = [
-            self.compile(item, (*path, number))
-            for number, item in enumerate(body if isinstance(body, list) else [body])
-        ]
-        if key in _SEPARATORS:
-            return CompiledPart(lambda scope: render_joined(parts, scope, _SEPARATORS[key]), WEIGHT_CONTENT)
-
-        def first(scope: Scope) -> Any:
-            for part in parts:
-                value = part.make(scope)
-                if value is not ABSENT:
-                    return value[0] if part.is_many else value
-            return ABSENT
-
-        return CompiledPart(first, weight_of(parts))
+            weight = WEIGHT_POINTER if key == "$link" else WEIGHT_CONTENT
+            return uuid_part(self.compile(body, path), UUID_DIRECTIVES[key], weight)
+        parts = self._items(_as_list(body), path)
+        return joined_part(parts, _SEPARATORS[key]) if key in _SEPARATORS else first_part(parts)
 
     def _conditional(self, inner: CompiledPart, body: Mapping[str, Any], path: Path) -> CompiledPart:
         """Wrap a part in its conditions.
@@ -252,29 +204,30 @@ class BodyCompiler:
         `$when` maps field paths to allowed values. `$with` lists field paths that must have a value.
         """
         if "$null" in body:
-            field_paths = body["$null"] if isinstance(body["$null"], list) else [body["$null"]]
-            nulls = [self._nodes(str(field_path), (*path, "$null")) for field_path in field_paths]
-            inner = if_null(inner, nulls, self._source.value)
+            nulls = [self._field_path(str(text), (*path, "$null")) for text in _as_list(body["$null"])]
+            inner = if_null(inner, nulls, self._source)
         inner = self._compile_let(self._later(inner, body, path), body, path)
-        conditions: list[tuple[Render, frozenset[str], Sequence[Render]]] = []
         when_clause = body.get("$when", {})
         if not isinstance(when_clause, Mapping):
             self._add_problem(
                 (*path, "$when"), repr(when_clause), "a mapping of field paths to allowed values"
             )
             when_clause = {}
-        for field_path, texts in when_clause.items():
-            inner_path = (*path, "$when", field_path)
-            allowed = texts if isinstance(texts, list) else [texts]
-            fixed = list(takewhile(_is_fixed_text, allowed))
-            computed = [self.compile(text, inner_path).make for text in allowed[len(fixed) :]]
-            conditions.append((self._field_reader(field_path, inner_path), frozenset(fixed), computed))
-        needed = body.get("$with", [])
-        finds = [
-            self._field_reader(field_path, (*path, "$with"))
-            for field_path in (needed if isinstance(needed, list) else [needed])
+        conditions = [
+            self._condition(field_path, _as_list(texts), (*path, "$when", field_path))
+            for field_path, texts in when_clause.items()
         ]
-        return if_conditions(inner, conditions, finds) if conditions or finds else inner
+        needed = [self._field(field_path, (*path, "$with")) for field_path in _as_list(body.get("$with", []))]
+        for field in reversed(needed):  # the outermost condition is tested first
+            inner = if_present(inner, field)
+        for condition in reversed(conditions):
+            inner = if_allowed(inner, condition)
+        return inner
+
+    def _condition(self, field_path: object, allowed: Sequence[Any], path: Path) -> Condition:
+        fixed = list(takewhile(_is_fixed_text, allowed))
+        computed = [self.compile(text, path) for text in allowed[len(fixed) :]]
+        return Condition(self._field(field_path, path), frozenset(fixed), computed)
 
     def _later(self, inner: CompiledPart, body: Mapping[str, Any], path: Path) -> CompiledPart:
         if "$later" not in body:
@@ -283,7 +236,7 @@ class BodyCompiler:
         if not isinstance(times, list) or len(times) != 2:
             self._add_problem(path, repr(times), "a list of two times")
             return inner
-        return if_later(inner, self.compile(times[0], path).make, self.compile(times[1], path).make)
+        return if_later(inner, self.compile(times[0], path), self.compile(times[1], path))
 
     def _compile_let(self, inner: CompiledPart, body: Mapping[str, Any], path: Path) -> CompiledPart:
         if "$let" not in body:
@@ -292,9 +245,7 @@ class BodyCompiler:
         if not isinstance(values, Mapping):
             self._add_problem(path, repr(values), "name → value")
             return inner
-        variables = {
-            f"{_VARIABLE}{name}": self.compile(item, (*path, name)).make for name, item in values.items()
-        }
+        variables = {f"{_VARIABLE}{name}": self.compile(item, (*path, name)) for name, item in values.items()}
         return with_variables(inner, variables)
 
     # Strings
@@ -302,36 +253,22 @@ class BodyCompiler:
     def _text(self, text: str, path: Path) -> CompiledPart:
         named = _PLACEHOLDER.findall(text)
         if not named:
-            return CompiledPart(lambda _scope: text, WEIGHT_CONSTANT)
+            return literal_part(text)
         parts = [self._placeholder(placeholder, path) for placeholder in named]
         if text == f"{{{named[0]}}}":
             return parts[0]
-        weight = weight_of(parts)
         if any(part.is_many for part in parts):
             self._add_problem(
                 path,
                 "[*] inside a string",
                 "a field path with a single value, or $lines: for one line per value",
             )
-        fixed = _PLACEHOLDER.split(text)[::2]
         optional = [
             (field_path := placeholder.split("|")[0].strip()).endswith(_OPTIONAL)
             or field_path in self._constants
             for placeholder in named
         ]
-
-        pieces = list(zip([part.make for part in parts], optional, fixed[1:], strict=True))
-
-        def make(scope: Scope) -> Any:
-            result = fixed[0]
-            for render, may_be_missing, literal in pieces:
-                value = render(scope)
-                if value is ABSENT and not may_be_missing:
-                    return ABSENT
-                result += (value if type(value) is str else to_text(value)) + literal
-            return result
-
-        return CompiledPart(make, weight)
+        return text_part(parts, optional, _PLACEHOLDER.split(text)[::2])
 
     def _placeholder(self, text: str, path: Path) -> CompiledPart:
         """Compile a placeholder such as `PID-3[*] | Identifier`: a field path and the steps applied to its
@@ -340,91 +277,48 @@ class BodyCompiler:
         field_path, *names = [token.strip() for token in text.split("|")]
         field_path = field_path.removesuffix(_OPTIONAL)
         if field_path == _ITEM_NUMBER:
-            return CompiledPart(lambda scope: scope.number, WEIGHT_CONSTANT)
+            self._numbered.update(self._open[-1:])
+            return CompiledPart(code("scope.number"), WEIGHT_CONSTANT)
+        key = (field_path, *names)
+        if key not in self._placeholders or self.problems:  # an error is reported at each of its places
+            self._placeholders[key] = self._source_value(field_path, names, path)
+        return self._placeholders[key]
+
+    def _source_value(self, field_path: str, names: list[str], path: Path) -> CompiledPart:
         if field_path.startswith(_VARIABLE):
             variable_steps = self._steps(names, path)
             return CompiledPart(
-                lambda scope: apply_steps(scope.fields.get(field_path, ABSENT), variable_steps, field_path),
+                code(
+                    "$(scope.fields.get($, ABSENT), $, $)",
+                    apply_steps,
+                    field_path,
+                    variable_steps,
+                    field_path,
+                ),
                 WEIGHT_CONSTANT,
             )
         if names and names[0] in self._shapes and field_path not in self._fields:
-            return self._compile_shape(field_path, names, path)
+            shape, nodes = self._shape(names[0], path), self._field_path(field_path, path)
+            return shape_part(nodes, shape, self._steps(names[1:], path), self._populated)
         steps = self._steps(names, path)
         if field_path in self._fields or field_path in self._constants:
             steps = [*self._fields.get(field_path, self._constants.get(field_path, ())), *steps]
             weight = WEIGHT_CONTENT if field_path in self._fields else WEIGHT_CONSTANT
             return CompiledPart(
-                lambda scope: apply_steps(scope.fields[field_path], steps, field_path), weight
+                code("$(scope.fields[$], $, $)", apply_steps, field_path, steps, field_path), weight
             )
-        find, read = self._nodes(field_path, path), self._source.value
+        is_scalar = names[:1] == [SCALAR] and SCALAR not in self._tables
+        nodes = self._field_path(field_path, path)
+        return value_part(nodes, self._source.value, steps, omits_containers=is_scalar)
 
-        def value(node: Any) -> Any:
-            try:
-                raw_value = read(node)
-            except ValueError as error:
-                if isinstance(error, NotScalarError) and names[:1] == [SCALAR] and SCALAR not in self._tables:
-                    return ABSENT
-                raise (
-                    MissingPathError(error) if field_path == "." else ValueError(f"{field_path}: {error}")
-                ) from None
-            if not steps and raw_value:
-                return raw_value
-            return apply_steps(raw_value, steps, field_path)
-
-        def make(scope: Scope) -> Any:
-            nodes = find(scope.node)
-            return value(nodes[0]) if nodes else ABSENT
-
-        def make_all(scope: Scope) -> Any:
-            values = [value(node) for node in find(scope.node)]
-            return [item for item in values if item is not ABSENT] or ABSENT
-
-        is_many = _is_list(field_path)
-        return CompiledPart(make_all if is_many else make, WEIGHT_CONTENT, is_many=is_many)
-
-    def _compile_shape(self, field_path: str, names: Sequence[str], path: Path) -> CompiledPart:
-        shape, find = self._shape(names[0], path), self._nodes(field_path, path)
-        steps = self._steps(names[1:], path)
-        is_many = _is_list(field_path) or shape.is_many
-
-        render, weight = shape.make, max(shape.weight, WEIGHT_POINTER)
-        if field_path == "." and not is_many and find is own_node:
-
-            def make_here(scope: Scope) -> Any:
-                value = render(scope if scope.number == 1 else scope._replace(number=1))
-                return apply_steps(value, steps, names[0]) if steps else value
-
-            return CompiledPart(make_here, weight)
-
-        def make(scope: Scope) -> Any:
-            if not (nodes := find(scope.node)):
-                return ABSENT
-            result: list[Any] = []
-            _, fields, digest, numbered, _, texts = scope
-            for number, node in enumerate(nodes, 1):
-                try:
-                    value = render(_new_scope((node, fields, digest, numbered, number, texts)))
-                except MissingPathError as error:
-                    raise (error if field_path == "." else ValueError(f"{field_path}: {error}")) from None
-                if steps:
-                    value = apply_steps(value, steps, names[0] if field_path == "." else field_path)
-                if value is ABSENT:
-                    continue
-                if not is_many:
-                    return value
-                result += value if shape.is_many else [value]
-            return result or ABSENT
-
-        return CompiledPart(make, weight, is_many=is_many)
-
-    def _shape(self, name: str, path: Path) -> CompiledPart:
+    def _shape(self, name: str, path: Path) -> Shape:
         """Compile and cache a shape. A list shape is spliced into the list that uses it."""
         cached = self._compiled.get(name)
         if cached is not None:
             return cached
         if name in self._open or len(self._open) == DEPTH_MAX:
             self._add_problem(path, f"the shape {name} referring to itself", "no recursion")
-            return CompiledPart(lambda _scope: ABSENT, WEIGHT_CONTENT)
+            return Shape(name, NOTHING)
         self._open.append(name)
         body = self._shapes[name]
         compiled_part = self.compile(body, ("shapes", name))
@@ -432,12 +326,12 @@ class BodyCompiler:
         may_be_text = isinstance(body, str) or (
             isinstance(body, Mapping) and body.keys() <= _CACHED_DIRECTIVES
         )
-        compiled_part = self._compiled[name] = CompiledPart(
-            cached_text(compiled_part.make) if may_be_text else compiled_part.make,
-            compiled_part.weight,
+        compiled_part = compiled_part._replace(
+            expression=function_of(compiled_part.expression).call,  # so that it is compiled only once
             is_many=compiled_part.is_many or isinstance(body, list),
         )
-        return compiled_part
+        shape = self._compiled[name] = Shape(name, compiled_part, may_be_text, name in self._numbered)
+        return shape
 
     def _steps(self, names: Sequence[str], path: Path) -> Sequence[Step]:
         steps = []
@@ -454,19 +348,22 @@ class BodyCompiler:
 
     # Field paths
 
-    def _field_reader(self, field_path: object, path: Path) -> Render:
+    def _field(self, field_path: object, path: Path) -> CompiledPart:
         if not isinstance(field_path, str):
             self._add_problem(path, repr(field_path), "a field path as a string")
-            return lambda _scope: ABSENT
-        return self._placeholder(field_path, path).make
+            return NOTHING
+        return self._placeholder(field_path, path)
 
-    def _nodes(self, field_path: str, path: Path) -> Callable[[Any], Sequence[Any]]:
-        try:
-            return self._source.nodes(field_path)
-        except ValueError as error:
-            actual, expected = split_found_expected(error)
-            self._add_problem(path, actual, expected)
-            return lambda _node: ()
+    def _field_path(self, text: str, path: Path) -> FieldPath:
+        if text not in self._paths:
+            try:
+                find = self._source.nodes(text)
+            except ValueError as error:
+                self._add_problem(path, *split_found_expected(error))
+                return FieldPath(text, lambda _node: ())
+            needed = self._sparse.input_of(text) if self._sparse else None
+            self._paths[text] = FieldPath(text, find, None if needed is None else frozenset({needed}))
+        return self._paths[text]
 
     def _add_problem(self, path: Path, actual: str, expected: str) -> None:
         problem = Problem(path, actual, expected)
@@ -482,8 +379,8 @@ def _is_fixed_text(body: object) -> bool:
     return isinstance(body, str) and not _PLACEHOLDER.search(body)
 
 
-def _is_list(field_path: str) -> bool:
-    return "[*]" in field_path or "..]" in field_path
+def _as_list(body: Any) -> list[Any]:
+    return body if isinstance(body, list) else [body]
 
 
 def _reject(reason: Any) -> NoReturn:

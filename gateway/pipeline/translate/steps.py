@@ -123,26 +123,25 @@ def compile_step(name: str, tables: Tables, conversions: Mapping[str, Conversion
     """Return the step for the named table or conversion, or None if the name is unknown."""
     bare = name.removesuffix(_MAY_FAIL)
     if bare in tables:
-        step = _table(tables[bare])
-    elif bare in conversions:
-        convert = conversions[bare]
-        step = lambda value: convert(value if isinstance(value, str) else to_text(value))  # noqa: E731
-    else:
-        return None
-    return _lenient(step) if name != bare else step
+        return _table(tables[bare], may_fail=name != bare)
+    if bare in conversions:
+        return _conversion(conversions[bare], may_fail=name != bare)
+    return None
 
 
-def _lenient(step: Step) -> Step:
-    def tried(value: Any) -> Any:
+def _conversion(convert: Conversion, *, may_fail: bool) -> Step:
+    def converted(value: Any) -> Any:
         try:
-            return step(value)
+            return convert(value if isinstance(value, str) else to_text(value))
         except ValueError:
-            return ABSENT
+            if may_fail:
+                return ABSENT
+            raise
 
-    return tried
+    return converted
 
 
-def _table(table: Mapping[str, Any] | Sequence[str]) -> Step:
+def _table(table: Mapping[str, Any] | Sequence[str], *, may_fail: bool) -> Step:
     if not isinstance(table, Mapping):
         table = {str(code): code for code in table}
     exact = {code: output for code, output in table.items() if ANY not in code}
@@ -157,6 +156,8 @@ def _table(table: Mapping[str, Any] | Sequence[str]) -> Step:
             if len(text) >= len(start) + len(end) and text.startswith(start) and text.endswith(end):
                 rest = text[len(start) : len(text) - len(end)]
                 return ABSENT if template is None else _fill_wildcard(template, rest)
+        if may_fail:
+            return ABSENT
         raise ValueError(f"expected one of {', '.join(exact)}")
 
     return translate_code

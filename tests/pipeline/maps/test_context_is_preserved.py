@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from drivers.dicom.documents import KIND as DICOM
-from gateway.pipeline.translate.body_parts import is_later
+from gateway.pipeline.translate.body_conditions import is_later
 from tests.pipeline.maps.fhir_input import (
     MODIFIED,
     TIME,

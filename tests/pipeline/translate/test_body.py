@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -206,3 +207,27 @@ def test_a_shape_may_be_included_again_in_a_nested_object() -> None:
     common = {"Common": {"id": "{id}"}}
     body = {"$include": "Common", "inner": {"$include": "Common", "more": {"$include": "Common"}}}
     assert translate(body, shapes=common) == {"id": "7", "inner": {"id": "7", "more": {"id": "7"}}}
+
+
+@pytest.mark.parametrize("text", ["$", "a$b %s", "'\"\\", "\n  return 1", "scope", "') or exit() or ('"])
+def test_text_of_a_map_never_becomes_code(text: str) -> None:
+    key = f"k{text}"
+    body = {key: f"{text}{{id}}{text}", "a": {"$when": {"name": text}, key: "{id}"}, "b": [text, "{id}"]}
+    written = translate(body, given={"id": "7", "name": text})
+    assert written == {key: f"{text}7{text}", "a": {key: "7"}, "b": [text, "7"]}
+    with pytest.raises(ValueError, match=re.escape(text)):
+        translate({"a": {"$refuse": text}})
+
+
+def test_a_body_may_be_deeper_and_longer_than_a_python_expression() -> None:
+    deep: Any = "{name}"
+    for _ in range(70):
+        deep = {"$when": {"id": "7"}, "$with": ["name", "value"], "$then": deep}
+    long = {"$first": [*(f"{{absent{number}}}" for number in range(300)), "{id}"]}
+    assert translate({"deep": deep, "long": long}) == {"deep": "Johnson", "long": "7"}
+
+
+def test_an_error_is_reported_at_each_of_its_places() -> None:
+    with pytest.raises(RuleError) as raised:
+        translate({"a": "{id}", "b": "{id | nothing}", "c": "{id | nothing}"})
+    assert [problem.path[-1] for problem in raised.value.problems] == ["b", "c"]

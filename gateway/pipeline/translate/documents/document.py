@@ -30,7 +30,8 @@ from gateway.core.documents.document_envelope import DECLARATIONS
 from gateway.core.documents.patients import FIELDS as PATIENT_FIELDS
 from gateway.core.documents.patients import AssignedPatients
 from gateway.core.errors import FoundExpectedError, Problem, split_found_expected
-from gateway.pipeline.translate.body_parts import Scope
+from gateway.pipeline.translate.body_fields import populated_inputs
+from gateway.pipeline.translate.body_scope import Scope
 from gateway.pipeline.translate.documents.document_body import compile_body
 from gateway.pipeline.translate.documents.document_fields import (
     CompiledField,
@@ -51,7 +52,7 @@ MESSAGES_MAX: Final = 10_000  # per document
 BUILTIN_PLACEHOLDERS: Final = ("gateway", "site")  # placeholders available in addition to fields
 RECEIVED: Final = "received"  # placeholder for the time of receipt; not available in topics
 _PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
-_NO_SCOPE: Final = Scope(None, {}, "", {})  # for the fields in `any`, which need no scope
+_NO_SCOPE: Final = Scope(None, frozenset(), 1, {}, "")  # for the fields in `any`, which need no scope
 Path: TypeAlias = tuple[str | int, ...]
 
 
@@ -95,6 +96,7 @@ class DocumentTranslator:
         self._needs_nodes: Final = any(output.needs_nodes for output in outputs) or any(
             field.spec.body is not None for field in fields
         )
+        self._populated: Final = populated_inputs(kind)
         self._find_zone: Final = kind.select(kind.zone_path) if isinstance(kind, ZonedKind) else None
 
     def forward(
@@ -193,7 +195,7 @@ class DocumentTranslator:
 
     def _read(self, part: Any, node: Any, constants: Mapping[str, Leaf | Absent], digest: str) -> Scope:
         fields = dict(constants)
-        scope = Scope(node, fields, digest, {}, texts={})
+        scope = Scope(node, frozenset() if node is None else self._populated(node), 1, fields, digest)
         texts: dict[str, str] = {}
         for field in self._fields:
             fields[field.spec.name] = field.read(part, scope, texts)

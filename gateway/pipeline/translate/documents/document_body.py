@@ -17,7 +17,8 @@ from gateway.core.documents.document import (
 )
 from gateway.core.errors import Problem, split_found_expected
 from gateway.pipeline.translate.body import BodyCompiler, Path
-from gateway.pipeline.translate.body_parts import Render, Scope
+from gateway.pipeline.translate.body_code import function_of
+from gateway.pipeline.translate.body_scope import Render, Scope
 from gateway.pipeline.translate.documents.document_zone import convert_time, report_malformed, warn_source
 from gateway.pipeline.translate.documents.json_document import KIND as JSON_KIND
 from gateway.pipeline.translate.steps import CONVERSIONS, ZERO_TIME, Tables
@@ -52,7 +53,7 @@ def compile_body(
         tables=shared[1],
         conversions=_conversions(source, target),
     )
-    compiled_part = compiler.compile(body, path)
+    function = function_of(compiler.compile(body, path).expression)
     problems += compiler.problems
     try:
         write = target.write_body(body)
@@ -62,7 +63,7 @@ def compile_body(
         return None
 
     def fill(scope: Scope) -> bytes | None:
-        body = compiled_part.make(scope)
+        body = function.render(scope)
         return None if body is ABSENT else write(body)
 
     return None if compiler.problems else fill
@@ -90,9 +91,13 @@ def compile_field_body(
         tables=shared[1],
         conversions=_conversions(source, JSON_KIND),
     )
-    compiled_part = compiler.compile(body, path)
+    function = function_of(compiler.compile(body, path).expression)
     problems += compiler.problems
-    return None if compiler.problems else compiled_part.make
+
+    def render(scope: Scope) -> Any:
+        return function.render(scope)  # which its first call replaces
+
+    return None if compiler.problems else render
 
 
 def _conversions(source: DocumentKind, target: DocumentKind) -> Mapping[str, Conversion]:

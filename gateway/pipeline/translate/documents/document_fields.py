@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from gateway.core.documents.document import ABSENT, Absent, DocumentKind, Leaf, Select
 from gateway.core.errors import Problem, split_found_expected
-from gateway.pipeline.translate.body_parts import Render, Scope
+from gateway.pipeline.translate.body_scope import Render, Scope
 from gateway.pipeline.translate.documents.document_body import compile_field_body
 from gateway.pipeline.translate.documents.document_spec import DocumentSpec, FieldSpec, Form
 from gateway.pipeline.translate.documents.document_zone import with_zone
