@@ -13,10 +13,12 @@ from pydantic import Field
 from gateway.config.faults import Collector
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.alarms import Priority
+from gateway.config.keys.networks import is_local
 from gateway.config.keys.proxy import HttpProxy, proxy_problems
 from gateway.config.keys.publish import Patterns
 from gateway.config.keys.slow_lines import DayHours
-from gateway.config.keys.web_client import SECRET_HEADERS
+from gateway.config.keys.web_address import parse_url
+from gateway.config.keys.web_client import SECRET_HEADERS, Url
 from gateway.config.model import Model, Name
 from gateway.config.parsing.tree import Mapping as MappingNode
 from gateway.config.referenced_files import Connection
@@ -28,6 +30,7 @@ from gateway.core.errors import Problem
 from gateway.features.alarms.notifications.template_check import template_problems
 
 _ADDRESS: Final = re.compile(r"[^@\s<>,;:\"]+@[^@\s<>,;:\"]+")
+_OAUTH_KEYS: Final = ("secret_file", "token_url", "scopes", "proxy")  # those that need `client`
 _DAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 
 
@@ -36,8 +39,16 @@ class MailServer(Model):
 
     form_hints: ClassVar[FormHints] = FormHints(
         common=("server", "tls", "from", "username", "password_file"),
-        labels={"tls": "Encryption", "from": "Sender"},
+        labels={
+            "tls": "Encryption",
+            "from": "Sender",
+            "client": "OAuth client ID",
+            "secret_file": "OAuth client secret",
+            "token_url": "OAuth token URL",
+            "scopes": "OAuth scopes",
+        },
         examples={"server": "mail.plant.example:587", "from": "gateway@plant.example"},
+        shown_if=dict.fromkeys(_OAUTH_KEYS, ("client",)),
     )
 
     server: Annotated[HostPort, Host(default_port=587, port_low=1)] = Field(
@@ -49,22 +60,59 @@ class MailServer(Model):
         "start, as on port 465; off: no encryption.",
     )
     sender: Text = Field(alias="from", description="Sender address.")
-    username: Text | None = Field(None, description="User name, if the server requires authentication.")
+    username: Text | None = Field(
+        None, description="User name, if the server requires authentication. With OAuth: the mailbox."
+    )
     password_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the password, or credential:NAME."
     )
+    client: Text | None = Field(
+        None, min_length=1, description="Client ID, to log in with OAuth 2 client credentials (XOAUTH2)."
+    )
+    secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
+        None, description="File with the OAuth client secret, or credential:NAME."
+    )
+    token_url: Url | None = Field(None, description="URL of the OAuth token endpoint.")
+    scopes: list[Text] = Field(
+        default_factory=list, max_length=32, description="Scopes to request for an OAuth token."
+    )
+    proxy: HttpProxy | None = Field(
+        None, description="An HTTP proxy through which `token_url` is reached. Mail does not use it."
+    )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="CA certificates that verify the server. Default: the system's."
+        None, description="CA certificates that verify the server and `token_url`. Default: the system's."
     )
 
     def problems(self) -> Iterable[Problem]:
         if not _ADDRESS.fullmatch(self.sender):
             yield Problem(("from",), self.sender, "a mail address such as gw1@plant.example")
+        if self.client is not None:
+            yield from self._oauth_problems()
+            return
         if self.password_file is not None and self.tls == "off":
             yield Problem(("tls",), "a password without TLS", "starttls or always")
         if (self.username is None) != (self.password_file is None):
             missing = "username" if self.username is None else "password_file"
             yield Problem((), f"no {missing}", "username and password_file together")
+        for key in _OAUTH_KEYS:
+            if getattr(self, key):
+                yield Problem((key,), f"{key} without client", "client as well")
+
+    def _oauth_problems(self) -> Iterable[Problem]:
+        yield from proxy_problems(self.proxy)
+        for key in ("username", "secret_file", "token_url"):
+            if getattr(self, key) is None:
+                yield Problem(("client",), f"client without {key}", f"{key} as well")
+        if self.password_file is not None:
+            yield Problem(("client",), "a login with password_file and with client", "only one of them")
+        if self.tls == "off":
+            yield Problem(("tls",), "an OAuth token without TLS", "starttls or always")
+        if (
+            self.token_url
+            and (url := parse_url(self.token_url)).scheme == "http"
+            and not is_local(url.host.host)
+        ):
+            yield Problem(("token_url",), f"a secret that is sent unencrypted to {url.host}", "https://")
 
 
 class MessageTopic(Model):

@@ -67,7 +67,10 @@ def _mail_tester(recipient: Recipient | None) -> Tester:
         await _test_mail(test, recipient)
 
     return Tester(
-        run=run, claims=no_claims, peer_keys=("server", "tls", "ca"), can_send=recipient is not None
+        run=run,
+        claims=no_claims,
+        peer_keys=("server", "tls", "ca", "token_url", "proxy"),
+        can_send=recipient is not None,
     )
 
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
 import datetime
+import email.policy
 import smtplib
 from collections.abc import Iterator, Mapping, Sequence
 from email.message import EmailMessage
@@ -13,9 +15,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from gateway.aio.bounded_smtp import BoundedSmtp
+from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFileError, TlsFiles, client_context
+from gateway.config.keys.web_address import parse_url
 from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
-from gateway.core.errors import GatewayError
+from gateway.core.errors import GatewayError, LinkError
 from gateway.features.alarms.notifications.config import MailServer
 
 # Limit (Notifications): Time for a whole SMTP session.
@@ -29,6 +33,7 @@ _FORWARDED: Final = 251
 _CLOSING: Final = 421
 _PERMANENT: Final = 500  # this code and above; RFC 5321 §4.2.1
 _TOO_LARGE: Final = 552  # in reply to MAIL with a SIZE; RFC 1870 §6.1
+_SEVEN_BIT: Final = email.policy.default.clone(cte_type="7bit")  # 8 bits need an extension; RFC 6152 §3
 
 
 class DeliveryError(GatewayError):
@@ -93,6 +98,7 @@ def _session(server: MailServer, timeout_s: float | None = None) -> Iterator[smt
     host, port = server.server.host, server.server.port
     password = None if server.password_file is None else read_secret(Path(server.password_file))
     try:
+        token = None if server.client is None else _fetch_token(server)
         context = client_context(TlsFiles(ca=Path(server.ca) if server.ca else None))
         implicit = context if server.tls == "always" else None
         smtp = BoundedSmtp(host, port, timeout_s=timeout_s or TIMEOUT_S, tls=implicit)
@@ -100,7 +106,10 @@ def _session(server: MailServer, timeout_s: float | None = None) -> Iterator[smt
             if server.tls == "starttls":
                 smtp.starttls(context=context)
             smtp.ehlo_or_helo_if_needed()
-            if server.username is not None and password is not None:
+            if token is not None:  # the empty response ends a rejection that is sent as a challenge
+                login = f"user={server.username}\x01auth=Bearer {token}\x01\x01"
+                _authenticate(smtp, "XOAUTH2", [login.encode(), b""])
+            elif server.username is not None and password is not None:
                 _log_in(smtp, server.username, password)
             yield smtp
             with contextlib.suppress(OSError):  # the mail is accepted; a retry would duplicate it
@@ -122,6 +131,33 @@ def read_secret(path: Path) -> bytes:
         raise DeliveryError(f"{path}: {error.strerror or error}") from error
 
 
+def _fetch_token(server: MailServer) -> str:
+    """Request an OAuth token for one session. Raises `DeliveryError`, which never quotes the response."""
+    # only sites with OAuth need the HTTP client
+    from gateway.aio.http.async_client import NoResponseError
+    from gateway.kit.http.http_client import OAUTH_RESPONSE_BYTES_MAX, create_client
+    from gateway.kit.http.oauth import TokenResponseError, request_token
+
+    assert server.client is not None  # the configuration has been checked
+    assert server.secret_file is not None
+    assert server.token_url is not None
+    address, tls = parse_url(server.token_url), TlsFiles(ca=Path(server.ca) if server.ca else None)
+    login = server.client, read_secret(Path(server.secret_file)).decode().strip()
+    parameters = {"scope": " ".join(server.scopes)} if server.scopes else {}
+    client = create_client(
+        address, tls=tls, clock=SystemClock(), body_bytes_max=OAUTH_RESPONSE_BYTES_MAX, proxy=server.proxy
+    )
+    try:
+        return asyncio.run(request_token(client, address, parameters, login=login)).text
+    except TokenResponseError as error:
+        reason = f"status {error.status} {error.code}".strip()
+    except NoResponseError as error:
+        reason = str(error.without_response_text())
+    except (LinkError, TimeoutError) as error:
+        reason = str(error) or "no response"
+    raise DeliveryError(f"cannot get an OAuth token from {address.host}: {reason}")
+
+
 def _log_in(smtp: smtplib.SMTP, username: str, password: bytes) -> None:
     if username.isascii() and password.isascii():
         smtp.login(username, password.decode())
@@ -134,6 +170,10 @@ def _log_in(smtp: smtplib.SMTP, username: str, password: bytes) -> None:
         mechanism, responses = "LOGIN", [username.encode(), password]
     else:
         raise smtplib.SMTPException("a login with non-ASCII characters needs AUTH PLAIN or LOGIN")
+    _authenticate(smtp, mechanism, responses)
+
+
+def _authenticate(smtp: smtplib.SMTP, mechanism: str, responses: list[bytes]) -> None:
     code, reply_text = smtp.docmd("AUTH", mechanism)
     while code == _CHALLENGE and responses:
         code, reply_text = smtp.docmd(base64.b64encode(responses.pop(0)).decode())
@@ -151,7 +191,7 @@ def _submit(
     addresses = [address for address in to if address not in rejected]
     if not addresses:
         return rejected
-    message = EmailMessage()
+    message = EmailMessage(_SEVEN_BIT)
     message["From"], message["To"], message["Subject"] = sender, ", ".join(addresses), subject
     message["Date"] = format_datetime(datetime.datetime.now(datetime.UTC))
     message["Message-ID"] = make_msgid(domain=sender.partition("@")[2])

@@ -27,7 +27,9 @@ def recipients(site: Site, _state: Path, _clock: Clock) -> Iterator[tuple[str, C
         digest, channel, server = digest_of(dict(recipient)), recipient.channels[0], notify.server
         settings = ComponentSettings(digest, channel)
         if recipient.mail and server is not None:
-            peer = digest_of(dict(server), file_signatures(server.password_file, server.ca))
+            peer = digest_of(
+                dict(server), file_signatures(server.password_file, server.secret_file, server.ca)
+            )
             settings = ComponentSettings(
                 digest_of(digest, peer), channel, peer, partial(check_server, server)
             )

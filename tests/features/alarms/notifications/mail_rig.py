@@ -24,6 +24,7 @@ class Mailbox:
 
     def __init__(self) -> None:
         self.delivered: list[list[str]] = []
+        self.contents: list[bytes] = []
 
     async def handle_RCPT(
         self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any
@@ -35,6 +36,7 @@ class Mailbox:
 
     async def handle_DATA(self, _server: Any, _session: Any, envelope: Any) -> str:
         self.delivered.append(envelope.rcpt_tos)
+        self.contents.append(envelope.content)
         return "250 OK"
 
     async def handle_QUIT(self, *_: Any) -> str:
