@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from pydantic import Field
 
+from gateway.config.keys.proxy import HttpProxy, proxy_problems
 from gateway.config.model import Model
 from gateway.config.secret_marks import NotSecret, SecretInUrl
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text
@@ -64,8 +65,12 @@ class ConsoleOpenId(Model):
     ca: Annotated[str, FileRef()] | None = Field(
         None, description="CA certificates used to verify the provider. Default: the system's trust store."
     )
+    proxy: HttpProxy | None = Field(
+        None, description="An HTTP proxy through which the gateway reaches the provider."
+    )
 
     def problems(self) -> Iterable[Problem]:
+        yield from proxy_problems(self.proxy)
         for key in ("issuer", "url"):
             parts = urlsplit(getattr(self, key))
             is_local = parts.hostname in {"localhost", "127.0.0.1", "::1"}

@@ -159,6 +159,12 @@ class OpenId:
             raise OpenIdError(
                 f"{settings.issuer} did not provide the claim {settings.name_claim}: see `name_claim`"
             )
+        elsewhere = claims.get("_claim_names")  # OpenID Connect Core 1.0 §5.6.2
+        if not groups and isinstance(elsewhere, dict) and settings.groups_claim in elsewhere:
+            raise OpenIdError(
+                f"the provider sent a reference instead of the groups of {name}, as Entra ID does above 200 "
+                "groups: have it send only the groups of this application, or use `groups_claim: roles`"
+            )
         user_groups = (
             {groups} if isinstance(groups, str) else {str(user_group) for user_group in groups or ()}
         )
@@ -213,6 +219,7 @@ class OpenId:
                 timeout_s=TIMEOUT_S,
                 bytes_max=RESPONSE_BYTES_MAX,
                 ca=self.settings.ca,
+                proxy=self.settings.proxy,
             )
             parsed = json.loads(reply.body)
         except (*REQUEST_ERRORS, ValueError, RecursionError) as error:
