@@ -138,7 +138,8 @@ class SampleWriter:
         """Return for each block the heads of the rows that the table lacks."""
         blocks = [rows.block for rows in encoded]
         keys = await self._stored_keys(blocks)
-        snapshots = [block for block in blocks if skip is Skip.SAME_READING and block.stamp.is_snapshot]
+        skips_readings = skip in {Skip.SAME_READING, Skip.ANY_CORRECTION}
+        snapshots = [block for block in blocks if skips_readings and block.stamp.is_snapshot]
         readings = await self._stored_readings(snapshots)
         new_heads: list[list[str]] = []
         for block, heads, *_ in encoded:

@@ -80,6 +80,7 @@ class PostgresDialect(Dialect):
             Skip.NOTHING: self._statements.insert_new_samples,
             Skip.SAME_KEY: self._statements.insert_samples,
             Skip.SAME_READING: self._statements.insert_samples_checked,
+            Skip.ANY_CORRECTION: self._statements.insert_samples_searched,
         }[skip]
         if skip is not Skip.NOTHING:
             await self.database.run(PREFER_INDEXES)

@@ -70,10 +70,15 @@ _INSERT_SAMPLES: Final = """
 _NOT_STORED: Final = """
     WHERE NOT EXISTS (SELECT FROM {table} s WHERE s.tag_id = v.tag_id AND s.time = v.time
         AND (s.epoch, s.seq, s.repeat) = (v.epoch, v.seq, v.repeat) OFFSET 0)"""
-_NOT_STORED_UNDER_ANOTHER_KEY: Final = """
+# Only a condition on `time` lets TimescaleDB leave out chunks, and compressed ones have no other index.
+_NOT_STORED_WITH_ANY_CORRECTION: Final = """
     AND NOT EXISTS (SELECT FROM {table} s
         WHERE s.tag_id = v.tag_id AND s.uncorrected_time = v.uncorrected_time
-        AND (s.epoch, s.seq, s.repeat) IS NOT DISTINCT FROM (v.epoch, v.seq, v.repeat) OFFSET 0)
+        AND (s.epoch, s.seq, s.repeat) IS NOT DISTINCT FROM (v.epoch, v.seq, v.repeat) OFFSET 0)"""
+_NOT_STORED_UNDER_ANOTHER_KEY: Final = """
+    AND NOT (coalesce(v.uncorrected_time <> v.time, false) AND EXISTS (SELECT FROM {table} s
+        WHERE s.tag_id = v.tag_id AND s.time = v.uncorrected_time
+        AND (s.epoch, s.seq, s.repeat) = (v.epoch, v.seq, v.repeat) OFFSET 0))
     AND NOT (v.is_snapshot AND EXISTS (SELECT FROM {table} s WHERE s.tag_id = v.tag_id AND s.time = v.time
         AND (s.quality, s.number, s.exact, s.text, s.bytes)
             IS NOT DISTINCT FROM (v.quality, v.number, v.exact, v.text, v.bytes) OFFSET 0))"""
@@ -154,8 +159,12 @@ class Statements:
         self.insert_samples: Final = _INSERT_SAMPLES.format(
             condition=_NOT_STORED.format(table=samples), **parts
         )
+        checked = _NOT_STORED + _NOT_STORED_UNDER_ANOTHER_KEY
         self.insert_samples_checked: Final = _INSERT_SAMPLES.format(
-            condition=(_NOT_STORED + _NOT_STORED_UNDER_ANOTHER_KEY).format(table=samples), **parts
+            condition=checked.format(table=samples), **parts
+        )
+        self.insert_samples_searched: Final = _INSERT_SAMPLES.format(
+            condition=(checked + _NOT_STORED_WITH_ANY_CORRECTION).format(table=samples), **parts
         )
         self.insert_alarms: Final = f"""
             INSERT INTO {alarms} (time, site, gateway, name, state, priority, device, tag, condition, text,

@@ -26,8 +26,9 @@ class Skip(enum.Enum):
 
     NOTHING = enum.auto()  # a stored sample violates the primary key
     SAME_KEY = enum.auto()
-    # Also a sample that is stored with another correction of its time, and a snapshot of a stored reading.
-    SAME_READING = enum.auto()
+    SAME_READING = enum.auto()  # also a snapshot of a stored reading, and a sample with its uncorrected time
+    # Also a sample that is stored with any other correction. TimescaleDB searches all its history for that.
+    ANY_CORRECTION = enum.auto()
 
 
 class Purpose(enum.Enum):

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from gateway.core.quality import POSSIBLE_REPEAT, REASON_NAMES
+from gateway.core.quality import DATED_LATER, POSSIBLE_REPEAT, REASON_NAMES
 from gateway.uplink.batching.sink import NotReadyError, Row, RowRejection
 from gateway.uplink.sql.database import ServerError
 from gateway.uplink.sql.dialect import Dialect, Run, Skip
@@ -44,6 +44,9 @@ class Writer:
         # Skipping duplicates costs an extra search of the index for each sample. They follow a crash or a
         # lost response, so the search is omitted after a batch without any. The primary key still applies.
         self._expects_duplicates = True
+        # (epoch, whether its times are corrected) for which the search under any correction is omitted, as a
+        # batch had no duplicate. The running epoch has no corrected sample until its clock is synchronised.
+        self._without_duplicates: Final = {(run.epoch, False)}
 
     async def write(self, rows: Sequence[Row[RowData]]) -> list[RowRejection[RowData]]:
         """Insert the rows that the database does not have yet. Return the outdated ones that do not fit."""
@@ -113,7 +116,20 @@ class Writer:
             if group is plain:
                 lacks_tags |= await self._insert_plain(plain)
             else:
-                lacks_tags |= (await self._dialect.insert_samples(group, Skip.SAME_READING, self._run))[1]
+                lacks_tags |= await self._insert_checked(group, are_new=group is correctable)
+        return lacks_tags
+
+    async def _insert_checked(self, blocks: Sequence[Block], *, are_new: bool) -> bool:
+        """Insert samples that may be stored under another key. Unless they `are_new`, that is ordinary."""
+        stamps = [block.stamp for block in blocks if block.stamp.uncorrected_us is not None]
+        clocks = {(stamp.epoch, bool(stamp.time_quality & DATED_LATER)) for stamp in stamps}
+        skip = Skip.SAME_READING if clocks <= self._without_duplicates else Skip.ANY_CORRECTION
+        stored, lacks_tags = await self._dialect.insert_samples(blocks, skip, self._run)
+        self._without_duplicates.difference_update([(epoch, not is_dated) for epoch, is_dated in clocks])
+        if are_new and stored < sum([len(block.ids) for block in blocks]):
+            self._without_duplicates.difference_update(clocks)
+        elif are_new:
+            self._without_duplicates.update(clocks)
         return lacks_tags
 
     async def _insert_plain(self, blocks: Sequence[Block]) -> bool:

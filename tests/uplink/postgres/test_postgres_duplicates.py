@@ -6,6 +6,7 @@ from contextlib import nullcontext
 
 import pytest
 
+from gateway.core import quality as q
 from gateway.core.batch import BatchCause, BatchKind, Recurrence
 from gateway.core.quality import GOOD, as_possible_repeat
 from gateway.uplink.batching.sink import BatchRejectedError
@@ -172,3 +173,43 @@ def test_a_row_that_a_unique_column_rejects_is_no_fault_if_it_equals_the_stored_
         driver.write(batch_of(layout, 0.1, 1, seq=7))
     driver.write(batch_of(layout, 0.1, 3, seq=8))
     assert database.query("SELECT count FROM runs ORDER BY 1") == [(1,), (2,), (3,)]
+
+
+UNSYNCHRONISED = {"time_quality": q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED}
+CORRECTED = {"time_quality": q.UNCERTAIN | q.DATED_LATER, "dated_ns": NOW_NS + 3600 * 10**9}
+
+
+@pytest.mark.parametrize(
+    ("epoch", "clock", "searches"), [(7, UNSYNCHRONISED, 0), (3, UNSYNCHRONISED, 1), (7, CORRECTED, 1)]
+)
+def test_only_a_first_batch_searches_all_history_for_other_times(
+    database, make_driver, epoch, clock, searches
+):
+    driver = make_driver().open()
+    database.execute(  # logs the statements without a bound on `time`, which TimescaleDB runs on each chunk
+        """CREATE TABLE searches (n int);
+        CREATE FUNCTION log_search() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            INSERT INTO public.searches SELECT 1 WHERE current_query() LIKE '%s.uncorrected_time = %';
+            RETURN NULL; END $$;
+        CREATE TRIGGER log AFTER INSERT ON gateway.samples EXECUTE FUNCTION log_search()""",
+        as_owner=True,
+    )
+    for seq in range(1, 6):
+        kind = BatchKind.SNAPSHOT if seq == 4 else BatchKind.EVENT
+        driver.write(batch_of(PRESS, float(seq), epoch=epoch, seq=seq, kind=kind, **clock))
+    assert database.query("SELECT count(*) FROM searches") == [(searches,)]
+    assert database.query(CONTENT) == [([1, 2, 3, 4, 5], [5])]
+
+
+@pytest.mark.parametrize(("first", "second"), [(UNSYNCHRONISED, CORRECTED), (CORRECTED, UNSYNCHRONISED)])
+def test_records_that_return_with_another_time_after_a_crash_are_stored_once(
+    database, make_driver, first, second
+):
+    def write(clock, seqs):
+        driver = make_driver().open()
+        for seq in seqs:
+            driver.write(batch_of(PRESS, float(seq), epoch=3, seq=seq, **clock))
+
+    write(first, [1, 2, 3])
+    write(second, [2, 3, 4, 5] if first is CORRECTED else [5, 2, 3, 4])
+    assert database.query(CONTENT) == [([1, 2, 3, 4, 5], [5])]
