@@ -46,6 +46,7 @@ STATE_FORMATS: Final[Mapping[str, StateFormat]] = MappingProxyType(
         "losses": StateFormat(("losses",)),
         "rejected": StateFormat(("refused/",)),
         "retained": StateFormat(("retained/",), NO_PART, has_field=True),
+        "written-times": StateFormat(("written-times/",), NO_PART, has_field=True),
         "sessions": StateFormat(("mqtt-sessions/", "sparkplug/", "sparkplug-births/", "sparkplug-held/")),
         "served": StateFormat(("served-addresses", "served-events"), has_field=True),
         "overrides": StateFormat(("interventions",), NO_PART),

@@ -37,6 +37,7 @@ SKIPPED_EPOCHS: Final = "skipped-epochs"  # in the journal directory: tells a re
 RENAMED_UPLINKS: Final = "renamed-uplinks"  # the uplink or server for which each backlog waits
 EARLIER_TAGS: Final = "earlier-tags"  # the devices and tags as they were when waiting values were accepted
 RETAINED: Final = "retained"  # has a file for each MQTT uplink, with its retained topics
+WRITTEN_TIMES: Final = "written-times"  # has a file for each InfluxDB uplink, with its last timestamps
 HELD_STREAMS: Final = "held-streams"  # the tags that the confirmed rules select, for a probation
 LISTENERS: Final = "listeners"  # the sessions of the hosts for which values are kept
 PUBLISH_RULES: Final = "publish-rules"  # settings with which the backlog of a removed rule is delivered

@@ -73,6 +73,7 @@ OWNERS = (
     Owner("gateway/runtime/clock_upgrade.py", "fleet/clock-grace", use.clock_grace, damage=""),
     Owner("gateway/runtime/history_limits.py", "journal/history-limits"),
     Owner("gateway/runtime/orphaned_backlog.py", "backlog-at-stop", use.backlog),
+    Owner("gateway/uplink/influx/times_file.py", "written-times/tsdb", use.written_times),
     Owner("gateway/uplink/mqtt/retained.py", "retained/cloud"),
     Owner("gateway/uplink/sparkplug/birth_echo.py", "sparkplug/host.echoed", use.echoes),
     Owner("gateway/uplink/sparkplug/sent_records.py", "sparkplug/host.sent", use.sent_records),

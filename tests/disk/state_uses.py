@@ -67,6 +67,9 @@ from gateway.pipeline.status.entry_book import EntryBook
 from gateway.runtime.clock_upgrade import ClockUpgrade
 from gateway.runtime.orphaned_backlog import AbandonedBacklog
 from gateway.runtime.pulse_store import StoredPulses
+from gateway.uplink.influx.current_values import Heartbeats
+from gateway.uplink.influx.distinct_times import DistinctTimes
+from gateway.uplink.influx.times_file import TimesFile
 from gateway.uplink.sparkplug.bd_seq import BdSeqCounter
 from gateway.uplink.sparkplug.birth_echo import EchoHistory
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
@@ -107,6 +110,16 @@ async def births(ports):
 def sparkplug_part(kind, ports):
     path = ports.state / "sparkplug/host"
     return kind(path, filesystem=ports.filesystem, run_in_thread=ports.run_in_thread, launch=ports.launch)
+
+
+async def written_times(ports):
+    ports.key = ""
+    file, times, heartbeats = TimesFile("tsdb", ports), DistinctTimes(), Heartbeats()
+    await file.restore(times, heartbeats, {"stream"})
+    times.offset_ns(("stream", "device", "tag"), 1, 1, is_event=True)
+    file.note_stored(times, heartbeats)
+    file.stage()
+    file._file.flush()  # as at the gateway's stop
 
 
 async def echoes(ports):

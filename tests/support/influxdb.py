@@ -20,6 +20,7 @@ from tests.support.timeouts import Deadline, scaled_timeout
 
 USER = "gateway"
 PASSWORD = "pass: wörd"
+TAG_VALUES_MAX = 1000  # of one tag in one measurement of InfluxDB
 
 
 class Server:
@@ -84,6 +85,7 @@ class InfluxDb(Server):
             f'reporting-enabled = false\nreporting-disabled = true\nbind-address = "{LOOPBACK}:0"\n'
             f'[meta]\ndir = "{self.folder}/meta"\n'
             f'[data]\ndir = "{self.folder}/data"\nwal-dir = "{self.folder}/wal"\nquery-log-enabled = false\n'
+            f"max-values-per-tag = {TAG_VALUES_MAX}\n"
             "[monitor]\nstore-enabled = false\n"
             f'[http]\nbind-address = "{LOOPBACK}:{self.port}"\nlog-enabled = false\n'
             f"auth-enabled = {str(self._needs_login).lower()}\n"

@@ -40,6 +40,7 @@ OPERATING_DATA: Final[dict[str, tuple[str, ...]]] = {
         names.HELD_STREAMS,
         names.LISTENERS,
         names.RETAINED,
+        names.WRITTEN_TIMES,
         names.SERVED_ADDRESSES,
         names.SERVED_EVENTS,
         names.OWNERLESS,

@@ -87,6 +87,11 @@ class BatchingModel(UplinkModel):
     def batch_interval_s(self) -> float:
         return self.batch.every_ns / NS_PER_S
 
+    @property
+    def batch_scale_max(self) -> int:
+        """The factor by which a batch may exceed `batch` while values wait for a slow confirmation."""
+        return 1
+
     def rule_keys(self, section: str) -> frozenset[str]:  # noqa: ARG002 - there are no command rules
         return RULE_KEYS
 

@@ -43,6 +43,7 @@ CHECK_EVERY_NS: Final = 15 * NS_PER_S  # idle time after which the sink checks t
 DOUBTFUL_ATTEMPTS: Final = 3  # a small batch may be all bad, so it gets time to grow before that is a failure
 _GROUP_VALUES: Final = 5000  # small records cost much less CPU time if they are encoded in groups
 _BUSY_VALUES: Final = 100  # until a batch has this many, each record is encoded at once
+_GATHER_NS: Final = 3 * NS_PER_S // 4  # time to fill a grown batch, so that it meets a flush once a second
 CLOSE_TIMEOUT_S: Final = 1.0  # less than the time that an uplink has to stop
 # Limit (Databases and HTTP): Pause that a receiver can request with `Retry-After`, in seconds.
 # Beyond: The uplink tries again after this time.
@@ -80,7 +81,12 @@ class BatchingUplink(Generic[T]):
         self._suspects: Final = Suspects(sink, outcomes, clock, self._collector.queue.is_urgent)
         self._pending: Final = self._suspects.live
         self._is_retry_turn = False  # `_resent` and `_suspects` alternate
-        self._size: Final = RequestSize(size_bytes_max=model.batch.size_bytes, timeout_ns=model.timeout_ns)
+        self._size: Final = RequestSize(
+            size_bytes_max=model.batch.size_bytes,
+            timeout_ns=model.timeout_ns,
+            scale_max=model.batch_scale_max,
+        )
+        self._gather_until_ns = 0
         self._backoff: Final = Backoff(
             first_s=model.backoff.min_ns / NS_PER_S, limit_s=model.backoff.max_ns / NS_PER_S
         )
@@ -195,10 +201,15 @@ class BatchingUplink(Generic[T]):
                     self._on_success()
             is_full = self._fill()
             now_ns = self._clock.monotonic_ns()
+            if not is_full and self._is_gathering(now_ns):
+                await asyncio.sleep(0)
+                await wait_at_most((self._gather_until_ns - now_ns) / NS_PER_S, self._woken)
+                continue
             if self._pending and (is_full or self._collector.has_alarm or now_ns >= self._batch_due_ns):
                 self._batch_due_ns = now_ns + self._model.batch.every_ns
                 self._collector.has_alarm = False
                 await self._send_batch(is_full=is_full)
+                self._gather_until_ns = self._clock.monotonic_ns() + _GATHER_NS
             elif not (is_full or self._suspects or self._resent or self._store.ready):
                 await self._wait(now_ns)
                 continue
@@ -209,21 +220,30 @@ class BatchingUplink(Generic[T]):
         """Add records to the batch, and return whether it reached a limit."""
         if self._store.is_full or self._suspects.is_full:
             return False
-        queue = self._collector.queue
-        is_full = self._collector.fill(
-            self._pending, values_max=self._model.batch.values, size_bytes_max=self._size.limit_bytes
-        )
+        queue, pending, step = self._collector.queue, self._pending, self._model.batch.values
+        values_max, size_bytes_max = step * self._size.scale, self._size.limit_bytes
+        step_max = min(values_max, step + (pending.values if pending else 0))
+        is_full = self._collector.fill(pending, values_max=step_max, size_bytes_max=size_bytes_max)
+        if is_full and step_max < values_max and pending and pending.size_bytes < size_bytes_max:
+            self._woken.set()  # a grown batch is filled in steps, so that the event loop stays responsive
+            return False
         if queue.is_behind:
             self._is_catching_up = True
         elif self._is_catching_up and not is_full and self._state is LinkState.UP:
             self._is_catching_up = not self._caught_up()
         return is_full
 
+    def _is_gathering(self, now_ns: int) -> bool:
+        """Return whether a grown batch waits for records that have arrived, or are being read from disk."""
+        if self._size.scale == 1 or self._collector.has_alarm or now_ns >= self._gather_until_ns:
+            return False
+        return bool(self._pending) and (self._woken.is_set() or self._collector.queue.is_behind)
+
     async def _wait(self, now_ns: int) -> None:
         """Wait for records, for the batch to become due, or for the next check of an idle receiver."""
         if pending := self._pending:
             fitting = pending.values * self._size.limit_bytes // max(pending.size_bytes, 1)
-            room = min(fitting, self._model.batch.values) - pending.values
+            room = min(fitting, self._model.batch.values * self._size.scale) - pending.values
             self._awaited_values = min(_GROUP_VALUES, room) if pending.values >= _BUSY_VALUES else 0
             try:
                 await wait_at_most((self._batch_due_ns - now_ns) / NS_PER_S, self._woken)
@@ -272,6 +292,7 @@ class BatchingUplink(Generic[T]):
             raise
         else:
             now_ns = self._clock.monotonic_ns()
+            self._size.rescale(now_ns - started_ns, has_backlog=is_full or self._collector.queue.is_behind)
             self._size.on_response(size_bytes, now_ns - started_ns, now_ns, is_saturated=is_full)
             self._check_due_ns = now_ns + CHECK_EVERY_NS
             pending.on_response(refusals)

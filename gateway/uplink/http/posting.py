@@ -28,7 +28,7 @@ from gateway.uplink.http.config import PostingModel
 
 T = TypeVar("T")
 
-# Limit (Databases and HTTP): One response to an HTTP or InfluxDB uplink, in addition to twice `batch: size`.
+# Limit (Databases and HTTP): One response to an HTTP or InfluxDB uplink, in addition to twice the batch.
 # Beyond: The connection is closed. The values wait and are sent again.
 RESPONSE_BYTES_MAX: Final = 1 << 20
 SERVER_ERRORS_MAX: Final = 3  # responses with status 500 after which a row is suspected of causing them
@@ -77,7 +77,8 @@ class PostingSink(Sink[T]):
             credentials,
             clock=clock,
             timeout_s=model.timeout_ns / NS_PER_S,
-            body_bytes_max=RESPONSE_BYTES_MAX + 2 * model.batch.size_bytes,  # a server may quote the request
+            # a server may quote the request
+            body_bytes_max=RESPONSE_BYTES_MAX + 2 * model.batch.size_bytes * model.batch_scale_max,
             token_scheme=token_scheme,
         )
         self.address = str(self.client.address)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, ClassVar, Final, Literal
 from urllib.parse import quote, urlencode
 
 from pydantic import Field
@@ -16,6 +16,8 @@ from gateway.core.errors import Problem
 from gateway.pipeline.translate import influx
 from gateway.uplink.batching.config import RULE_KEYS
 from gateway.uplink.http.config import PostingModel
+
+_BATCH_SCALE: Final = 8  # 80,000 values or 8 MB; InfluxDB 3 accepts 10 MiB by default, and the others more
 
 
 class InfluxUplink(PostingModel):
@@ -49,6 +51,17 @@ class InfluxUplink(PostingModel):
         description="For VictoriaMetrics: its retention period. Older values are set aside, because it would "
         "drop them silently. Default: read from the server, or else 31d.",
     )
+
+    @property
+    def batch_scale_max(self) -> int:
+        """InfluxDB 3 confirms once a second, so batches grow unless the user has limited them."""
+        return 1 if self.batch.model_fields_set & {"values", "size_bytes"} else _BATCH_SCALE
+
+    @property
+    def may_be_version_3(self) -> bool:
+        """Whether the settings leave open that the server is InfluxDB 3."""
+        is_other = self.bucket or self.retention_policy or self.username or self.retention_ns
+        return not is_other and self.server != "victoriametrics"
 
     def server_path(self, path: str) -> str:
         """Return the path of one of the server's endpoints, such as `/write`."""

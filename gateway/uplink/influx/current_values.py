@@ -7,7 +7,7 @@ last changed before the retention is rejected.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from gateway.core.batch import Batch, BatchKind, Recurrence
 from gateway.core.clock import NS_PER_MS, NS_PER_S
@@ -16,6 +16,9 @@ from gateway.pipeline.flow.reporting.batch_rows import item_at, select_rows
 from gateway.pipeline.flow.values.device_states import is_current
 
 _RETENTION_MIN_NS: Final = 3600 * NS_PER_S  # the shortest that InfluxDB allows
+# Limit (Databases and HTTP): Heartbeats of one tag in InfluxDB that a change with an earlier time corrects.
+# Beyond: Earlier heartbeats show the previous value after the change.
+HEARTBEATS_MAX: Final = 32
 
 
 class DatedPart(NamedTuple):
@@ -46,25 +49,35 @@ def date_current_values(batch: Batch) -> Iterator[DatedPart]:
         yield DatedPart(_select(batch, unchanged) if states else batch)
 
 
-class _Heartbeat(NamedTuple):
+class Heartbeat(NamedTuple):
     """The newest point with the gateway's time in the series of a tag."""
 
     time_ns: int
     time_quality: Quality
     quality: Quality
     source_ns: int  # the device's time of its value
+    earlier_ns: tuple[int, ...] = ()  # the times of the points before it that have the same qualities
+
+
+TagHeartbeats: TypeAlias = dict[tuple[str, str], dict[str, Heartbeat]]  # by stream and device, and tag
 
 
 class Heartbeats:
-    """Corrects a heartbeat that would hide a change, because the change has an earlier device time.
+    """Corrects the heartbeats that would hide a change, because the change has an earlier device time.
 
     That happens if the device's clock is behind, or if the change was on its way during the heartbeat.
     """
 
     def __init__(self) -> None:
-        self._newest: Final[
-            dict[tuple[str, str], dict[str, _Heartbeat]]
-        ] = {}  # by stream and device, and tag
+        self._newest: Final[TagHeartbeats] = {}
+
+    def snapshot(self) -> TagHeartbeats:
+        """Return a copy of the heartbeats of all tags."""
+        return {key: dict(tags) for key, tags in self._newest.items()}
+
+    def resume(self, heartbeats: TagHeartbeats) -> None:
+        """Continue from a snapshot."""
+        self._newest.update(heartbeats)
 
     def follow(self, stream: str, batch: Batch, *, can_replace: bool) -> list[Batch]:
         """Return the points to write after the batch. `can_replace`: a point replaces one with its time."""
@@ -78,7 +91,7 @@ class Heartbeats:
         newest = self._newest.get(key)
         if not newest or batch.source_time_ns is None:
             return []
-        corrections: dict[str, Batch] = {}
+        corrections: dict[tuple[str, int], Batch] = {}
         for row, (point, _, quality, source_ns) in enumerate(batch.rows()):
             last = newest.get(point.tag)
             if last is None or source_ns is None or source_ns < last.source_ns or quality & STALE:
@@ -89,13 +102,15 @@ class Heartbeats:
             # InfluxDB merges the fields of two points, so one would get the other's quality or value.
             is_replaced = can_replace and quality == last.quality
             time_ns = last.time_ns if is_replaced else last.time_ns + NS_PER_MS
-            newest[point.tag] = _Heartbeat(time_ns, last.time_quality, quality, source_ns)
-            part = corrections[point.tag] = _select(batch, [row])
-            part.received_ns, part.time_quality, part.source_time_ns = time_ns, last.time_quality, None
+            earlier_ns = tuple(at_ns for at_ns in last.earlier_ns if is_replaced and at_ns >= source_ns)
+            newest[point.tag] = Heartbeat(time_ns, last.time_quality, quality, source_ns, earlier_ns)
+            for at_ns in (*earlier_ns, time_ns):
+                part = corrections[point.tag, at_ns] = _select(batch, [row])
+                part.received_ns, part.time_quality, part.source_time_ns = at_ns, last.time_quality, None
         return list(corrections.values())
 
 
-def _remember(batch: Batch, confirmed: tuple[int, Quality], newest: dict[str, _Heartbeat]) -> None:
+def _remember(batch: Batch, confirmed: tuple[int, Quality], newest: dict[str, Heartbeat]) -> None:
     time_ns, time_quality = confirmed
     for row, (point, _, quality, source_ns) in enumerate(batch.rows()):
         last = newest.get(point.tag)
@@ -106,7 +121,10 @@ def _remember(batch: Batch, confirmed: tuple[int, Quality], newest: dict[str, _H
             and item_at(batch.recurrence, row) is Recurrence.STATE
             and is_current(quality)
         ):
-            newest[point.tag] = _Heartbeat(time_ns, time_quality, quality, source_ns)
+            earlier_ns: tuple[int, ...] = ()
+            if last is not None and (last.time_quality, last.quality) == (time_quality, quality):
+                earlier_ns = (*last.earlier_ns, last.time_ns)[1 - HEARTBEATS_MAX :]
+            newest[point.tag] = Heartbeat(time_ns, time_quality, quality, source_ns, earlier_ns)
 
 
 def _select(batch: Batch, rows: list[int]) -> Batch:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -12,18 +12,53 @@ from gateway.core.quality import SPAN_START, STALE
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 _EVENT: Final = BatchKind.EVENT  # in Python 3.11, looking up a member of an enum is slow
+# Limit (Databases and HTTP): Different timestamps of one tag that an InfluxDB uplink remembers.
+# Beyond: An event that has an earlier one of them again replaces the stored value.
+TIMES_MAX: Final = 8
+
+
+class UsedTimes(NamedTuple):
+    """The last timestamps of a series, newest first, and the nanoseconds that were last added to each."""
+
+    times_ns: tuple[int, ...]
+    offsets_ns: tuple[int, ...]
+    content: object  # of the last value; its `repr` after a restart
+
+
+_UNUSED: Final = UsedTimes((), (), None)
+TagTimes: TypeAlias = dict[tuple[str, str, str], UsedTimes]  # by stream, device and tag
 
 
 class DistinctTimes:
-    """Moves a value that has the time of its predecessor one nanosecond past it.
+    """Moves a value that has the time of a predecessor one nanosecond past it.
 
-    It keeps the last time of each tag in memory. A repeat of the same value, as in a heartbeat, is not moved.
+    A repeat of the same value, as in a heartbeat, is not moved.
     """
 
     def __init__(self) -> None:
-        self._last: Final[dict[Hashable, tuple[int, int, object]]] = {}  # time, offset and content
+        self._last: Final[dict[Hashable, UsedTimes]] = {}
+        self._newest_ns: Final[dict[tuple[str, str], int]] = {}  # by stream and device, of `_last`
         # By stream and device: the last events, if they share a time and an offset. `_last` may lack them.
-        self._uniform: Final[dict[tuple[str, str], tuple[Batch, int, int]]] = {}
+        self._uniform: Final[dict[tuple[str, str], tuple[Batch, tuple[int, ...], tuple[int, ...]]]] = {}
+
+    def copy(self) -> DistinctTimes:
+        """Return a copy for `snapshot`, quickly."""
+        copy = DistinctTimes()
+        copy._last.update(self._last)
+        copy._uniform.update(self._uniform)
+        return copy
+
+    def snapshot(self) -> TagTimes:
+        """Return the times of all tags."""
+        for key in list(self._uniform):
+            self._spread(key)
+        return {series: used for series, used in self._last.items() if isinstance(series, tuple)}
+
+    def resume(self, times: TagTimes) -> None:
+        """Continue from a snapshot."""
+        for (stream, device, tag), used in times.items():
+            self._last[stream, device, tag] = used
+            self._newest_ns[stream, device] = max(self._newest_ns.get((stream, device), 0), *used.times_ns)
 
     def offset_ns(
         self, series: Hashable, time_ns: int, content: object, *, is_event: bool, may_be_stored: bool = False
@@ -32,12 +67,17 @@ class DistinctTimes:
 
         A value that `may_be_stored` by an earlier run is moved too, so that the stored one keeps its quality.
         """
-        last_ns, offset_ns, last_content = self._last.get(series, (None, 0, None))
-        if time_ns != last_ns:
-            offset_ns = int(may_be_stored)
-        elif is_event or content != last_content:
-            offset_ns += 1
-        self._last[series] = time_ns, offset_ns, content
+        times_ns, offsets_ns, last_content = self._last.get(series, _UNUSED)
+        offset_ns = int(may_be_stored)
+        if time_ns in times_ns:
+            index = times_ns.index(time_ns)
+            is_other = may_be_stored if index else last_content not in (content, repr(content))
+            offset_ns = offsets_ns[index] + (is_event or is_other)
+            times_ns = times_ns[:index] + times_ns[index + 1 :]
+            offsets_ns = offsets_ns[:index] + offsets_ns[index + 1 :]
+        self._last[series] = UsedTimes(
+            (time_ns, *times_ns[: TIMES_MAX - 1]), (offset_ns, *offsets_ns[: TIMES_MAX - 1]), content
+        )
         return offset_ns
 
     def separate(self, stream: str, batch: Batch) -> Batch:
@@ -48,30 +88,43 @@ class DistinctTimes:
         key = stream, batch.layout.device
         common_ns = batch.time_ns(source_ns) if is_event and not isinstance(source_ns, tuple) else None
         if (uniform := self._uniform.get(key)) is not None:
-            last, last_ns, offset_ns = uniform
+            last, times_ns, offsets_ns = uniform
             if common_ns is not None and last.layout is batch.layout and last.columns == batch.columns:
-                if common_ns != last_ns and (source_ns is None or not batch.quality):
-                    self._uniform[key] = batch, common_ns, 0
+                if common_ns > times_ns[0] and (source_ns is None or not batch.quality):
+                    kept = TIMES_MAX - 1
+                    self._uniform[key] = batch, (common_ns, *times_ns[:kept]), (0, *offsets_ns[:kept])
                     return batch
-                if source_ns is None and isinstance(batch.time_quality, int):  # messages of one read
-                    self._uniform[key] = batch, common_ns, offset_ns + 1
-                    time_ns, time_quality = common_ns + offset_ns + 1, batch.time_quality | SPAN_START
+                is_same_read = source_ns is None and common_ns == times_ns[0]
+                if is_same_read and isinstance(batch.time_quality, int):
+                    self._uniform[key] = batch, times_ns, (offsets_ns[0] + 1, *offsets_ns[1:])
+                    time_ns, time_quality = common_ns + offsets_ns[0] + 1, batch.time_quality | SPAN_START
                     return msgspec.structs.replace(batch, source_time_ns=time_ns, time_quality=time_quality)
-            del self._uniform[key]
-            for point, value, quality, _ in last.rows():
-                self._last[stream, point.device, point.tag] = last_ns, offset_ns, (value, quality)
+            self._spread(key)
         result = self._separate_rows(stream, batch)
-        if result is batch and common_ns is not None:
-            self._uniform[key] = batch, common_ns, 0
+        if result is batch and common_ns is not None and common_ns == self._newest_ns[key]:
+            self._uniform[key] = batch, (common_ns,), (0,)
         return result
+
+    def _spread(self, key: tuple[str, str]) -> None:
+        """Move an entry of `_uniform` to its tags. Their last time is the one that began the entry."""
+        batch, times_ns, offsets_ns = self._uniform.pop(key)
+        self._newest_ns[key] = times_ns[0]
+        for point, value, quality, _ in batch.rows():
+            used = self._last[series := (key[0], point.device, point.tag)]
+            self._last[series] = UsedTimes(
+                (times_ns + used.times_ns[1:])[:TIMES_MAX],
+                (offsets_ns + used.offsets_ns[1:])[:TIMES_MAX],
+                (value, quality),
+            )
 
     def _separate_rows(self, stream: str, batch: Batch) -> Batch:
         is_event = batch.kind is BatchKind.EVENT
         times: list[int | None] = []
         moved: list[int] = []  # rows that were moved from the gateway's time
-        is_changed = False
+        is_changed, newest_ns = False, self._newest_ns.get((stream, batch.layout.device), 0)
         for row, (point, value, quality, source_ns) in enumerate(batch.rows()):
             time_ns = batch.time_ns(source_ns)
+            newest_ns = max(newest_ns, time_ns)
             series = stream, point.device, point.tag
             is_old = is_event and source_ns is not None and bool(quality & STALE)
             is_new = is_event and (source_ns is None or not item_at(batch.recurrence, row))
@@ -83,6 +136,7 @@ class DistinctTimes:
                 is_changed = True
                 if source_ns is None:
                     moved.append(row)
+        self._newest_ns[stream, batch.layout.device] = newest_ns
         if not is_changed:
             return batch
         given = batch.time_quality

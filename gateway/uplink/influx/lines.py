@@ -16,6 +16,7 @@ _MEASUREMENT: Final = re.compile(rb"(?:[^\\, ]|\\.)*+", re.DOTALL)
 _ESCAPED_IN_NAME: Final = re.compile(rb"\\([,= ])")
 _ESCAPED_IN_TEXT: Final = re.compile(rb'\\([\\"])')
 _QUALITIES: Final = (b'"uncertain', b'"good/')  # the starts of those that are written next to a value
+_TYPE_SUFFIX: Final = re.compile(rb"(?:_(?:string|boolean|integer|float))+\Z")
 
 Field = tuple[bytes, bytes]  # key and value, as written in a line
 
@@ -35,12 +36,15 @@ class Line(NamedTuple):
     def groups(self) -> list[list[Field]]:
         """Return the indivisible parts. A value stays with its quality, without which it would look good."""
         groups: dict[bytes, list[Field]] = {}
-        keys = dict(self.fields)
+        keys: dict[bytes, bytes] = {}  # by the tag, which a key may have followed by its type
         for key, value in self.fields:
-            tag = key.rpartition(b"_")[0] if value.startswith(_QUALITIES) else b""
+            if not keys and is_quality(value):
+                keys = {_TYPE_SUFFIX.sub(b"", key): key for key, _ in self.fields}
+                keys |= {key: key for key, _ in self.fields}
+            tag = key.rpartition(b"_")[0] if is_quality(value) else b""
             while tag and tag not in keys:  # a rule's `fields` can replace the `q` in `TAG_q`
                 tag = tag.rpartition(b"_")[0]
-            groups.setdefault(tag or key, []).append((key, value))
+            groups.setdefault(keys[tag] if tag else key, []).append((key, value))
         return list(groups.values())
 
 
@@ -78,6 +82,16 @@ def unescape_name(name: bytes) -> bytes:
 def unquote_text(value: bytes) -> bytes:
     """Return the content of a string field's value."""
     return _ESCAPED_IN_TEXT.sub(rb"\1", value[1:-1])
+
+
+def is_quality(value: bytes) -> bool:
+    """Return whether a field's value is a quality that belongs to another field of its line."""
+    return value.startswith(_QUALITIES)
+
+
+def has_type_suffix(key: bytes) -> bool:
+    """Return whether a key ends like that of a field which is named for its type."""
+    return _TYPE_SUFFIX.search(key) is not None
 
 
 def field_type(value: bytes) -> str:

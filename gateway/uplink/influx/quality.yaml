@@ -13,7 +13,7 @@ uplink:
   escaping and exact 64-bit integers: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_names_and_values_arrive_unchanged]}
   a bad value is absent, with its quality: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_bad_value_is_absent_with_its_quality]}
   consecutive values of a tag with one timestamp: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_values_of_one_tag_with_the_same_time_are_all_kept]}
-  a type conflict sets aside only its field, also with status 500: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_only_the_field_with_a_type_conflict_is_set_aside, tests/uplink/influx/test_influx_versions.py::test_a_refused_field_is_isolated]}
+  a value of another type goes to a field that is named for it, also with status 500: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_value_of_another_type_goes_to_a_field_that_is_named_for_it, tests/uplink/influx/test_influx_versions.py::test_a_refused_field_is_isolated]}
   a type conflict affects only its shard: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_conflict_in_one_shard_does_not_affect_another]}
   a value is never stored without its quality: {status: done, proof: [tests/uplink/influx/test_partial_writes.py::test_a_value_is_never_stored_without_its_quality, tests/uplink/influx/test_influx_servers.py::test_a_value_is_set_aside_with_its_refused_quality]}
   heartbeats and old current values get the gateway's time: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_only_current_states_get_the_time_of_the_gateway]}
@@ -22,24 +22,27 @@ uplink:
     status: todo
     kind: defect
     risk: wrong
-    when: "If a device's clock is behind, a change is stored before the latest points with the gateway's time. Only the last heartbeat since the uplink started is corrected, so other such points show the previous value after the change."
+    when: "If a device's clock is behind, a change is stored before the latest points with the gateway's time. The last 32 heartbeats with the same quality are corrected. Other such points, heartbeats from before a crash, and all but the last heartbeat in VictoriaMetrics show the previous value after the change."
     remedy: "Synchronise the device's clock, or set `timestamps: gateway`."
-    why: "only the newest heartbeat of each tag is kept, in memory"
+    why: "a point cannot be deleted, and only a stop saves the heartbeats"
   values beyond the retention are set aside: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_values_beyond_the_retention_are_set_aside, tests/uplink/influx/test_influx_servers.py::test_what_victoria_metrics_would_drop_is_set_aside]}
   values wait for a missing database, retention policy or login: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_values_wait_for_a_wrong_setup]}
   texts and qualities at VictoriaMetrics: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_victoria_metrics_gets_texts_and_qualities_as_labels_and_never_as_zero]}
   alarms: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_alarms_of_any_type_share_a_measurement, tests/uplink/influx/test_influx_laws.py::test_alarms_arrive_and_no_value_is_lost_when_the_server_is_killed]}
   check, explain and plan: {status: done, proof: [tests/uplink/http/test_http_config.py]}
   the console's Test: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_the_connection_test_stores_nothing]}
-  partial writes of InfluxDB 2 and 3, against models: {status: done, proof: [tests/uplink/influx/test_partial_writes.py::test_each_field_is_stored_or_set_aside, tests/uplink/influx/test_partial_writes.py::test_an_expired_backlog_costs_one_more_request]}
-  equal timestamps across a restart, or with another time between them:
+  partial writes of InfluxDB 2 and 3, against models: {status: done, proof: [tests/uplink/influx/test_partial_writes.py::test_each_field_is_stored_under_its_name_or_with_its_type, tests/uplink/influx/test_partial_writes.py::test_an_expired_backlog_costs_one_more_request]}
+  equal timestamps across a restart, or with another time between them: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_equal_times_are_kept_across_a_restart_and_with_another_time_between, tests/uplink/influx/test_distinct_times.py]}
+  50,000 values a second at a server that confirms once a second: {status: done, proof: [tests/simulation/gateway/test_slow_confirmations.py]}
+  check warns of the limits of InfluxDB 3: {status: done, proof: [tests/uplink/http/test_http_config.py::test_check_warns_of_the_limits_of_influxdb_3]}
+  equal timestamps across a crash:
     status: todo
     kind: defect
     risk: lost
-    when: "InfluxDB replaces a value with a later one of the same tag and timestamp, if the uplink restarted or another timestamp came between them. This affects devices with coarse timestamps, and bursts of MQTT messages."
+    when: "InfluxDB replaces a value with a later one of the same tag and timestamp, if the gateway crashed or lost power between them, or if eight other timestamps came between them. This affects devices with coarse timestamps."
     remedy: "Have the device send finer timestamps, or store such events in PostgreSQL."
-    why: "only the last time of each tag is kept, in memory"
-  shards that do not last whole hours: {status: todo, kind: defect, why: "a conflict applies to a whole hour, so acceptable values in it are set aside and arrive with the retries"}
+    why: "only a stop saves the last times, because a write for each batch would wear out a memory card"
+  shards that do not last whole hours: {status: todo, kind: defect, why: "a conflict applies to a whole hour, so acceptable values in it also go to the field for their type"}
   lines that VictoriaMetrics drops for its series limits or relabeling:
     status: exempt
     risk: lost

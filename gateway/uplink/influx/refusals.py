@@ -1,15 +1,27 @@
-"""Finds the fields that InfluxDB refuses from its responses, and leaves them out of later requests."""
+"""Finds the fields that InfluxDB refuses from its responses, and adapts later requests.
+
+A value whose type its field refuses goes to the field `NAME_TYPE`. Other refused fields are left out.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+import math
+from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from gateway.core.clock import NS_PER_S
-from gateway.uplink.influx.lines import Field, field_type, measurement_of, parse_line, time_of, unescape_name
-from gateway.uplink.influx.responses import Conflict, blames_column
+from gateway.uplink.influx.lines import (
+    Field,
+    field_type,
+    is_quality,
+    measurement_of,
+    parse_line,
+    time_of,
+    unescape_name,
+)
+from gateway.uplink.influx.responses import Conflict, column_of_other_type, is_over_limit
 
-CONFLICT_NS: Final = 60 * NS_PER_S  # how long a refused field is set aside without a request
+CONFLICT_NS: Final = 60 * NS_PER_S  # how long a refusal applies without another request
 PARTIAL_LINES_MAX: Final = 2_000  # in one partial write, so that the list of errors fits into a response
 _HOUR_NS: Final = 3600 * NS_PER_S  # the shortest duration of a shard
 _COMPLETE_ERRORS_MAX: Final = 99  # a server may truncate a longer list
@@ -21,7 +33,8 @@ PartialWrite: TypeAlias = Callable[[Sequence[bytes]], Awaitable[dict[int, str]]]
 
 
 class _Refused(NamedTuple):
-    expiry_ns: int
+    expiry_ns: float
+    is_about_type: bool
     reason: str
     hours: set[int | None]  # of the refused timestamps; None stands for all
 
@@ -29,16 +42,22 @@ class _Refused(NamedTuple):
 class RefusedFields:
     """The fields that the server refuses with any value of one type."""
 
-    def __init__(self) -> None:
+    def __init__(self, tag_names: Container[bytes] = ()) -> None:
+        """No value is moved to a field in `tag_names`, which belongs to another tag."""
+        self.tag_names = tag_names
+        self.moved: Final[dict[Conflict, bytes]] = {}  # the key that each of these has been given
         self._conflicts: Final[dict[Conflict, _Refused]] = {}
         self._measurements: set[bytes] = set()
 
-    def __bool__(self) -> bool:
-        return bool(self._conflicts)
+    def __len__(self) -> int:
+        return len(self._conflicts)
 
     def add(self, conflict: Conflict, reason: str, now_ns: int, hour: int | None = None) -> bool:
         """Remember a refused field for one hour of timestamps or for all, and return whether it is new."""
-        hours = self._conflicts.setdefault(conflict, _Refused(now_ns + CONFLICT_NS, reason, set())).hours
+        is_about_type = not is_over_limit(reason)
+        # A column of InfluxDB 3 keeps its type. The others decide for each shard.
+        expiry_ns = math.inf if is_about_type and hour is None else now_ns + CONFLICT_NS
+        hours = self._conflicts.setdefault(conflict, _Refused(expiry_ns, is_about_type, reason, set())).hours
         is_new = hour not in hours
         hours.add(hour)
         self._measurements.add(conflict.measurement)
@@ -70,7 +89,7 @@ class RefusedFields:
                 self._conflicts.pop(_conflict(measurement, field), None)
 
     def filter(self, text: bytes) -> Filtered:
-        """Remove the refused fields from a line, because the server would drop all of it."""
+        """Rename or remove the refused fields of a line, because the server would drop all of it."""
         if (measurement := measurement_of(text)) not in self._measurements:
             return [text], []
         try:
@@ -81,14 +100,29 @@ class RefusedFields:
         refused: list[tuple[bytes, str]] = []
         hours = None, line.time_ns // _HOUR_NS
         for group in line.groups():
-            for field in group:
-                entry = self._conflicts.get(_conflict(measurement, field))
-                if entry is not None and not entry.hours.isdisjoint(hours):
-                    refused.append((line.encode(group), entry.reason))
-                    break
+            placed = [self._place(measurement, field, hours, line.fields) for field in group]
+            if reasons := [reason for _, reason in placed if reason]:
+                refused.append((line.encode(group), reasons[0]))
             else:
-                kept += group
+                kept += [field for field, _ in placed]
         return ([line.encode(kept)] if kept else []), refused
+
+    def _place(
+        self, measurement: bytes, field: Field, hours: tuple[None, int], others: Sequence[Field]
+    ) -> tuple[Field, str]:
+        """Return a field with the first key that may accept it, and the reason if there is none."""
+        key, value = field
+        first = conflict = _conflict(measurement, field)
+        while (entry := self._conflicts.get(conflict)) is not None and not entry.hours.isdisjoint(hours):
+            if not entry.is_about_type or is_quality(value):  # without its quality, a value would look good
+                return field, entry.reason
+            key += (suffix := b"_" + conflict.refused_type.encode())
+            while unescape_name(key) in self.tag_names or any(key == other for other, _ in others):
+                key += suffix
+            conflict = _conflict(measurement, (key, value))
+        if conflict is not first:
+            self.moved[first] = conflict.field
+        return (key, value), ""
 
 
 async def write_partially(
@@ -118,9 +152,15 @@ async def write_partially(
                 refused.append((index, text, reason))
                 continue
             if len(groups := line.groups()) == 1:
+                conflicts = [_conflict(measurement_of(text), field) for field in line.fields]
+                column = column_of_other_type(reason)
+                if wrong := [conflict for conflict in conflicts if conflict.field == column]:
+                    known.add(wrong[0], reason, now_ns)
+                    again.append((index, text))  # the filter now renames or removes that field
+                    continue
                 refused.append((index, text, reason))
-                if len(line.fields) == 1 and blames_column(reason):
-                    known.add(_conflict(measurement_of(text), line.fields[0]), reason, now_ns)
+                if len(conflicts) == 1 and is_over_limit(reason):
+                    known.add(conflicts[0], reason, now_ns)
             elif len(again) < PARTIAL_LINES_MAX:
                 again += [(index, line.encode(group)) for group in groups]
             else:  # the lines before it will probably reveal its refused fields

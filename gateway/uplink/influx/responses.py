@@ -18,7 +18,8 @@ _BLAMES_DATA: Final = re.compile(
     r"|(beyond|outside( of)?( the)?) retention|max-values-per-tag|max[- ]series[- ]per[- ]database"
     r"|would exceed number of|line protocol parsing error|parsing for line protocol failed"
 )
-_BLAMES_COLUMN: Final = re.compile(r"invalid column type|would exceed number of (columns|tables)")
+_OVER_LIMIT: Final = re.compile(r"would exceed number of (columns|tables)")
+_WRONG_COLUMN: Final = re.compile(r"invalid column type for column '(.+?)'(?:, expected|\Z)")
 _CONFLICT: Final = re.compile(r'input field "(.+?)" on measurement "(.+?)" is type (\w+), already exists')
 _TOO_OLD: Final = re.compile(
     r"partial write: (?:dropped (\d{1,9}) points outside retention policy"
@@ -123,9 +124,22 @@ def refused_lines(response: HttpResponse, count: int) -> dict[int, str]:
     return errors if is_valid and all(0 <= index < count for index in errors) else {}
 
 
-def blames_column(reason: str) -> bool:
-    """Return whether InfluxDB 3 will refuse other values of the same field and type for this reason too."""
-    return _BLAMES_COLUMN.search(reason) is not None
+def is_over_limit(reason: str) -> bool:
+    """Return whether InfluxDB 3 has refused a line because it allows no further column or table."""
+    return _OVER_LIMIT.search(reason) is not None
+
+
+def column_of_other_type(reason: str) -> bytes | None:
+    """Return the column for whose type InfluxDB 3 has refused a line."""
+    match = _WRONG_COLUMN.search(reason)
+    return None if match is None else match[1].encode()
+
+
+def first_refused_line(response: HttpResponse) -> int:
+    """Return the index of the line for which InfluxDB 3 has refused a whole request, or 0."""
+    details = json_object(response).get("data")
+    number = details.get("line_number") if isinstance(details, dict) else None
+    return number - 1 if isinstance(number, int) else 0
 
 
 def database_names(response: HttpResponse) -> list[str] | None:

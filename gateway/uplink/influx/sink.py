@@ -15,6 +15,7 @@ from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError
 from gateway.core.tasks import RunInThread
 from gateway.kit.http.http_client import parse_date_s
+from gateway.pipeline.flow.uplink import UplinkFeed
 from gateway.uplink.batching.credentials import Credentials
 from gateway.uplink.batching.sink import BatchRejectedError, NotReadyError, Record, Row, RowRejection
 from gateway.uplink.http.posting import SERVER_ERRORS_MAX, PostingSink
@@ -23,17 +24,19 @@ from gateway.uplink.influx.alarm_lines import alarm_line
 from gateway.uplink.influx.config import InfluxUplink
 from gateway.uplink.influx.current_values import Heartbeats, date_current_values
 from gateway.uplink.influx.distinct_times import DistinctTimes
-from gateway.uplink.influx.lines import parse_line, time_of
-from gateway.uplink.influx.refusals import Filtered, RefusedFields, write_partially
+from gateway.uplink.influx.lines import has_type_suffix, parse_line, time_of
+from gateway.uplink.influx.refusals import PARTIAL_LINES_MAX, Filtered, RefusedFields, write_partially
 from gateway.uplink.influx.responses import (
     conflict_in,
     data_problem,
     database_names,
+    first_refused_line,
     is_expiry,
     lines_too_old,
     refused_lines,
     setup_problem,
 )
+from gateway.uplink.influx.times_file import TimesFile
 
 _log = logging.getLogger("gateway.uplink")
 
@@ -65,7 +68,9 @@ class InfluxSink(PostingSink[Lines]):
         gateway: str,
         clock: Clock,
         run_in_thread: RunInThread,
+        times_file: TimesFile | None = None,
     ) -> None:
+        """The connection test has no `times_file`."""
         super().__init__(model, credentials, clock=clock, run_in_thread=run_in_thread, token_scheme="Token")  # noqa: S106
         self.is_victoria = False
         self._model: Final = model
@@ -73,11 +78,34 @@ class InfluxSink(PostingSink[Lines]):
         self._target: Final = model.write_target
         self._times: Final = DistinctTimes()
         self._heartbeats: Final = Heartbeats()
+        self._times_file: Final = times_file
+        self._streams: frozenset[str] = frozenset()
+        self._newest_row: Row[Lines] | None = None
         self._refused: Final = RefusedFields()
+        self._server_remark = ""
         self._has_partial_writes = False
         self._database_remark: str | None = None  # None until the database has been looked up
         self._retention_ns = victoria.DEFAULT_RETENTION_NS
         self._clock_offset_ns = 0  # the server's wall clock minus the gateway's monotonic clock
+
+    def configure(self, feed: UplinkFeed) -> None:
+        """Note the streams, and the tags whose names look like those of fields for another type."""
+        self._streams = frozenset(stream.name for stream, _ in feed.streams)
+        names = {point.tag for layout in feed.layouts for point in layout.points}
+        names.update(*[rule.model.rename.get("tag", {}).values() for _, rule in feed.streams if rule])
+        self._refused.tag_names = set(filter(has_type_suffix, map(str.encode, names)))
+
+    async def open(self) -> None:
+        """Continue from the times that the previous uplink has written, and check the server."""
+        if self._times_file is not None:
+            await self._times_file.restore(self._times, self._heartbeats, self._streams)
+        await super().open()
+
+    async def close(self) -> None:
+        """Close the connection, and have the written times saved at the latest when the gateway stops."""
+        if self._times_file is not None:
+            self._times_file.stage()
+        await super().close()
 
     async def check(self) -> None:
         """Verify the login and the database, and identify the server."""
@@ -107,11 +135,12 @@ class InfluxSink(PostingSink[Lines]):
             server == "auto" and victoria.IDENTIFYING_HEADER in response.headers
         )
         self._has_partial_writes = _EMPTY_WRITE_3 in response.body and self._model.has_simple_name
-        self.remark = self._database_remark or ""
+        self._server_remark = self._database_remark or ""
         if self.is_victoria:
             retention_ns = self._model.retention_ns or await self._read_retention_ns()
             self._retention_ns = retention_ns or victoria.DEFAULT_RETENTION_NS
-            self.remark = "" if retention_ns else _UNKNOWN_RETENTION
+            self._server_remark = "" if retention_ns else _UNKNOWN_RETENTION
+        self._update_remark()
         return response
 
     def encode(self, record: Record) -> list[Row[Lines]]:
@@ -130,6 +159,8 @@ class InfluxSink(PostingSink[Lines]):
         if parts := self._heartbeats.follow(record.stream, batch, can_replace=not self.is_victoria):
             texts = [_lines(record, part) for part in parts]
             rows += [_row(batch.layout.device.encode(), text) for text in texts if text]
+        if rows:
+            self._newest_row = rows[-1]
         return rows
 
     async def send(self, rows: Sequence[Row[Lines]]) -> Sequence[RowRejection[Lines]]:
@@ -140,6 +171,9 @@ class InfluxSink(PostingSink[Lines]):
             if len(rows) > 1 or not rows[0].data.if_expired or not is_expiry(str(error)):
                 raise
             rejections = [RowRejection(0, str(error))]
+        self._update_remark()
+        if self._times_file is not None and rows[-1] is self._newest_row:  # none will be encoded again
+            self._times_file.note_stored(self._times, self._heartbeats)
         expired = {
             item.index for item in rejections if rows[item.index].data.if_expired and is_expiry(item.reason)
         }
@@ -160,7 +194,7 @@ class InfluxSink(PostingSink[Lines]):
         # InfluxDB 1 and 2 name one conflict in a response, so each field that is tried again costs a request.
         self._refused.expire(now_ns, None if self._has_partial_writes else 1)
         is_retry = rows[0].data.is_retry  # the engine does not mix these with new rows
-        known = RefusedFields() if is_retry else self._refused
+        known = RefusedFields(self._refused.tag_names) if is_retry else self._refused
         expired_ns = None  # lines up to this time are beyond the retention
         while True:
             body, refusals = _filter_rows(rows, self._line_filter(known, expired_ns))
@@ -172,10 +206,17 @@ class InfluxSink(PostingSink[Lines]):
                     self._refused.on_stored(line)
                 return refusals
             if self._has_partial_writes and response.status in {400, 422}:
+                write = partial(self._write_partially, self._error(response, rows))
+                if len(sent := body.split(b"\n")[:-1]) > PARTIAL_LINES_MAX:
+                    # Each partial write takes a second, and one usually reveals all refused fields.
+                    start, count = max(0, first_refused_line(response) - PARTIAL_LINES_MAX // 2), len(known)
+                    sample = list(enumerate(sent[start : start + PARTIAL_LINES_MAX]))
+                    await write_partially(sample, write, known, now_ns)
+                    if len(known) > count:
+                        continue
                 lines = [
                     (index, line) for index, row in enumerate(rows) for line in row.data.text.split(b"\n")
                 ]
-                write = partial(self._write_partially, self._error(response, rows))
                 parts = await write_partially(lines, write, known, now_ns)
                 return [
                     RowRejection(index, reason, _row(rows[index].target, part))
@@ -234,6 +275,17 @@ class InfluxSink(PostingSink[Lines]):
         for line in payload.split(b"\n"):
             parse_line(line)
         return _row(target, payload, is_retry=True, server_errors=SERVER_ERRORS_MAX)
+
+    def _update_remark(self) -> None:
+        remarks = [self._server_remark]
+        if moved := self._refused.moved:
+            (measurement, field, kind), key = next(iter(moved.items()))
+            more = f" (likewise for {len(moved) - 1} more)" if len(moved) > 1 else ""
+            remarks.append(
+                f"{kind} values of the field {field.decode()} in {measurement.decode()} were stored as "
+                f"{key.decode()}, because it has another type{more}"
+            )
+        self.remark = "; ".join(filter(None, remarks))
 
     def _line_filter(self, known: RefusedFields, expired_ns: int | None) -> LineFilter | None:
         if expired_ns is not None:

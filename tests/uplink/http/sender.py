@@ -10,6 +10,8 @@ from gateway.core.batch import Batch
 from gateway.core.contracts import connection_test
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.unsaved_files import UnsavedFiles
 from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.plan.rules import rule_spec
 from gateway.pipeline.plan.uplink_plugins import compile_uplink, load_connection_tester
@@ -42,16 +44,22 @@ def secret(folder, text, name="secret"):
 class Sender:
     """Use it as a context manager. `refused` lists (payload, reason) for each row that was set aside."""
 
-    def __init__(self, folder, uplink, rule=None):
+    def __init__(self, folder, uplink, rule=None, layouts=()):
         site = load(folder, uplink, [rule or {}])
         compiled = compile_uplink(site, site.uplinks["out"])
         assert not compiled.problems
+        files = {"filesystem": RealFileSystem(), "state": folder, "key": "out"}
         ports = SimpleNamespace(
-            clock=SystemClock(), run_in_thread=asyncio.to_thread, refused=(), caught_up=None
+            clock=SystemClock(), run_in_thread=asyncio.to_thread, refused=(), caught_up=None, **files
         )
-        self.sink = compiled.make_uplink(ports).sink
+        self._unsaved = UnsavedFiles()
+        with self._unsaved.collecting():
+            self.sink = compiled.make_uplink(ports).sink
         self.refused = []
         (self._rule,) = site.publish
+        if uplink["kind"] == "influx":
+            streams = [(SimpleNamespace(name="stream"), self._rule)]
+            self.sink.configure(SimpleNamespace(streams=streams, layouts=layouts))
         self._runner = asyncio.Runner()
         self.run = self._runner.run
 
@@ -61,6 +69,7 @@ class Sender:
     def __exit__(self, *_error):
         self.run(self.sink.close())
         self._runner.close()
+        self._unsaved.close()
 
     def open(self):
         self.run(self.sink.open())

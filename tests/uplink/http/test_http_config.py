@@ -71,3 +71,21 @@ def test_explain_and_plan(uplink, rule, payload, tmp_path):
     assert code == 0
     assert "out" in plan
     assert "s3cret" not in explained + plan
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("uplink", "rule", "warning"),
+    [
+        (INFLUX, {"topic": "{device}/{tag}"}, "2001 measurements, of which InfluxDB 3 Core stores only 2000"),
+        (INFLUX, {}, "2001 tags in the measurement plc, which can exceed 500 columns"),
+        (INFLUX, {"topic": "{device}/{tag}", "measurement": "readings"}, ""),
+        (INFLUX, {"match": "plc/t1"}, ""),
+        ({**INFLUX, "retention_policy": "autogen"}, {"topic": "{device}/{tag}"}, ""),
+    ],
+)
+def test_check_warns_of_the_limits_of_influxdb_3(uplink, rule, warning, tmp_path):
+    tags = {f"t{n}": {"at": f"hr:{n}", "type": "uint16"} for n in range(2001)}
+    devices = {"plc": {"link": "plc", "unit": 1, "tags": tags}}
+    code, output = command("check", write(tmp_path, uplink, [rule], devices=devices))
+    assert (code, warning in output, "InfluxDB 3" in output) == (0, True, bool(warning))

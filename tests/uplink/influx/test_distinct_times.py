@@ -6,8 +6,9 @@ from hypothesis import strategies as st
 
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.quality import GOOD, SPAN_START, STALE, UNCERTAIN
-from gateway.uplink.influx.distinct_times import DistinctTimes
+from gateway.uplink.influx.distinct_times import TIMES_MAX, DistinctTimes
 from tests.pipeline.flow.hub_rig import layout
+from tests.support.declared_limits import reaches
 
 pytestmark = pytest.mark.slow
 
@@ -17,7 +18,7 @@ LAYOUTS = layout("a"), layout("a"), layout("b")  # a reload replaces a device's 
 @st.composite
 def batches(draw):
     columns = draw(st.sampled_from([(0, 1), (0, 1), (0,), (1,), (0, 0)]))
-    small = st.integers(1, 2)
+    small = st.integers(1, 3)
     per_row = st.tuples(*[small] * len(columns))
     return Batch(
         layout=draw(st.sampled_from(LAYOUTS)),
@@ -41,6 +42,34 @@ def test_each_value_is_moved_past_a_predecessor_with_the_same_time(sequence):
                 time_ns += reference.offset_ns(point.name, time_ns, value, is_event=is_event)
             expected.append(time_ns)
         assert [row[3] or batch.received_ns for row in times.separate("s", batch).rows()] == expected
+
+
+@given(st.lists(batches() | st.none(), min_size=4, max_size=20))
+def test_no_two_events_of_a_tag_get_the_same_time(sequence):
+    """None stands for a restart. Times are multiplied, so that no offset reaches the next one."""
+    times, written = DistinctTimes(), []
+    for batch in sequence:
+        if batch is None:
+            snapshot, times = times.copy().snapshot(), DistinctTimes()
+            times.resume(snapshot)
+            continue
+        source_ns = batch.source_time_ns
+        spread = (
+            tuple(100 * at for at in source_ns)
+            if isinstance(source_ns, tuple)
+            else source_ns and 100 * source_ns
+        )
+        batch.source_time_ns, batch.received_ns, batch.kind = spread, 100 * batch.received_ns, BatchKind.EVENT
+        written += [(row[0].name, row[3] or batch.received_ns) for row in times.separate("s", batch).rows()]
+    assert len(set(written)) == len(written)
+
+
+@reaches("gateway.uplink.influx.distinct_times.TIMES_MAX")
+def test_only_the_last_times_are_remembered():
+    times = DistinctTimes()
+    for time_ns in range(TIMES_MAX + 1):
+        times.offset_ns("a", time_ns, 0, is_event=True)
+    assert [times.offset_ns("a", time_ns, 0, is_event=True) for time_ns in (1, 0)] == [1, 0]
 
 
 def test_a_stale_copy_after_a_restart_does_not_replace_the_stored_point():

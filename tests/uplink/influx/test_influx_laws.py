@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.influxdb import PASSWORD, USER, influxdb, victoria_metrics
+from tests.support.influxdb import PASSWORD, TAG_VALUES_MAX, USER, influxdb, victoria_metrics
 from tests.support.seeds import sample
 from tests.system.plant import CountingUnits
 from tests.system.process import Gateway, no_tracebacks
@@ -42,21 +42,16 @@ class InfluxRig(Rig):
 
     def refuse_device(self, device):
         self._refused = device
-        line = f'{device},gateway=other count="text"'.encode()
-        assert self._server.request("POST", f"/write?db={self._database}", line)[0] == 204
-        return "field type conflict"
+        self._server.query(f"DROP MEASUREMENT {device}", self._database)
+        lines = "\n".join(f"{device},gateway=other{n} x=1" for n in range(TAG_VALUES_MAX))
+        assert self._server.request("POST", f"/write?db={self._database}", lines.encode())[0] == 204
+        return "max-values-per-tag"
 
     def accept_everything(self):
         if self._refused:
-            until(self._drop_conflicting_field, "the removal of the conflicting field")
+            self._server.query(f"DROP SERIES FROM {self._refused} WHERE gateway = 'other0'", self._database)
         else:
             self._server.query(f"CREATE DATABASE {self._database}", self._database)
-
-    def _drop_conflicting_field(self):
-        """Return whether the type is gone. InfluxDB can keep it if a write arrives during the drop."""
-        self._server.query(f"DROP MEASUREMENT {self._refused}", self._database)
-        line = f"{self._refused},gateway=other count=0i".encode()
-        return self._server.request("POST", f"/write?db={self._database}", line)[0] == 204
 
 
 class VictoriaRig(Rig):

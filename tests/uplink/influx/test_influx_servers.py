@@ -9,6 +9,7 @@ from gateway.aio import connection_steps
 from gateway.core.batch import BatchKind, Recurrence
 from gateway.core.quality import BAD, COMM_LOST, UNCERTAIN
 from gateway.uplink.batching.sink import NotReadyError
+from gateway.uplink.influx.current_values import HEARTBEATS_MAX
 from gateway.uplink.influx.victoria import TEXT_BYTES_MAX
 from tests.support.declared_limits import reaches
 from tests.support.influxdb import PASSWORD, USER, influxdb, victoria_metrics
@@ -75,6 +76,33 @@ def test_values_of_one_tag_with_the_same_time_are_all_kept(influx, uplink, tmp_p
     assert origins == ["gateway"] * 3 + ["device"] * 3
 
 
+def test_equal_times_are_kept_across_a_restart_and_with_another_time_between(influx, uplink, tmp_path):
+    def event(value, source, **marks):
+        return scan({"a": value}, kind=BatchKind.EVENT, source_time_ns=NOW_NS + source, **marks)
+
+    with Sender(tmp_path, uplink) as sender:
+        sender.deliver(event(1, 10), event(2, 20), event(3, 10))
+        sender.send(sender.rows(event(4, 20)))
+        sender.rows(event(5, 20), event(6, 30))  # unconfirmed at the stop, so they are encoded again
+    with Sender(tmp_path, uplink) as sender:
+        sender.deliver(event(4, 20, recurrence=Recurrence.STATE), event(5, 20), event(6, 30), event(7, 10))
+    values = {at: row["a"] for at, row in stored(influx, uplink).items()}
+    assert values == {10: 1, 11: 3, 12: 7, 20: 2, 21: 4, 22: 5, 30: 6}
+
+
+@reaches("gateway.uplink.influx.current_values.HEARTBEATS_MAX")
+def test_a_late_change_corrects_the_heartbeats_after_it_also_after_a_restart(influx, uplink, tmp_path):
+    marks = {"kind": BatchKind.SNAPSHOT, "source_time_ns": NOW_NS, "recurrence": Recurrence.STATE}
+    times = [10 * n for n in range(1, HEARTBEATS_MAX + 4)]
+    with Sender(tmp_path, uplink) as sender:
+        sender.deliver(*[scan({"a": 1, "b": 1}, confirmed=(NOW_NS + at, 0), **marks) for at in times])
+    with Sender(tmp_path, uplink) as sender:
+        sender.deliver(scan({"a": 2, "b": 2}, kind=BatchKind.EVENT, source_time_ns=(NOW_NS + 55, NOW_NS + 5)))
+    rows = stored(influx, uplink)
+    assert [rows[at]["a"] for at in times] == [1 if at < 55 else 2 for at in times]
+    assert [rows[at]["b"] for at in times] == [1] * 3 + [2] * HEARTBEATS_MAX
+
+
 def test_only_current_states_get_the_time_of_the_gateway(influx, uplink, tmp_path):
     values = {"old": 1, "recent": 2, "total": 3}
     marks = {
@@ -121,19 +149,42 @@ def test_a_heartbeat_does_not_hide_a_change_from_a_late_device_clock(influx, upl
     assert stored(influx, uplink, "c, c_q") == {30: uncertain, 50: {"c": 1}, 1_000_050: uncertain}
 
 
-def test_only_the_field_with_a_type_conflict_is_set_aside(influx, uplink, tmp_path):
+def test_a_value_of_another_type_goes_to_a_field_that_is_named_for_it(influx, uplink, tmp_path):
     with Sender(tmp_path, uplink) as sender:
         sender.deliver(scan({"a b": 1.5, "c": 0}))
         assert sender.deliver(*[scan({"a b": n, "c": n}, at=n) for n in range(1, 101)]) == 1
-        assert stored(influx, uplink) == {0: {"a b": 1.5, "c": 0}} | {n: {"c": n} for n in range(1, 101)}
-        payload, reason = sender.refused[0]
-        assert (len(sender.refused), payload) == (100, b"press,gateway=gw a\\ b=1i %d" % (NOW_NS + 1))
-        assert reason.endswith("is type integer, already exists as type float")
-        assert sender.send([sender.sink.load(b"press", payload)])
-        influx.query("DROP MEASUREMENT press", uplink["database"])
-        assert not sender.send([sender.sink.load(b"press", payload)])
-        sender.deliver(scan({"a b": 2}, at=2))
-    assert stored(influx, uplink) == {1: {"a b": 1}, 2: {"a b": 2}}
+        assert "integer values of the field a b in press were stored as a b_integer" in sender.sink.remark
+    with Sender(tmp_path, uplink) as restarted:
+        restarted.deliver(scan({"a b": 7}, at=101, quality=UNCERTAIN), scan({"a b": 2.5}, at=102))
+        set_aside = restarted.sink.load(b"press", b"press,gateway=gw a\\ b=true %d" % (NOW_NS + 103))
+        assert not restarted.send([set_aside])
+    assert stored(influx, uplink) == {n: {"a b_integer": n, "c": n} for n in range(1, 101)} | {
+        0: {"a b": 1.5, "c": 0},
+        101: {"a b_integer": 7, "a b_q": "uncertain"},
+        102: {"a b": 2.5},
+        103: {"a b_boolean": True},
+    }
+    assert sender.refused == restarted.refused == []
+
+
+def test_a_moved_value_never_gets_the_field_of_another_tag(influx, uplink, tmp_path):
+    other = scan({"a_integer": 5}, at=2)
+    with Sender(tmp_path, uplink, layouts=[other.layout]) as sender:
+        sender.deliver(scan({"a": 1.5, "b": 1.5, "b_integer": "text"}))
+        sender.deliver(scan({"a": 1, "b": 2}, at=1), other)
+    rows = stored(influx, uplink)
+    assert (rows[1], rows[2]) == ({"a_integer_integer": 1, "b_integer_integer": 2}, {"a_integer": 5})
+
+
+@pytest.mark.parametrize("rule", [{}, {"measurement": "readings"}])
+def test_tags_of_any_type_can_share_a_measurement(influx, uplink, tmp_path, rule):
+    values = {"oven": 1, "chiller": 1.5, "door": True, "panel": "hot"}
+    scans = [scan({"temp": values[device]}, at=at, device=device) for at in range(3) for device in values]
+    with Sender(tmp_path, uplink, {"topic": "{device}/{tag}", **rule}) as sender:
+        sender.deliver(*scans)
+    rows = influx.query("SELECT * FROM /./", uplink["database"])
+    cells = [(row["device"], value) for row in rows for key, value in row.items() if key[0] == "v"]
+    assert sorted(cells) == sorted(3 * list(values.items()))
 
 
 @pytest.mark.parametrize("batch_size", [1, 4])
@@ -144,7 +195,7 @@ def test_a_conflict_in_one_shard_does_not_affect_another(influx, uplink, tmp_pat
         sender.deliver(scan({"a": 1.5}, at=old))
         for start in range(0, len(scans), batch_size):
             sender.deliver(*scans[start : start + batch_size])
-    assert [int(payload.split()[-1]) - NOW_NS for payload, _ in sender.refused] == [old + 1, old + 2]
+    assert stored(influx, uplink, "a_integer") == {old + 1: {"a_integer": 7}, old + 2: {"a_integer": 7}}
     assert stored(influx, uplink, "a") == {old: {"a": 1.5}, 1: {"a": 7}, 2: {"a": 7}}
 
 
@@ -159,8 +210,7 @@ def test_a_value_is_set_aside_with_its_refused_quality(influx, uplink, tmp_path)
 def test_a_conflict_within_the_first_batch_blocks_nothing(influx, uplink, tmp_path):
     with Sender(tmp_path, uplink) as sender:  # InfluxDB names no field here, and stores no line
         sender.deliver(scan({"a": 1.5, "c": 0}), scan({"a": "text", "c": 1}, at=1))
-    assert stored(influx, uplink) == {0: {"a": 1.5, "c": 0}, 1: {"c": 1}}
-    assert [b'a="text"' in payload for payload, _ in sender.refused] == [True]
+    assert stored(influx, uplink) == {0: {"a": 1.5, "c": 0}, 1: {"a_string": "text", "c": 1}}
 
 
 def test_values_beyond_the_retention_are_set_aside(influx, uplink, tmp_path):

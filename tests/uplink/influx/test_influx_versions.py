@@ -55,9 +55,12 @@ def test_a_refused_field_is_isolated(response, reason, tmp_path):
     with receiving() as server, Sender(tmp_path, version_2(server, tmp_path)) as sender:
         server.respond = respond
         sender.deliver(scan({"good": 1}), scan({"good": 2, "bad": 2}, at=1))
-    ((payload, refusal),) = sender.refused
-    assert payload == b"press,gateway=gw bad=2i %d" % (NOW_NS + 1)
-    assert refusal.endswith(reason)
+    if reason == CONFLICT:
+        assert (sender.refused, b"bad_integer=2i" in server.stored[-1].body) == ([], True)
+    else:
+        ((payload, refusal),) = sender.refused
+        assert payload == b"press,gateway=gw bad=2i %d" % (NOW_NS + 1)
+        assert refusal.endswith(reason)
     assert all(b"good=%di" % n in b"".join(request.body for request in server.stored) for n in (1, 2))
     request = server.stored[0]
     assert request.target == "/prefix/api/v2/write?org=my%20org&bucket=a%2Fb&precision=ns"

@@ -77,33 +77,42 @@ def refused_cells(sender):
     return sorted(cell for payload, _ in sender.refused for cell in cells(payload.decode()))
 
 
-def test_any_number_of_conflicts_costs_two_more_requests_once(server, sender):
+def test_any_number_of_conflicts_costs_three_more_requests_once(server, sender):
     influx, values = server.respond, {f"r{n}": n for n in range(20)}
     influx.types |= {f"r{n}": "other" for n in range(10)}
     sender.deliver(*[scan(values, at=n) for n in range(5)])
-    assert (influx.writes, len(sender.refused)) == (3, 50)
+    assert (influx.writes, len(influx.cells), influx.cells["r0_integer", 0]) == (4, 105, "0i")
     sender.deliver(scan(values, at=5))
-    assert (influx.writes, len(sender.refused), influx.cells["r19", 5]) == (4, 60, "19i")
-    del influx.types["r0"]
-    assert not sender.send([sender.sink.load(b"press", sender.refused[0][0])])
-    sender.deliver(scan(values, at=6))
-    assert (influx.writes, len(sender.refused), influx.cells["r0", 6]) == (6, 69, "0i")
+    assert (influx.writes, influx.cells["r9_integer", 5], influx.cells["r19", 5]) == (5, "9i", "19i")
+    assert not sender.refused
+
+
+@pytest.mark.slow
+def test_a_conflict_in_a_large_batch_costs_few_requests(server, sender, monkeypatch):
+    monkeypatch.setattr("gateway.uplink.influx.sink.PARTIAL_LINES_MAX", 10)
+    monkeypatch.setattr(refusals, "PARTIAL_LINES_MAX", 10)
+    sender.deliver(*[scan({"a": 1 if n < 200 else 0.5}, at=n) for n in range(400)])
+    cells = server.respond.cells
+    assert [cells["a" if n < 200 else "a_float", n] for n in range(400)] == ["1i"] * 200 + ["0.5"] * 200
+    assert server.respond.writes <= 5
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("errors_max", "has_partial_writes", "scans"), [(None, True, 300), (100, True, 300), (None, False, 6)]
 )
-def test_each_field_is_stored_or_set_aside(server, sender, errors_max, has_partial_writes, scans):
+def test_each_field_is_stored_under_its_name_or_with_its_type(
+    server, sender, errors_max, has_partial_writes, scans
+):
     influx, rng, tags = server.respond, random.Random(1), "abcdefghijkl"
     influx.errors_max, influx.has_partial_writes = errors_max, has_partial_writes
     influx.types |= dict.fromkeys(tags, "integer")
     values = {(tag, n): 0.5 if rng.random() < 0.15 else 1 for tag in tags for n in range(scans)}
     sender.deliver(*[scan({tag: values[tag, n] for tag in tags}, at=n) for n in range(scans)])
-    assert refused_cells(sender) == sorted(cell for cell in values if values[cell] != 1)
-    assert {cell for cell in influx.cells if cell[0] != "ts"} == {
-        cell for cell in values if values[cell] == 1
-    }
+    floats = {cell for cell in values if values[cell] != 1}
+    moved = {(f"{tag}_float", n) for tag, n in floats} if has_partial_writes else set()
+    assert refused_cells(sender) == ([] if has_partial_writes else sorted(floats))
+    assert {cell for cell in influx.cells if cell[0] != "ts"} == values.keys() - floats | moved
 
 
 def test_the_reason_names_the_column_limit(server, sender):
@@ -175,6 +184,7 @@ def test_a_value_is_never_stored_without_its_quality(server, sender, has_partial
         sent = cells(sender.sink.dump(*sender.rows(batch)).decode())
         parts = [influx.cells, *[cells(payload.decode()) for payload, _ in sender.refused]]
         for key, _ in sent:
-            (part,) = [part for part in parts if (key, at) in part]
+            names = {(key + suffix, at) for suffix in ("", "_integer", "_string")}
+            (part,) = [part for part in parts if not names.isdisjoint(part)]
             assert part.get((f"{key}_q", at)) == sent.get((f"{key}_q", at))
-            assert part is influx.cells or key[0] in "ab"
+            assert part is influx.cells or key[0] in ("a" if has_partial_writes else "ab")

@@ -10,7 +10,7 @@ from gateway.config.site import CommandRule, ExposedPoint, Site
 from gateway.core.errors import Problem
 from gateway.core.formatting import first_few
 from gateway.core.matching.command_topics import is_direct_method
-from gateway.core.point import INTERNAL_PREFIX, ValueType
+from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.core.values.point_kind import PointKind
 from gateway.pipeline.plan.advice.overlapping_tags import overlapping_tags
 from gateway.pipeline.plan.advice.served_numbers import unfit_ranges
@@ -42,6 +42,15 @@ class ServerWithAmbiguousWrites(Protocol):
         ...
 
 
+@runtime_checkable
+class UplinkWithLayoutLimits(Protocol):
+    """A compiled uplink whose receiver limits the number of its tables or columns."""
+
+    def layout_warnings(self, site: Site, layouts: Iterable[Layout]) -> Iterable[Problem]:
+        """Yield a warning for each rule whose values the receiver may not store."""
+        ...
+
+
 def dead_ends(compiled: CompiledSite) -> Iterator[Problem]:
     """Yield unused uplinks, stopped mappings, the warnings of features, and the features that failed."""
     site = compiled.site
@@ -51,6 +60,9 @@ def dead_ends(compiled: CompiledSite) -> Iterator[Problem]:
         if name not in used and not uplink.model.makes_documents:
             actual = f"uplink {name} without a publish rule, so no values are sent to it"
             yield Problem(uplink.path, actual, f"a rule under publish: with uplink: {name}")
+    for part in compiled.uplinks.values():
+        if isinstance(part, UplinkWithLayoutLimits):
+            yield from part.layout_warnings(site, compiled.shown)
     for link in compiled.links.values():
         if isinstance(link, LinkWithUnreadTags):
             yield from link.unread_tags()

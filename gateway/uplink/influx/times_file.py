@@ -1,0 +1,71 @@
+"""Carries the timestamps that an uplink has written across its restart, so that it replaces no value."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Container
+from typing import Final
+
+import msgspec
+
+from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.state_directory import WRITTEN_TIMES
+from gateway.disk.state_file import StateFile, as_json
+from gateway.pipeline.flow.uplink import UplinkPorts
+from gateway.uplink.influx.current_values import Heartbeat, Heartbeats, TagHeartbeats
+from gateway.uplink.influx.distinct_times import DistinctTimes, UsedTimes
+
+_log = logging.getLogger("gateway.uplink")
+
+
+class _Contents(msgspec.Struct, frozen=True):
+    version: int = 1
+    times: list[tuple[tuple[str, str, str], UsedTimes]] = []
+    heartbeats: list[tuple[tuple[str, str], dict[str, Heartbeat]]] = []
+
+
+class TimesFile:
+    """The times as they were after the last stored batch, since later records are encoded again.
+
+    Only the gateway's stop writes the file. A write for each batch would wear out a memory card.
+    """
+
+    def __init__(self, uplink: str, ports: UplinkPorts) -> None:
+        self._uplink: Final = uplink
+        self._run_in_thread: Final = ports.run_in_thread
+        self._file: Final = StateFile(
+            AtomicFile(ports.filesystem, ports.state / WRITTEN_TIMES / (ports.key or uplink)),
+            as_json(_Contents),
+            consequence="a value may replace one with the same timestamp after a restart",
+            empty=_Contents(),
+        )
+        self._is_restored = False
+        self._stored: tuple[DistinctTimes, TagHeartbeats] | None = None
+
+    async def restore(self, times: DistinctTimes, heartbeats: Heartbeats, streams: Container[str]) -> None:
+        """Load the times of the streams that still exist, on the first call."""
+        if self._is_restored:
+            return
+        contents = _Contents()
+        try:
+            contents = await self._run_in_thread(self._file.load) or contents
+        except StorageError as error:
+            _log.error("cannot read the written times", extra={"uplink": self._uplink, "reason": str(error)})
+        times.resume({key: used for key, used in contents.times if key[0] in streams})
+        heartbeats.resume({key: tags for key, tags in contents.heartbeats if key[0] in streams})
+        self._is_restored = True
+
+    def note_stored(self, times: DistinctTimes, heartbeats: Heartbeats) -> None:
+        """Record that the server has stored every record that these have seen."""
+        self._stored = times.copy(), heartbeats.snapshot()
+
+    def stage(self) -> None:
+        """Pass the last such state to the next uplink, or to the gateway's stop."""
+        if self._stored is not None:
+            (times, heartbeats), self._stored = self._stored, None
+            texts = [
+                (key, used if isinstance(used.content, str) else used._replace(content=repr(used.content)))
+                for key, used in times.snapshot().items()
+            ]
+            self._file.stage(_Contents(times=texts, heartbeats=list(heartbeats.items())))
