@@ -13,10 +13,13 @@ from gateway.core.formatting import count, duration
 from gateway.core.health.components import Component, ComponentState
 from gateway.core.health.fullness import Fullness
 
-LATE_NS: Final = 120 * NS_PER_S
-"""A component falls behind if its oldest pending work has this age, and its backlog is growing."""
-TREND_NS: Final = 60 * NS_PER_S
-"""A backlog is growing if it is both larger and older than it was this long before."""
+LATE_NS: Final = 30 * NS_PER_S
+"""A component falls behind if its oldest pending work has this age, and its backlog keeps growing."""
+_STEP_NS: Final = 40 * NS_PER_S  # between two comparisons of a backlog
+_GROWING_STEPS: Final = 3  # a short burst, or a schedule that releases its backlog, falls into at most two
+_SHRINKING_STEPS: Final = 2
+TREND_NS: Final = _GROWING_STEPS * _STEP_NS
+"""The time for which a backlog must grow in both size and age."""
 _WORKING: Final = frozenset({ComponentState.OK, ComponentState.DEGRADED})
 
 
@@ -69,20 +72,28 @@ class _Backlog:
 
     def __init__(self) -> None:
         self._checkpoint: tuple[int, Component] | None = None
+        self._rises = self._falls = 0  # consecutive steps
         self._is_growing = False
 
     def is_falling_behind(self, facts: Component, now_ns: int, *, is_blocked: bool) -> bool:
         """Record a sample and return whether the backlog is old and growing.
 
-        Growth during an outage, or while `is_blocked` by a dependency, does not count.
+        Growth during an outage, or while `is_blocked` by a dependency, does not count. A brief reconnection
+        is no outage, and a backlog that stops growing, as at its size limit, has not begun to drain.
         """
-        if is_blocked or not facts.pending or facts.state not in _WORKING:
-            self._checkpoint, self._is_growing = None, False
+        if is_blocked or not facts.pending or facts.state in {ComponentState.DOWN, ComponentState.STANDBY}:
+            self._checkpoint, self._is_growing, self._rises = None, False, 0
         elif self._checkpoint is None:
             self._checkpoint = now_ns, facts
-        elif now_ns - self._checkpoint[0] >= TREND_NS:
+        elif now_ns - self._checkpoint[0] >= _STEP_NS:
             before = self._checkpoint[1]
-            self._is_growing = facts.pending > before.pending and facts.pending_age_ns > before.pending_age_ns
+            has_grown = facts.pending > before.pending and facts.pending_age_ns > before.pending_age_ns
+            self._rises = self._rises + 1 if has_grown else 0
+            self._falls = self._falls + 1 if facts.pending < before.pending else 0
+            is_lasting = (
+                self._is_growing and self._falls < _SHRINKING_STEPS and facts.pending_age_ns >= LATE_NS
+            )
+            self._is_growing = is_lasting or self._rises >= _GROWING_STEPS
             self._checkpoint = now_ns, facts
         return self._is_growing and facts.pending_age_ns >= LATE_NS
 
