@@ -30,7 +30,7 @@ class Batching(Model):
     """The size and frequency of requests."""
 
     # Limit (Databases and HTTP): Values in one request of a database, HTTP or Kafka uplink (`batch: values`).
-    # Beyond: Further values go into the next request.
+    # Beyond: Further values go into the next request. By default, a request to InfluxDB can grow eightfold.
     values: int = Field(
         10_000,
         ge=1,

@@ -47,11 +47,12 @@ class TimesFile:
         """Load the times of the streams that still exist, on the first call."""
         if self._is_restored:
             return
-        contents = _Contents()
+        loaded = None
         try:
-            contents = await self._run_in_thread(self._file.load) or contents
+            loaded = await self._run_in_thread(self._file.load)
         except StorageError as error:
             _log.error("cannot read the written times", extra={"uplink": self._uplink, "reason": str(error)})
+        contents = loaded or _Contents()
         times.resume({key: used for key, used in contents.times if key[0] in streams})
         heartbeats.resume({key: tags for key, tags in contents.heartbeats if key[0] in streams})
         self._is_restored = True
