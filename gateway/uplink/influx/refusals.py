@@ -6,6 +6,7 @@ A value whose type its field refuses goes to the field `NAME_TYPE`. Other refuse
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
@@ -25,6 +26,10 @@ CONFLICT_NS: Final = 60 * NS_PER_S  # how long a refusal applies without another
 PARTIAL_LINES_MAX: Final = 2_000  # in one partial write, so that the list of errors fits into a response
 _HOUR_NS: Final = 3600 * NS_PER_S  # the shortest duration of a shard
 _COMPLETE_ERRORS_MAX: Final = 99  # a server may truncate a longer list
+# The usual line of one good number or boolean: its measurement, tags, value and timestamp.
+_PLAIN_LINE: Final = re.compile(
+    rb'([^\\, #]++)([^\\ ]*+) v=(-?\d++(?:i|\.\d++)?|true|false)(,q="good",ts="[a-z-]++" (\d{1,19}))'
+)
 
 # The lines to send instead of a line, and its refused parts with their reasons.
 Filtered: TypeAlias = tuple[list[bytes], list[tuple[bytes, str]]]
@@ -48,6 +53,7 @@ class RefusedFields:
         self.moved: Final[dict[Conflict, bytes]] = {}  # the key that each of these has been given
         self._conflicts: Final[dict[Conflict, _Refused]] = {}
         self._measurements: set[bytes] = set()
+        self._plain_keys: Final[dict[tuple[bytes, str, int], bytes]] = {}  # a cache for one request
 
     def __len__(self) -> int:
         return len(self._conflicts)
@@ -60,6 +66,7 @@ class RefusedFields:
         hours = self._conflicts.setdefault(conflict, _Refused(expiry_ns, is_about_type, reason, set())).hours
         is_new = hour not in hours
         hours.add(hour)
+        self._plain_keys.clear()
         self._measurements.add(conflict.measurement)
         return is_new
 
@@ -77,6 +84,7 @@ class RefusedFields:
 
     def expire(self, now_ns: int, count_max: int | None) -> None:
         """Forget at most `count_max` fields that are due for another attempt."""
+        self._plain_keys.clear()
         due = [conflict for conflict, entry in self._conflicts.items() if entry.expiry_ns <= now_ns]
         for conflict in due[:count_max]:
             del self._conflicts[conflict]
@@ -90,6 +98,22 @@ class RefusedFields:
 
     def filter(self, text: bytes) -> Filtered:
         """Rename or remove the refused fields of a line, because the server would drop all of it."""
+        if plain := _PLAIN_LINE.fullmatch(text):  # for speed, as such lines of all types share a field
+            measurement, tags, value, rest, time_ns = plain.groups()
+            shape = measurement, field_type(value), int(time_ns) // _HOUR_NS
+            if shape not in self._plain_keys:
+                self._plain_keys[shape] = self._plain_key(text)
+            if key := self._plain_keys[shape]:
+                return [b"%b%b %b=%b%b" % (measurement, tags, key, value, rest)], []
+        return self._filter_fields(text)
+
+    def _plain_key(self, text: bytes) -> bytes:
+        """Return the key for the value of a plain line, or nothing if more than that key must change."""
+        kept, refused = self._filter_fields(text)
+        fields = [] if refused else parse_line(kept[0]).fields
+        return fields[0][0] if [key for key, _ in fields[1:]] == [b"q", b"ts"] else b""
+
+    def _filter_fields(self, text: bytes) -> Filtered:
         if (measurement := measurement_of(text)) not in self._measurements:
             return [text], []
         try:

@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.aio.http.client_session import HttpResponse
+from gateway.aio.tasks.pacing import Pacer
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError
@@ -197,7 +198,7 @@ class InfluxSink(PostingSink[Lines]):
         known = RefusedFields(self._refused.tag_names) if is_retry else self._refused
         expired_ns = None  # lines up to this time are beyond the retention
         while True:
-            body, refusals = _filter_rows(rows, self._line_filter(known, expired_ns))
+            body, refusals = await _filter_rows(rows, self._line_filter(known, expired_ns))
             if not body:
                 return refusals
             response = await self._write(body)
@@ -341,7 +342,7 @@ def _row(target: bytes, text: bytes, *, is_retry: bool = False, server_errors: i
     return Row(target, Lines(text, is_retry, server_errors), len(text) + 1, text.count(b"\n") + 1)
 
 
-def _filter_rows(
+async def _filter_rows(
     rows: Sequence[Row[Lines]], line_filter: LineFilter | None
 ) -> tuple[bytes, list[RowRejection[Lines]]]:
     """Return the body of a request, and the parts of the rows that are left out."""
@@ -349,7 +350,9 @@ def _filter_rows(
         return b"\n".join([*[row.data.text for row in rows], b""]), []
     lines: list[bytes] = []
     refusals: list[RowRejection[Lines]] = []
+    pacer = Pacer()
     for index, row in enumerate(rows):
+        await pacer.pause()
         for line in row.data.text.split(b"\n"):
             kept, refused = line_filter(line)
             lines += kept

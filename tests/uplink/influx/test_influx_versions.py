@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 from gateway.pipeline.translate import influx
 from gateway.uplink.batching.sink import BusyError, NotReadyError
 from gateway.uplink.influx.lines import parse_line, unescape_name, unquote_text
+from gateway.uplink.influx.refusals import RefusedFields
+from gateway.uplink.influx.responses import Conflict
 from gateway.uplink.influx.victoria import read_retention_ns
 from tests.uplink.http.receiver import Response, receiving
 from tests.uplink.http.sender import NOW_NS, Sender, scan, secret
@@ -17,6 +19,7 @@ CONFLICT = (
     'field type conflict: input field "bad" on measurement "press" is type integer, '
     "already exists as type float"
 )
+REFUSED = [(b"v", "integer"), (b"v_integer", "integer"), (b"v", "boolean"), (b"q", "string")]
 
 
 def error(status, **fields):
@@ -103,6 +106,19 @@ def test_an_encoded_line_is_parsed(name, text, number):
     (parsed_key, value), _ = line.fields
     assert (unescape_name(parsed_key).decode(), unquote_text(value).decode()) == (name, text)
     assert line.encode() == encoded
+
+
+@given(
+    st.lists(st.tuples(st.sampled_from(REFUSED), st.sampled_from([None, 0, 1]), st.booleans()), max_size=4)
+)
+def test_plain_lines_are_filtered_like_all_others(refusals):
+    known = RefusedFields()
+    for (field, kind), hour, is_limit in refusals:
+        known.add(Conflict(b"m", field, kind), "would exceed number of columns" * is_limit + "!", 0, hour)
+        for value in (b"-1i", b"1.5", b"true", b"2i"):
+            for time_ns in (5, 3600 * 10**9):
+                line = b'm,tag=a v=%b,q="good",ts="gateway" %d' % (value, time_ns)
+                assert known.filter(line) == known._filter_fields(line)
 
 
 @pytest.mark.parametrize(("keys", "is_sent"), [({}, False), ({"retention": "365d"}, True)])
