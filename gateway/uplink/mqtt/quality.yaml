@@ -6,6 +6,7 @@ stack: {status: done, how: "custom sans-IO session in wire/, see docs/developmen
 peers:
   mosquitto: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
   HiveMQ Community Edition 2025.5: {status: done, proof: [tests/uplink/mqtt/test_hivemq.py]}
+  Moquette 0.17: {status: done, proof: [tests/uplink/mqtt/test_moquette.py]}
   Home Assistant 2024.3, and 2026.11 with its statistics: {status: done, proof: [tests/system/publishing/test_home_assistant.py]}
   tinyproxy: {status: done, proof: [tests/uplink/mqtt/test_firewall.py]}
   AWS IoT Core, Azure IoT Hub and Event Grid, EMQX and HiveMQ Cloud: {status: exempt, why: "the tests use scripted brokers that follow their documentation"}
