@@ -84,25 +84,14 @@ maps: # translation_maps/documents
   "a visit's status, period and beds follow from its events, in any order of arrival": {status: done, proof: [tests/system/hospital/test_visits.py, tests/system/hospital/test_visits_at_hapi.py]}
   one search gives a ward's patients: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_locations.py]}
   "earlier, planned and reserved beds refer to a Location": {status: todo, kind: not-planned, why: "they have only a name"}
-  an equal final value with a new OBX-14:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A final number that is released again with a new `OBX-14` is stored twice, and a correction then changes one copy or is dead-lettered. Conversely, an equal point of a series replaces the previous one if either message also has unfinished or corrected results."
-    remedy: "If `OBX-14` is the time of verification, clear it with an [edit](../hospitals/editing.md). For a series, give each point its own `OBX-4`."
-  versions of a report that the identity does not relate:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If the final report has another `OBR-4`, the preliminary one stays valid. `ORC-1` `OC` without `OBR-25` `X` cancels no result. Two senders with the same facility, patient, order number and time replace each other's results."
-    remedy: "Correct these fields with an [edit](../hospitals/editing.md), and give each sender's numbers their own authority."
-  addenda in the order in which they were sent: {status: todo, kind: defect, why: "`presentedForm` has them in the order of arrival"}
-  "an A03 without PV1-45, an A08 before its A02, and transfers whose time is wrong or corrected": {status: done, proof: [tests/system/hospital/test_visits.py, tests/drivers/fhir/updates/test_fhir_stays.py]}
-  a cancelled point of a series:
+  "equal values with a new OBX-14, a point without a value, two senders with one number, a cancelled order, the order of addenda": {status: done, proof: [tests/drivers/fhir/results/test_fhir_two_readings.py]}
+  a final value that is released again with a new OBX-14:
     status: exempt
-    risk: lost
-    when: "If a code has one stored value, `OBX-11` `X` with a new `OBX-14` cancels it, even if the sender means the next point of a series."
-    remedy: "Have the sender repeat the earlier point in that message, or give each point its own `OBX-4`."
+    risk: wrong
+    when: "An equal final number with a new `OBX-14` is stored beside the first, because it may be a point of a series. A correction with the time of one copy reaches the other only if each `OBX-14` equals its `OBR-22`."
+    remedy: "If `OBX-14` is the time of verification, clear it with an [edit](../hospitals/editing.md)."
+  a final report with another service than its draft: {status: done, how: "it replaces the draft if the order was changed. Otherwise the order may have both services, so the draft stays with a note", proof: [tests/drivers/fhir/results/test_fhir_two_readings.py]}
+  "an A03 without PV1-45, an A08 before its A02, and transfers whose time is wrong or corrected": {status: done, proof: [tests/system/hospital/test_visits.py, tests/drivers/fhir/updates/test_fhir_stays.py]}
   visits and chart entries whose messages overtake the merge: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_copies.py, tests/system/hospital/test_visits.py]}
   diagnoses and procedures whose messages overtake A42, A45 or A50: {status: todo, kind: defect, why: "one that both copies of the visit have is listed twice"}
   a susceptibility leads to its organism: {status: done, proof: [tests/drivers/fhir/results/test_fhir_organisms.py]}
@@ -232,7 +221,7 @@ client: # destinations and `gateway probe fhir`
     risk: wrong
     when: "Two reports of one patient and service whose numbers differ only by an authority in `ORC` count as one if they go through a directory or a broker, or if an earlier release stored the first."
     remedy: "Copy `ORC-2` and `ORC-3` to `OBR` with an [edit](../hospitals/editing.md) before the first message."
-  "versions, series and cancellations in any order of arrival, also with verification times in OBX-14": {status: done, proof: [tests/system/hospital/test_result_contract.py]}
+  "versions, series, cancellations and merges in any order of arrival, also with verification times in OBX-14": {status: done, proof: [tests/system/hospital/test_result_contract.py, tests/system/hospital/test_results_at_hapi.py]}
   duplicate orders and invented visits from earlier releases are removed: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0 or earlier; see docs/operate/upgrading-earlier.md"}
   linking and unlinking patients (A24, A37): {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   undoing a merge:
@@ -249,21 +238,13 @@ client: # destinations and `gateway probe fhir`
   the conclusion of a report that is retried after its addenda or statuses: {status: done, proof: [tests/drivers/fhir/results/test_fhir_ordinary_messages.py]}
   a cancelled report with OBX segments: {status: done, proof: [tests/drivers/fhir/results/test_fhir_cancelled_reports.py]}
   an older version with a new MSH-7: {status: done, proof: [tests/drivers/fhir/results/test_fhir_resent_versions.py, tests/system/hospital/test_report_versions.py]}
-  an older version with a new MSH-7 that OBR-22 does not reveal:
+  an older version with a new MSH-7 that OBR-22 does not reveal: {status: done, how: "dead-lettered if a correction has replaced it", proof: [tests/drivers/fhir/results/test_fhir_resent_versions.py]}
+  such a version of a result that an earlier release has corrected:
     status: exempt
     risk: wrong
-    when: "An older correction or whole report that is sent again with a new `MSH-7` undoes a later correction, unless both have an `OBR-22` with a time of day and that of the later one is later."
+    when: "If 0.6.0 or earlier has replaced one correction by another, the first undoes the second if it is sent again with a new `MSH-7` and no older `OBR-22`."
     remedy: "Have the sender set `OBR-22` in each version, or keep `MSH-7` when it resends a message."
-    proof:
-      - tests/drivers/fhir/results/test_fhir_resent_versions.py::test_a_resent_version_without_its_time_changes_nothing
   "partial corrections: the report's comment, and several values with one code": {status: done, proof: [tests/drivers/fhir/results/test_fhir_partial_corrections.py]}
-  a partial version with a comment of its own:
-    status: exempt
-    risk: lost
-    when: "A version of a report with a comment (`NTE` after `OBR`) replaces the stored comment, even if that is about results that it omits, such as \"Sample haemolysed\"."
-    remedy: "Have the sender repeat the comments that still apply, or put them after the `OBX` that they concern."
-    proof:
-      - tests/drivers/fhir/results/test_fhir_partial_corrections.py::test_a_partial_correction_with_a_comment_keeps_the_stored_one
   "visits, orders and results under a retired patient number": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py, tests/system/hospital/test_histories.py]}
   a pending result after the final one: {status: done, proof: [tests/drivers/fhir/results/test_fhir_pending_results.py]}
   a death under a retired patient number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
@@ -271,21 +252,12 @@ client: # destinations and `gateway probe fhir`
   "a merge moves the whole record, and details under a retired number reach the survivor": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_survivors.py]}
   a result that its report lists twice: {status: done, proof: [tests/pipeline/maps/test_maps_from_fhir.py]}
   a date of death beside the flag for alive: {status: done, how: "dead-lettered", proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
-  outdated texts of a sender that is not declared:
-    status: exempt
-    risk: wrong
-    when: "Outside a correction, an empty line of a text only changes the status of the stored line, so a preliminary line can become final. A preliminary report without a comment keeps the earlier conclusion, and a corrected addendum is stored beside the one that it corrects."
-    remedy: "Declare [whole reports or texts](../reference/hospital-tables.md#whole-reports) if the sender repeats them."
+  outdated texts of a sender that is not declared: {status: done, how: "a blank line replaces a preliminary one. Comments and addenda that may still apply are kept", proof: [tests/drivers/fhir/results/test_fhir_two_readings.py, tests/system/hospital/test_report_versions.py]}
   an addendum that is not marked as one:
     status: exempt
     risk: lost
-    when: "An addendum with the code of its report and `OBX-11` `A`, `C` or `F` replaces the report's text."
+    when: "An addendum with the code of its report and `OBX-11` `A`, `C` or `F` replaces the report's text, unless it is a `TX` or `FT` text that starts with the word \"addendum\"."
     remedy: "Set its `OBX-11` to `B` with an edit."
-  the conclusion of a report that is retried after many or long addenda:
-    status: exempt
-    risk: wrong
-    when: "A report that is retried after its addenda does not replace the stored conclusion if more than four of them have comments, if one follows 64 or more lines of comments, or if an earlier release stored them."
-    remedy: "Have the sender repeat the report with a new `MSH-7`."
   separate findings in TX or FT whose correction has no OBX-4:
     status: exempt
     risk: lost
@@ -314,11 +286,18 @@ client: # destinations and `gateway probe fhir`
   OAuth 2.0 client credentials with a secret, SMART Backend Services with ES384 and RS384, mutual TLS: {status: done, proof: [tests/drivers/fhir/rest/test_fhir_tokens.py]}
   probe, recorded in the audit log; simulated server; rejections with the server's full explanation: {status: done, proof: [tests/drivers/fhir/rest/test_fhir_tools.py]}
   the simulated server stops quietly: {status: done, proof: [tests/system/hospital/test_simulators.py]}
-  a correction whose original never arrived, with a reused order number:
+  a correction that overtakes its original: {status: done, how: "if it has taken the place of another value, its original is dead-lettered with that value's time", proof: [tests/drivers/fhir/results/test_fhir_two_readings.py]}
+  a correction whose original never arrives:
     status: exempt
     risk: wrong
-    when: "If one order number has several values of a code, a correction that overtakes its own original can take the place of another value."
-    remedy: "Have the sender use unique order numbers, as HL7 v2 requires, or deliver each original before its correction."
+    when: "If a code has one stored value, a correction with another time replaces it, even if it was meant for a point of the series that never arrives."
+    remedy: "Have the sender use unique order numbers, as HL7 v2 requires, or give each point its own `OBX-4`."
+  specimens and corrected series that overtake a merge:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If results with the surviving patient number arrive before their merge, their Specimen is stored twice. A correction among them that fits several values of the retired record, and has the time of none, stays beside them."
+    remedy: "Mark the outdated resource as `entered-in-error` on the server."
   a second service that only adds OBR-18:
     status: exempt
     risk: wrong

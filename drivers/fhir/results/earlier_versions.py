@@ -24,6 +24,7 @@ from drivers.fhir.results.identity import (
 )
 from drivers.fhir.results.lateness import (
     has_known_stage,
+    has_release_time,
     is_final,
     is_older,
     is_provisional,
@@ -82,10 +83,17 @@ def identical_version(group: Group, versions: Iterable[Version]) -> Version:
     return []
 
 
+def are_copies(versions: Sequence[Version]) -> bool:
+    """Return whether versions are equal final values whose times only say when each was released."""
+    values = [list(map(observed_value, version)) for version in versions]
+    is_released = all(has_release_time(line) and is_final(line) for version in versions for line in version)
+    return is_released and all(value == values[0] for value in values)
+
+
 def is_of_later_sample(group: Group, stored: Resource) -> bool:
     """Return whether a report's sample was taken after a finished report with its number was sent."""
     is_finished = group.type_ == REPORT and stored.get("status") not in UNFINISHED
-    return is_finished and not _has_time(group, stored) and _is_before(reported_at(stored), group.time)
+    return is_finished and not _has_time(group, stored) and is_before(reported_at(stored), group.time)
 
 
 def require_same_sample(report: Group, results: Sequence[Resource]) -> None:
@@ -114,13 +122,24 @@ def _revised_version(group: Group, versions: Sequence[Version]) -> Version:
     valid = [version for version in versions if any(line.get("status") not in VOID for line in version)]
     if identifier_value(group.resource, TEXT) and len({reported_at(version[0]) for version in valid}) == 1:
         return [line for version in valid for line in version]  # one text whose lines differ in OBX-14
-    if len(valid) > 1:
+    if group.cancels_own_time and valid:
+        return _cancelled_draft(valid)
+    if len(valid) > 1 and not are_copies(valid):
         raise UpdateRejectedError(
             f"found a correction or cancellation that fits {len(valid)} stored resources of type "
             f"{group.type_} with this patient, order number and code, and has the time of none: {_REMEDY}"
         )
     ended = [version for version in versions if not is_of_later_sample(group, version[0])]
     return (valid or ended or [[]])[-1]
+
+
+def _cancelled_draft(valid: Sequence[Version]) -> Version:
+    if drafts := [line for version in valid if all(map(is_provisional, version)) for line in version]:
+        return drafts
+    raise UpdateRejectedError(
+        "found OBX-11 X with another OBX-14 than the stored value, so it may cancel that value or be the "
+        "next point of a series: give it the time of the value, or repeat the value if it stays"
+    )
 
 
 def _unfinished_versions(group: Group, versions: Sequence[Version]) -> list[Resource]:
@@ -174,9 +193,23 @@ def _repeated_version(group: Group, versions: Sequence[Version]) -> Version:
         return identical_version(group, versions)  # the final value is the later one, and verifies the other
     if group.is_unverified:
         return []
-    if not (report.repeats_results or identifier_value(group.resource, TEXT)):
-        versions = [version for version in versions if may_be_repeated(version[0])]
+    if not _is_prose(group, report):
+        is_corrected = any(
+            other.revision is Revision.CORRECTION and other.time == group.time
+            for other in report.observations
+        )
+        if not (is_moved or is_corrected or group.instruction("released")):  # its time may be a sample's
+            versions = [version for version in versions if has_release_time(version[0])]
+        if not (report.repeats_results or identifier_value(group.resource, TEXT)):
+            versions = [version for version in versions if may_be_repeated(version[0])]
     return identical_version(group, versions)
+
+
+def _is_prose(group: Group, report: Group) -> bool:
+    """Return whether a result is part of a text with several lines, which is no point of a series."""
+    texts = [other for other in report.observations if identifier_value(other.resource, TEXT)]
+    lines = [entry["resource"].get("valueString", "") for other in texts for entry in other.entries]
+    return group in texts and "\n" in "\n".join(filter(None, lines))
 
 
 def _require_marked_correction(group: Group, versions: Sequence[Version]) -> None:
@@ -192,12 +225,13 @@ def _require_marked_correction(group: Group, versions: Sequence[Version]) -> Non
 def _correction_of(group: Group, versions: Sequence[Version]) -> Version:
     """Return the correction or cancellation that has overtaken an original."""
     for version in versions:
-        is_other_sample = group.type_ == REPORT and _is_before(sent_at(group), time_of(version[0]))
+        is_other_sample = group.type_ == REPORT and is_before(sent_at(group), time_of(version[0]))
         if lacks_original(version[0]) and is_older(group, version[0]) and not is_other_sample:
             return version
     return []
 
 
-def _is_before(sent: EventTime | None, time: str) -> bool:
+def is_before(sent: EventTime | None, time: str) -> bool:
+    """Return whether a message was certainly sent before the time of a sample."""
     observed = parse_event_time(time)
     return bool(sent and observed and sent.is_before(observed))

@@ -77,7 +77,8 @@ class Group:
     repeats: Resource | None = None  # the stored reading that it only repeats under another number
     effect: Effect = Effect.STATUS
     is_whole: bool = False  # for a report: it replaces all stored results, or all texts
-    is_partial: bool = False  # for a report: it omits stored results that stay
+    is_partial: bool = False  # for a report: it omits stored results, other than addenda, that stay
+    precedes_addendum: bool = False  # a newer addendum has the identifiers that the map gives this text
     report: Group | None = None  # the report that refers to it
     members: list[Group] = field(default_factory=list)  # for a report: its observations, specimens and order
 
@@ -139,6 +140,13 @@ class Group:
         return any(item.is_provisional or item.revision is not Revision.NONE for item in self.observations)
 
     @property
+    def cancels_own_time(self) -> bool:
+        """Whether only OBX-11 X says that its OBX-14 has no value, as for the next point of a series."""
+        is_unmarked = self.revision is Revision.NONE and not (self.report and self.report.cancels_results)
+        is_cancelled = self.type_ == OBSERVATION and self.resource.get("status") == CANCELLED
+        return is_cancelled and is_unmarked and not self.instruction("inherits-time")
+
+    @property
     def is_reading(self) -> bool:
         """Whether it is a device's value, or a report of such values."""
         return any(identifier_value(item.resource, READING) for item in (self, *self.observations))
@@ -162,7 +170,7 @@ class Group:
     def replaces_conclusion(self) -> bool:
         """Whether this is a version of a report whose conclusion replaces the stored one, even if empty."""
         is_final = self.resource.get("status") == "final" or self.revision is Revision.CORRECTION
-        if self.is_partial and not self.resource.get("conclusion"):
+        if self.is_partial:
             return False  # the stored comment may be about the results that stay
         is_declared = self.is_whole and bool(self.instruction("set"))
         return self.effect is Effect.REPLACES and (is_final or is_declared)

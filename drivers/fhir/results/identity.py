@@ -18,6 +18,10 @@ TEXT: Final = "urn:edge-gateway:result-text"
 """Identifier system shared by the lines of a text that are numbered in OBX-4 or OBX-21."""
 READING: Final = "urn:edge-gateway:reading"
 """Identifier system shared by the repetitions of a device's value under several order numbers."""
+SENDER: Final = "urn:edge-gateway:sender"
+"""Identifier system for the application that sent a report whose numbers have no authority."""
+PARENT: Final = "urn:edge-gateway:parent-result"
+"""Identifier system for the parent result of a panel, as `code|sub-ID|text`."""
 WITHDRAWN: Final = "entered-in-error"
 _DERIVED: Final = re.compile(r"urn:uuid:[0-9a-f]{8}-[0-9a-f]{4}-5[0-9a-f-]{21}")  # a version 5 UUID
 _ADDENDA: Final = frozenset({"55107-7", "35265-8"})  # in LOINC
@@ -63,6 +67,31 @@ def with_identifier_values(entry: dict[str, Any], values: Mapping[str, str]) -> 
         start, separator, value = str(request[name]).rpartition("|")
         request[name] = start + separator + values.get(value, value)
     return {**entry, "resource": {**resource, "identifier": identifiers}, "request": request}
+
+
+def with_identifier(resource: dict[str, Any], system: str, value: str) -> dict[str, Any]:
+    """Return a resource whose only identifier in `system` has this value. An empty value removes it."""
+    if identifier_value(resource, system) == value:
+        return resource
+    others = [item for item in objects(resource.get("identifier")) if item.get("system") != system]
+    return {**resource, "identifier": others + [{"system": system, "value": value}] * bool(value)}
+
+
+def without_identity(resource: dict[str, Any]) -> dict[str, Any]:
+    """Return a resource without the identifiers by which a later version finds it."""
+    identifiers = [
+        identifier
+        for identifier in objects(resource.get("identifier"))
+        if identifier.get("system") not in {KEY, KEY_AND_TIME, TEXT}
+        and not is_derived(identifier_token(identifier))
+    ]
+    rest = {name: value for name, value in resource.items() if name != "identifier"}
+    return {**resource, "identifier": identifiers} if identifiers else rest
+
+
+def has_other_sender(first: Mapping[str, Any], second: Mapping[str, Any]) -> bool:
+    """Return whether two reports are known to come from different applications."""
+    return len({identifier_value(report, SENDER) for report in (first, second)} - {""}) > 1
 
 
 def order_numbers(resource: Mapping[str, Any], *kinds: str) -> set[Token]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
@@ -34,11 +33,10 @@ _FINALISED: Final = "finalised"  # the message that made it final without a valu
 _WHOLE: Final = "whole"  # the last version of a report that replaced all its results or texts
 _CONCLUDED: Final = "concluded"  # the last version of a report that replaced its conclusion
 _ENDED: Final = "ended"  # the result that gave an order its final status
-_ADDED: Final = "added"  # the last message, if it had only an addendum or statuses
-_STATED: Final = "stated"  # with `_ADDED`: the last other message, if there was one
-# with `_ADDED`: the addendum that starts at each line of the conclusion. No two of these keys share a hash.
-_LINES: Final = tuple(f"line {number}" for number in range(64))
-_ADDENDA_MAX: Final = 4  # the times of more would not fit into `meta.source`
+_CANCELLED: Final = "cancelled"  # the laboratory's cancellation of an order, which had no OBR-25
+_RELEASED: Final = "released"  # the last message, if the result's OBX-14 was the time of its release
+_ADDED: Final = "added"  # the addendum that brought a line. 0.6.0 also marks its report
+_STATED: Final = "stated"  # for such a report: the last message that was no addendum
 
 _REVISED: Final = 2
 _CORRECTED_STATUSES: Final = frozenset({"amended", "corrected"})
@@ -81,12 +79,14 @@ def was_sent_before(first: Resource, second: Resource) -> bool:
     return bool(earlier and later and earlier.is_before(later))
 
 
-def ended_by(resource: Resource, cause: Resource, status: str) -> Resource:
+def ended_at(resource: Resource, time: EventTime | None, status: str) -> Resource:
     """Return a resource with a status and the time of its cause, so that no older message undoes it."""
-    times = _times(resource)
-    if time := reported_at(cause):
-        times.record(_LAST, time)
-    return {**_with_times(resource, times), "status": status} if time else {**resource, "status": status}
+    return {**_with_time(resource, time, _LAST), "status": status}
+
+
+def omitted_at(resource: Resource, time: EventTime | None) -> Resource:
+    """Return an unfinished result as withdrawn by a later report. Any finished version still replaces it."""
+    return {**_with_time(resource, time, _LAST, _OMITTED), "status": WITHDRAWN}
 
 
 def is_overtaken(group: Group) -> bool:
@@ -105,9 +105,8 @@ def is_overtaken_by(group: Group, stored: Resource) -> bool:
     if is_legacy(stored) and is_corrected(stored) and rank < _REVISED:  # it has no message time
         sent, written = sent_at(group), written_at(stored)
         return not (sent and written and written.is_before(sent))
-    was_corrected = _times(stored).get(_CORRECTED) is not None
     is_empty = group.type_ == OBSERVATION and stored.get("status") == "final" and not observed_value(stored)
-    if is_empty and not was_corrected:
+    if is_empty and not was_corrected(stored):
         return False  # only the status has arrived so far
     is_withdrawal = group.resource.get("status") == WITHDRAWN and bool(observed_value(group.resource))
     names_other_value = is_withdrawal and not group.has_value(stored)
@@ -129,9 +128,31 @@ def is_before_completion(report: Group) -> bool:
     return any(_is_before(report, stored, _COMPLETE) for stored in report.stored)
 
 
-def is_before_conclusion(report: Group) -> bool:
-    """Return whether a newer message has replaced the conclusion of the stored report."""
-    return any(_is_before(report, stored, _CONCLUDED) for stored in report.stored)
+def concluded_at(stored: Resource) -> EventTime | None:
+    """Return the time of the last version that replaced a report's conclusion, if `conclusions` has none."""
+    if added_at(stored) is not None and added_at(stored) == reported_at(stored):
+        return _times(stored).get(_STATED)
+    return reported_at(stored) if "conclusion" in stored else _times(stored).get(_CONCLUDED)
+
+
+def completed_at(stored: Resource) -> EventTime | None:
+    """Return the time of a report's last final version."""
+    return _times(stored).get(_COMPLETE)
+
+
+def with_completion_of(report: Resource, earlier: Resource) -> Resource:
+    """Return a report that has the time of an earlier one's final version, unless it has its own."""
+    return _with_time(report, completed_at(report) or completed_at(earlier), _COMPLETE)
+
+
+def added_at(stored: Resource) -> EventTime | None:
+    """Return the time of the addendum that brought a line."""
+    return _times(stored).get(_ADDED)
+
+
+def cancelled_at(order: Resource) -> EventTime | None:
+    """Return when the laboratory cancelled an order without stating a status for its report."""
+    return _times(order).get(_CANCELLED) if order.get("status") == "revoked" else None
 
 
 def status_from_result(order: Group, stored: Resource) -> str:
@@ -155,11 +176,7 @@ def ended_by_result(order: Group, resource: Resource, stored: Resource | None) -
         if _times(stored).get(_ENDED) and is_late:  # it has been placed again
             return None
         resource = {**stored, "status": status}
-    if (time := sent_at(report)) is None:
-        return resource
-    times = _times(resource)
-    times.record(_ENDED, time)
-    return _with_times(resource, times)
+    return _with_time(resource, sent_at(report), _ENDED, *[_CANCELLED] * bool(order.instruction("cancels")))
 
 
 def later_status(group: Group) -> str:
@@ -188,6 +205,11 @@ def is_corrected(stored: Resource) -> bool:
     return stored.get("status") in _CORRECTED_STATUSES
 
 
+def was_corrected(stored: Resource) -> bool:
+    """Return whether a correction has written a resource, even if it has left the status `final`."""
+    return _times(stored).get(_CORRECTED) is not None
+
+
 def is_provisional(stored: Resource) -> bool:
     """Return whether a later version is expected to replace a result or report."""
     times, status = _times(stored), stored.get("status")
@@ -204,6 +226,11 @@ def has_known_stage(stored: Resource) -> bool:
 def may_be_repeated(stored: Resource) -> bool:
     """Return whether a result came in a report with unfinished or corrected ones."""
     return _times(stored).get(_REPEATABLE) is not None
+
+
+def has_release_time(stored: Resource) -> bool:
+    """Return whether a result's time is that of its release (OBR-22), which shows no new sample."""
+    return _times(stored).get(_RELEASED) is not None
 
 
 def completes(report: Group) -> bool:
@@ -224,17 +251,25 @@ def was_only_omitted(stored: Resource) -> bool:
 
 def stamp_completion(resource: Resource, report: Group) -> Resource:
     """Return a report with the time of its last final version, which may have arrived late."""
-    time = sent_at(report)
-    if time is None or not completes(report) or is_before_completion(report):
-        return resource
-    times = _times(resource)
-    times.record(_COMPLETE, time)
-    return _with_times(resource, times)
+    is_last = completes(report) and not is_before_completion(report)
+    return _with_time(resource, sent_at(report), _COMPLETE) if is_last else resource
 
 
 def lacks_original(stored: Resource) -> bool:
     """Return whether an older message with another time can be what a correction or change refers to."""
     return _times(stored).get(_NO_ORIGINAL) is not None
+
+
+def may_be_original(group: Group, stored: Resource) -> bool:
+    """Return whether a group is finished, and older than a stored revision that has found no original."""
+    return not (group.revises or group.is_provisional) and _is_before(group, stored, _NO_ORIGINAL)
+
+
+def with_found_original(stored: Resource) -> Resource:
+    """Return a revision for which `lacks_original` is false."""
+    times = _times(stored)
+    times.forget(_NO_ORIGINAL)
+    return _with_times(stored, times) if lacks_original(stored) else stored
 
 
 def stamp_message_time(resource: Resource, group: Group, stored: Resource | None) -> Resource:
@@ -256,93 +291,41 @@ def stamp_message_time(resource: Resource, group: Group, stored: Resource | None
     elif group.type_ == REPORT and resource.get("status") == WITHDRAWN and is_provisional(stored or {}):
         times.record(_OMITTED, time)
     if group.type_ in {OBSERVATION, REPORT}:
-        times.forget(_PROVISIONAL, _UNVERIFIED, _REPEATABLE)
-        if group.report and group.report.repeats_results:
-            times.record(_REPEATABLE, time)
-        if group.is_provisional or group.is_unverified:
-            times.record(_PROVISIONAL if group.is_provisional else _UNVERIFIED, time)
-        if group.revises and (stored is None or is_provisional(stored) or not group.is_at_time_of(stored)):
+        _record_stage(times, time, group, stored)
+    else:
+        times.forget(_CANCELLED)
+        if group.instruction("cancels"):
+            times.record(_CANCELLED, time)
+        if stored is None and "change" in group.instruction("action"):
             times.record(_NO_ORIGINAL, time)
-    elif stored is None and "change" in group.instruction("action"):
-        times.record(_NO_ORIGINAL, time)
     return _with_times(resource, times)
 
 
-class ConclusionTimes:
-    """Which lines of a stored report's conclusion were added, and when.
+def _record_stage(times: PartTimes, time: EventTime, group: Group, stored: Resource | None) -> None:
+    """Record what decides whether a message with another time is a version of this result or report."""
+    times.forget(_PROVISIONAL, _UNVERIFIED, _REPEATABLE, _RELEASED)
+    if group.report and group.report.repeats_results:
+        times.record(_REPEATABLE, time)
+    if group.instruction("released"):
+        times.record(_RELEASED, time)
+    if group.is_provisional or group.is_unverified:
+        times.record(_PROVISIONAL if group.is_provisional else _UNVERIFIED, time)
+    has_no_original = stored is None or is_provisional(stored) or not group.is_at_time_of(stored)
+    if group.revises and has_no_original and not group.cancels_own_time:
+        times.record(_NO_ORIGINAL, time)
+    if group.effect is Effect.REPLACES:
+        times.forget(_ADDED)
+    elif group.effect is Effect.ADDS and group.type_ == OBSERVATION and stored is None:
+        times.record(_ADDED, time)
 
-    With this, a version that arrives after its addenda or statuses still supplies its conclusion. Without it,
-    as after a write by an earlier release, the whole conclusion counts as that of the last message.
-    """
 
-    def __init__(self, stored: Resource) -> None:
-        """`stored` is empty for a new report."""
-        times = _times(stored)
-        self._last: Final = times.get(_LAST)
-        self._is_marked: Final = times.get(_ADDED) is not None
-        self._is_known: Final = self._is_marked and times.get(_ADDED) == self._last
-        self._stated: Final = times.get(_STATED) if self._is_known else self._last
-        self._has_times: Final = self._last is not None or not stored
-        self._addenda: Final = {
-            line: time
-            for line, key in enumerate(_LINES if self._is_known else ())
-            if (time := times.get(key))
-        }
-
-    def has_only_additions_after(self, time: EventTime) -> bool:
-        """Return whether the last message had an addendum or statuses, and so had all others since `time`."""
-        return self._is_known and (self._stated is None or self._stated.is_before(time))
-
-    def first_line_after(self, time: EventTime) -> int | None:
-        """Return the index of the first line that was added after `time`."""
-        return min((line for line, added in self._addenda.items() if time.is_before(added)), default=None)
-
-    def after_addition(self, resource: Resource, sent: EventTime | None, *, line: int | None) -> Resource:
-        """Return a report with its times after statuses, or after an addendum that starts at `line`."""
-        if sent is None or not self._has_times:
-            return self.cleared(resource)
-        return self._stamped(resource, self._stated, self._addenda | ({} if line is None else {line: sent}))
-
-    def after_version(
-        self, resource: Resource, report: Group, *, old_start: int | None, new_start: int
-    ) -> Resource:
-        """Return a report with its times after a version has replaced the lines before `old_start`."""
-        sent = sent_at(report)
-        if sent is None or (old_start is None and not report.is_late):
-            return self.cleared(resource)
-        if report.replaces_conclusion:
-            times = _times(resource)
-            times.record(_CONCLUDED, sent)
-            resource = _with_times(resource, times)
-        addenda = {
-            line - old_start + new_start: time
-            for line, time in self._addenda.items()
-            if old_start is not None and line >= old_start
-        }
-        return self._stamped(resource, sent, addenda)
-
-    def cleared(self, resource: Resource) -> Resource:
-        """Return a report without these times."""
-        if not self._is_marked:
-            return resource
-        times = _times(resource)
-        times.forget(_ADDED, _STATED, *_LINES)
-        return _with_times(resource, times)
-
-    def _stamped(
-        self, resource: Resource, stated: EventTime | None, addenda: Mapping[int, EventTime]
-    ) -> Resource:
-        resource = self.cleared(resource)
-        times = _times(resource)
-        last = times.get(_LAST)
-        if last is None or len(addenda) > _ADDENDA_MAX or max(addenda, default=0) >= len(_LINES):
-            return resource
-        times.record(_ADDED, last)
-        if stated is not None:
-            times.record(_STATED, stated)
-        for line, time in addenda.items():
-            times.record(_LINES[line], time)
-        return _with_times(resource, times)
+def _with_time(resource: Resource, time: EventTime | None, *keys: str) -> Resource:
+    if time is None:
+        return resource
+    times = _times(resource)
+    for key in keys:
+        times.record(key, time)
+    return _with_times(resource, times)
 
 
 def _with_times(resource: Resource, times: PartTimes) -> Resource:
@@ -375,7 +358,7 @@ def _stated_rank(group: Group) -> int:
 def _stored_rank(stored: Resource) -> int:
     if was_only_omitted(stored):
         return 0
-    return _REVISED if _times(stored).get(_CORRECTED) is not None else _rank(stored)
+    return _REVISED if was_corrected(stored) else _rank(stored)
 
 
 def _rank(resource: Resource) -> int:

@@ -12,6 +12,7 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.cancellations import cancel_results
 from drivers.fhir.results.claims import Claims
 from drivers.fhir.results.earlier_versions import (
+    are_copies,
     earlier_version,
     group_versions,
     identical_version,
@@ -24,6 +25,7 @@ from drivers.fhir.results.groups import (
     REPORT,
     SPECIMEN,
     UNFINISHED,
+    VOID,
     Effect,
     Group,
     Revision,
@@ -45,7 +47,7 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
-from drivers.fhir.results.lateness import is_older, is_overtaken, later_status
+from drivers.fhir.results.lateness import has_release_time, is_older, is_overtaken, later_status
 from drivers.fhir.results.legacy import LegacyMatcher, is_of_report, legacy_tokens, require_certainty
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import FILLER, value_tokens
@@ -55,6 +57,7 @@ from drivers.fhir.results.orders import (
     require_no_foreign_order,
     require_same_patient,
 )
+from drivers.fhir.results.originals import require_one_original
 from drivers.fhir.results.other_numbers import numbered_successor, require_no_original
 from drivers.fhir.results.readings import (
     PANEL_RESULTS_MAX,
@@ -63,7 +66,7 @@ from drivers.fhir.results.readings import (
     readings_of_report,
     repeated_reading,
 )
-from drivers.fhir.results.resent_versions import backdate, require_certain_order
+from drivers.fhir.results.resent_versions import backdate, require_certain_order, require_new_correction
 from drivers.fhir.results.texts import are_separate_findings, require_one_text
 from drivers.fhir.results.versions import (
     apply_stated_values,
@@ -135,10 +138,13 @@ class Matcher:
             self._claims.paths.update(map(path_of, group.obsolete))
         for group in of_type[OBSERVATION]:
             group.is_late = group.is_late or reopens_final(group, group.stored)
+            require_one_original(group)
             require_no_undoing(group)
+            require_new_correction(group)
             require_all_values(group)
         for group in of_type[REPORT]:
             group.is_late = group.is_late or reopens_final_report(group)
+            require_one_original(group)
         for group in of_type[SPECIMEN]:
             group.is_late = bool(group.stored and group.report and group.report.is_late)
         for group in of_type[REPORT]:
@@ -228,6 +234,19 @@ class Matcher:
             is_restated = group.effect is Effect.REPLACES and group.instruction("restates-text")
             if is_restated and not group.is_late and not is_declared(group.report):
                 await self._find_obsolete_lines(group)
+            elif group.revises and not group.is_reading and any(map(has_release_time, group.stored)):
+                await self._find_copies(group)
+
+    async def _find_copies(self, group: Group) -> None:
+        """Find the other releases of the value that a correction or cancellation replaces."""
+        others = group.report.observations if group.report else []
+        if any(other.key == group.key and other is not group for other in others):
+            return  # the message itself has a series
+        lines = _of_same_report(group, await self._at_any_time(group))
+        lines = [line for line in lines if line.get("status") not in VOID and not is_older(group, line)]
+        if are_copies([group.stored, *group_versions(lines)]):
+            group.obsolete = lines
+            self._claims.paths.update(map(path_of, lines))
 
     def _may_have_other_time(self, group: Group) -> bool:
         """Return False if a search for other versions of an observation is certainly useless."""

@@ -361,6 +361,12 @@ def compare_procedure(entry: BundleEntry, stored: Resource) -> bool | None:
     return None
 
 
+def has_same_procedure(first: Resource, second: Resource) -> bool:
+    """Return False if two stored services have different accession numbers, studies or placer fields."""
+    values = ({identifier_value(item, system) for item in (first, second)} for system in _SYSTEMS.values())
+    return all(len(pair - {""}) <= 1 for pair in values)
+
+
 def with_procedure_numbers(entry: BundleEntry) -> Resource:
     """Return the entry's resource with the identifiers that `compare_procedure` reads."""
     added = _numbers(entry)

@@ -13,6 +13,7 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.groups import CANCELLED, OBSERVATION, REPORT, VOID
 from drivers.fhir.results.identity import (
     KEY,
+    PARENT,
     WITHDRAWN,
     identifier_value,
     objects,
@@ -21,13 +22,19 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
-from drivers.fhir.results.lateness import ended_by, is_corrected, is_final, is_provisional, was_sent_before
+from drivers.fhir.results.lateness import (
+    ended_at,
+    is_corrected,
+    is_final,
+    is_provisional,
+    reported_at,
+    was_sent_before,
+)
 from drivers.fhir.results.numbers import FILLER, PLACER, numbers_of, value_tokens
 from drivers.fhir.results.readings import PANEL_RESULTS_MAX
 from drivers.fhir.updates.pending import PendingState, with_list
 from drivers.fhir.updates.server_state import UpdateRejectedError
 
-_PARENT: Final = "urn:edge-gateway:parent-result"  # its value is `code|sub-ID|text`
 _PARENT_NUMBERS: Final = {PLACER: "urn:edge-gateway:parent-placer", FILLER: "urn:edge-gateway:parent-filler"}
 _SUB_ID: Final = {"text": "Observation sub-ID"}
 _SEPARATORS: Final = re.compile(r"[&^]")  # the parts of a sub-ID are components in OBX-4, and not in OBR-26
@@ -49,7 +56,7 @@ class _Candidate(NamedTuple):
 async def link_organisms(state: PendingState) -> None:
     """Link the panels of a transaction, and the stored ones of its cultures. Raises `UpdateRejectedError`."""
     reports = {address: report for address, report in state.written(REPORT) if identifier_value(report, KEY)}
-    panels = {address: report for address, report in reports.items() if identifier_value(report, _PARENT)}
+    panels = {address: report for address, report in reports.items() if identifier_value(report, PARENT)}
     has_findings = any(_is_finding(result) for _, result in state.written(OBSERVATION))
     if panels or has_findings or any(report.get("status") in VOID for report in reports.values()):
         panels = await _stored_panels(reports, state) | panels
@@ -110,7 +117,7 @@ async def _end(addresses: list[str], cause: Resource, state: PendingState) -> No
     status = CANCELLED if cause.get("status") == CANCELLED else WITHDRAWN
     for address in addresses:
         if (resource := await state.get(address)) and resource.get("status") not in VOID:
-            state.put(address, resource, ended_by(resource, cause, status))
+            state.put(address, resource, ended_at(resource, reported_at(cause), status))
 
 
 async def _has_other_organism(address: str, panel: Resource, organism: str, state: PendingState) -> bool:
@@ -176,9 +183,9 @@ async def _stored_panels(reports: Mapping[str, Resource], state: PendingState) -
         tokens = value_tokens(report)
         tokens += [(system, value) for _, value in tokens for system in _PARENT_NUMBERS.values()]
         numbered = [
-            item for item in lookup.with_identifiers(REPORT, *tokens) if identifier_value(item, _PARENT)
+            item for item in lookup.with_identifiers(REPORT, *tokens) if identifier_value(item, PARENT)
         ]
-        if not identifier_value(report, _PARENT):
+        if not identifier_value(report, PARENT):
             panels |= {path_of(item): item for item in await lookup.filter_by_patient(subject, numbered)}
     return panels
 
@@ -205,7 +212,7 @@ async def _cultures(address: str, panel: Resource, state: PendingState) -> list[
     reports = {
         key: report
         for key, report in reports.items()
-        if key != address and not identifier_value(report, _PARENT)
+        if key != address and not identifier_value(report, PARENT)
     }
     cultures = [report for report in reports.values() if _is_parent(report, numbers)]
     if not cultures and not stated and state.is_written(address):
@@ -250,7 +257,7 @@ def _organism(panel: Resource, candidates: list[_Candidate], *, ignores_text: bo
 
 
 def _parent(panel: Resource) -> list[str]:
-    return [*identifier_value(panel, _PARENT).split("|", 2), "", ""][:3]
+    return [*identifier_value(panel, PARENT).split("|", 2), "", ""][:3]
 
 
 def _numbers(report: Resource) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Handles a report that may be a version of a stored one although its filler number or parent differs."""
+"""Handles a report that may be a version of a stored one although its number, sender or parent differs."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from drivers.fhir.results.groups import REPORT, UNFINISHED, VOID, Group, Revisio
 from drivers.fhir.results.identity import (
     KEY,
     KEY_AND_TIME,
+    has_other_sender,
     has_same_code,
     has_same_numbers,
     identifier_value,
@@ -35,7 +36,7 @@ async def numbered_successor(report: Group, lookup: ResultLookup, claims: Claims
 
 
 async def require_no_original(report: Group, lookup: ResultLookup, claims: Claims) -> None:
-    """Reject a new report that may be a version of one with a filler number, or with another parent."""
+    """Reject a new report that may be a version of one with a filler number, another sender or parent."""
     added = [group for group in report.observations if not group.stored]
     revisions = {group.revision for group in added} - {Revision.NONE}
     is_revision = bool(revisions) or report.cancels_results
@@ -60,8 +61,10 @@ async def require_no_original(report: Group, lookup: ResultLookup, claims: Claim
             continue
         lines = [await lookup.read(path) for path in result_paths([stored])[:PANEL_RESULTS_MAX]]
         is_named = any(line and has_same_code(line, group.resource) for line in lines for group in added)
-        if is_named or (report.cancels_results and lacks_filler):
-            field = "filler number (OBR-3)" if lacks_filler else "parent result (OBR-26)"
+        is_foreign = has_other_sender(stored, report.resource)
+        if is_named or (report.cancels_results and (lacks_filler or is_foreign)):
+            field = "sender (MSH-3)" if is_foreign else "parent result (OBR-26)"
+            field = "filler number (OBR-3)" if lacks_filler else field
             raise UpdateRejectedError(
                 f"found a corrected, cancelled or final result that lacks the {field} of a stored one with "
                 "this patient, service and code: give it the same, or send its own original first"

@@ -11,6 +11,7 @@ from drivers.fhir.conversions import PDF_START, joined_pdf
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.groups import OBSERVATION, REPORT, VOID
 from drivers.fhir.results.identity import KEY, TEXT, first_coding, identifier_value, objects, targets
+from drivers.fhir.results.lateness import added_at
 from drivers.fhir.updates.pending import PendingState, with_list
 
 _PDF: Final = "application/pdf"
@@ -37,6 +38,7 @@ async def present_reports(state: PendingState) -> None:
             for target in results
             if (result := await state.get(target)) and result.get("status") not in VOID
         ]
+        valid.sort(key=lambda result: time.start_s if (time := added_at(result)) else 0)  # addenda come last
         files = _whole_files([file for result in valid for file in _pdf_files(result)]) + _whole_text(valid)
         own = [{"id": f"{_ID_PREFIX}{number}", **file} for number, file in enumerate(files, 1)]
         state.put(address, report, with_list(report, "presentedForm", [*own, *others]))

@@ -41,6 +41,7 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
     with_identifier_values,
+    without_identity,
 )
 from drivers.fhir.results.lateness import (
     ended_by_result,
@@ -53,8 +54,11 @@ from drivers.fhir.results.lateness import (
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.matching import Matcher
 from drivers.fhir.results.numbers import FILLER, derived_urn, numbers_of
+from drivers.fhir.results.originals import with_late_original, with_replaced_time
 from drivers.fhir.results.readings import as_separate_reading
 from drivers.fhir.results.report_numbers import adopt_stored_numbers
+from drivers.fhir.results.resent_versions import with_replaced_version
+from drivers.fhir.results.senders import separate_senders
 from drivers.fhir.results.versions import continues
 from drivers.fhir.updates.instructions import (
     NEW,
@@ -78,11 +82,11 @@ async def supersede(entries: list[BundleEntry], server: ServerState) -> list[Bun
     stored lines that the new version no longer has. Raises `UpdateRejectedError` if a correction is
     ambiguous.
     """
-    entries = [
-        with_authorities(entry) for entry in entries
-    ]  # copies, because matching changes their identifiers
+    entries = list(map(with_authorities, entries))  # copies, because matching changes their identifiers
     lookup = ResultLookup(server, entries)
-    await adopt_stored_numbers(group_entries(entries), lookup)
+    groups = group_entries(entries)
+    await adopt_stored_numbers(groups, lookup)
+    await separate_senders(groups, lookup)
     entries = [as_separate_reading(entry) for entry in entries]
     groups = group_entries(entries)
     if not groups:
@@ -119,6 +123,8 @@ class _Rewriter:
         if group.is_late and group.type_ == OBSERVATION:
             self.replaced.update(dict.fromkeys(map(id, group.entries)))
             self._dropped.update(entry.get("fullUrl", "") for entry in group.entries)
+            changed = ((line, with_late_original(line, group)) for line in group.stored)
+            self.added.extend(update_entry(line, new) for line, new in changed if new != line)
             return
         for line in group.obsolete:
             self._withdraw(group, line)
@@ -190,23 +196,10 @@ class _Rewriter:
         if group.is_late:  # a report still gains the results and the conclusion that the server lacks
             kept = with_list(stored, "result", resource.get("result", []))
             if group.type_ == REPORT:
+                kept = with_late_original(kept, group)
                 kept = stamp_completion(with_conclusion(group, entry["resource"], stored, kept), group)
             return {**bare_entry, **update_entry(stored, kept)}
-        base = stored
-        if group.type_ == ORDER and (status := status_from_result(group, stored)):
-            resource = {**resource, "status": status}
-        elif group.type_ == OBSERVATION and group.effect is not Effect.STATUS:
-            base, resource = _next_content(group, entry, stored, resource)
-        elif group.type_ == OBSERVATION and _stays_invalid(group, stored):
-            resource = {**resource, "status": stored["status"]}
-        if _keeps_time(group, stored):
-            resource = {
-                name: value for name, value in _without_identity(resource).items() if name not in _TIMES
-            }
-        else:
-            base = _with_former_time(base, group)
-        resource = _in_stored_order(_merge(base, resource, _instructions(group, entry)), stored)
-        return {**bare_entry, **update_entry(stored, _stamped(group, entry, stored, resource))}
+        return {**bare_entry, **update_entry(stored, _next_version(group, entry, stored, resource))}
 
     def _results(self, group: Group, stored: Resource | None, resource: Resource) -> list[dict[str, Any]]:
         """Return the report's results: those that it had and still has, then the new ones.
@@ -252,7 +245,30 @@ class _Rewriter:
         self._add(group, stored, _merge(stored, {"status": WITHDRAWN}, {}))
 
     def _add(self, group: Group, stored: Resource, resource: Resource) -> None:
+        if group.type_ == OBSERVATION:
+            resource = with_replaced_time(resource, group, stored)
         self.added.append(update_entry(stored, stamp_message_time(resource, group, stored)))
+
+
+def _next_version(group: Group, entry: BundleEntry, stored: Resource, resource: Resource) -> Resource:
+    """Return a stored resource with what the entry, whose content is `resource`, changes."""
+    base = stored
+    if group.type_ == ORDER and (status := status_from_result(group, stored)):
+        resource = {**resource, "status": status}
+    elif group.type_ == OBSERVATION and group.effect is not Effect.STATUS:
+        base, resource = _next_content(group, entry, stored, resource)
+    elif group.type_ == OBSERVATION and _stays_invalid(group, stored):
+        resource = {**resource, "status": stored["status"]}
+    if _keeps_time(group, stored):
+        resource = {name: value for name, value in without_identity(resource).items() if name not in _TIMES}
+    else:
+        base = _with_former_time(base, group)
+    resource = _merge(base, resource, _instructions(group, entry))
+    if group.type_ in {OBSERVATION, REPORT}:
+        resource = with_replaced_time(resource, group, stored)
+    if group.type_ == OBSERVATION:
+        resource = with_replaced_version(resource, group)
+    return _in_stored_order(_stamped(group, entry, stored, resource), stored)
 
 
 def _is_cancelled(group: Group) -> bool:
@@ -321,7 +337,10 @@ def _is_section(group: Group) -> bool:
     """Return whether other lines of the report can have the identifiers that the map gives this result."""
     resource = group.resource
     return group.type_ == OBSERVATION and (
-        group.effect is Effect.ADDS or bool(section_of(resource)) or is_addendum(resource)
+        group.effect is Effect.ADDS
+        or group.precedes_addendum
+        or bool(section_of(resource))
+        or is_addendum(resource)
     )
 
 
@@ -373,16 +392,6 @@ def _units(value: Mapping[str, Any]) -> Iterator[object]:
     return (quantity.get("code", quantity.get("unit")) for quantity in objects(value.get("valueQuantity")))
 
 
-def _without_identity(resource: Resource) -> Resource:
-    identifiers = [
-        identifier
-        for identifier in objects(resource.get("identifier"))
-        if identifier.get("system") not in {KEY, KEY_AND_TIME, TEXT}
-        and not is_derived(identifier_token(identifier))
-    ]
-    return with_list(resource, "identifier", identifiers)
-
-
 def _with_former_time(stored: Resource, group: Group) -> Resource:
     """Remove the derived identifiers, but keep those of former times to recognise late messages."""
     current = identifier_value(group.resource, KEY_AND_TIME)
@@ -393,7 +402,7 @@ def _with_former_time(stored: Resource, group: Group) -> Resource:
         if identifier.get("system") == KEY_AND_TIME and identifier.get("value") != current
         if identifier.get("use") == "old" or not is_repeated
     ]
-    return with_list(stored, "identifier", [*objects(_without_identity(stored).get("identifier")), *former])
+    return with_list(stored, "identifier", [*objects(without_identity(stored).get("identifier")), *former])
 
 
 def _repeats(group: Group, stored: Resource) -> bool:
@@ -412,7 +421,7 @@ def _update_line_identifiers(line: Resource, group: Group) -> Resource:
         for identifier in objects(group.resource.get("identifier"))
         if identifier.get("system") in {KEY, KEY_AND_TIME, TEXT}
     ]
-    return {**line, "identifier": [*objects(_without_identity(line).get("identifier")), *shared]}
+    return {**line, "identifier": [*objects(without_identity(line).get("identifier")), *shared]}
 
 
 def _merge(stored: Resource, resource: Resource, instructions: Mapping[str, list[str]]) -> Resource:

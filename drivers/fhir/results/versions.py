@@ -26,8 +26,10 @@ from drivers.fhir.results.identity import (
     observed_value,
     path_of,
     result_paths,
+    section_of,
 )
 from drivers.fhir.results.lateness import (
+    added_at,
     completes,
     has_known_stage,
     is_before_completion,
@@ -37,6 +39,7 @@ from drivers.fhir.results.lateness import (
     is_older,
     is_provisional,
     may_list_unfinished,
+    sent_at,
 )
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.readings import is_in_other_report
@@ -48,6 +51,7 @@ from drivers.fhir.updates.sets import RESULTS, omitted_status
 _NUMBER: Final = re.compile(
     r"[<>= ]*[-+]?\d[\d,.:/ -]*\S*"
 )  # such as `4,1 mmol/L`, which is stored as a string
+_ADDENDUM: Final = re.compile(r"\W*addend(um|a)\b", re.IGNORECASE)
 
 
 def classify(groups: Sequence[Group]) -> None:
@@ -70,6 +74,10 @@ def _effect(group: Group) -> Effect:
 
 
 def _classify_report(report: Group) -> None:
+    for lines in () if is_declared(report) else _texts(report):
+        if _ADDENDUM.match(str(lines[0].resource.get("valueString"))):  # only its heading marks it
+            for group in (group for group in lines if group.effect is Effect.REPLACES):
+                group.effect = Effect.ADDS
     stated = [
         group
         for group in report.observations
@@ -82,8 +90,8 @@ def _classify_report(report: Group) -> None:
     else:
         report.effect = Effect.REPLACES
     texts = [entry["resource"] for group in stated for entry in group.entries if _is_text(entry["resource"])]
-    is_declared = _declares_reports(report) or (bool(texts) and "whole" in report.instruction("texts"))
-    report.is_whole = is_declared and report.effect is Effect.REPLACES and not all(map(_is_pending, stated))
+    is_repeated = _declares_reports(report) or (bool(texts) and "whole" in report.instruction("texts"))
+    report.is_whole = is_repeated and report.effect is Effect.REPLACES and not all(map(_is_pending, stated))
     for group in report.observations:
         if group.effect is Effect.ADDS:
             group.effect = Effect.REPLACES if report.is_whole else Effect.ADDS
@@ -95,6 +103,15 @@ def _classify_report(report: Group) -> None:
                 group.revision is Revision.REPORT and report.effect is Effect.REPLACES
             ):
                 group.effect = Effect.REPLACES
+
+
+def _texts(report: Group) -> Iterable[list[Group]]:
+    """Return the lines of each text (TX, FT) of a report."""
+    texts: dict[tuple[str, str], list[Group]] = {}
+    for group in report.observations:
+        if key := identifier_value(group.resource, TEXT):
+            texts.setdefault((key, section_of(group.resource)), []).append(group)
+    return texts.values()
 
 
 def _is_status(entry: BundleEntry) -> bool:
@@ -133,6 +150,11 @@ def keep_earlier_addenda(groups: Sequence[Group]) -> None:
             added.setdefault(group.report, []).append(group)
         elif group.effect is Effect.ADDS and not observed_value(group.resource):  # a blank line
             group.stored = [line for line in group.stored if not observed_value(line)]
+        elif group.effect is Effect.REPLACES and (
+            sent := sent_at(group)
+        ):  # an addendum can overtake its text
+            own = [line for line in group.stored if not ((time := added_at(line)) and sent.is_before(time))]
+            group.stored, group.precedes_addendum = own, len(own) < len(group.stored)
     for addendum in added.values():
         is_repeated = all(
             any(continues(entry, line) for line in group.stored)
@@ -164,11 +186,15 @@ def _is_continued(group: Group, line: Resource) -> bool:
 
 
 def apply_stated_values(group: Group) -> None:
-    """Let a status that comes with another value than the stored one replace it, and never finalise that."""
+    """Let another value, or a blank line of a new text, replace the stored one instead of finalising it."""
     is_valid = group.effect is Effect.STATUS and group.resource.get("status") != WITHDRAWN
     valid = [line for line in group.stored if line.get("status") != WITHDRAWN]
     if is_valid and observed_value(group.resource) and not any(group.has_value(line) for line in valid):
         group.effect = Effect.REPLACES
+    elif is_valid and group.report and group.revision is Revision.NONE and any(map(is_provisional, valid)):
+        lines = next((lines for lines in _texts(group.report) if group in lines), [])
+        if any(line.effect is Effect.REPLACES for line in lines):
+            group.effect = Effect.REPLACES
 
 
 def _is_pending(group: Group) -> bool:
@@ -285,7 +311,7 @@ def _is_blank_line(result: Resource, texts: Iterable[Resource]) -> bool:
 
 
 async def omits_results(report: Group, lookup: ResultLookup) -> bool:
-    """Return whether the stored report lists results that this version neither repeats nor withdraws."""
+    """Return whether the stored report lists results, other than addenda, that this version leaves alone."""
     if _declares_reports(report):
         return False
     covered = [
@@ -293,11 +319,14 @@ async def omits_results(report: Group, lookup: ResultLookup) -> bool:
         for group in report.observations
         for line in (*group.stored, *group.obsolete, *filter(None, [group.repeats]))
     ]
-    omitted = set(result_paths(report.stored)).difference(map(path_of, [*covered, *report.obsolete]))
-    if report.is_late or not (report.is_whole or any("conclusion" in stored for stored in report.stored)):
+    omitted = set(result_paths(report.stored)).difference(
+        map(path_of, [*covered, *report.obsolete, *report.cancelled])
+    )
+    if not (report.is_whole or any("conclusion" in version for version in (report.resource, *report.stored))):
         return bool(omitted)  # not worth a request for each result
     for path in sorted(omitted):
-        if (line := await lookup.read(path)) and line.get("status") != WITHDRAWN:
+        line = await lookup.read(path)
+        if line and line.get("status") != WITHDRAWN and not (is_addendum(line) or added_at(line)):
             return True
     return False
 

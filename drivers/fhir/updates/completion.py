@@ -15,7 +15,8 @@ from drivers.fhir.patient_types import CHART_TYPES, PATIENT_TYPES
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.identity import objects
-from drivers.fhir.results.merged_drafts import end_merged_drafts
+from drivers.fhir.results.merged_records import join_merged_records
+from drivers.fhir.results.order_changes import follow_orders
 from drivers.fhir.results.organisms import link_organisms
 from drivers.fhir.results.presented_forms import present_reports
 from drivers.fhir.results.superseding import supersede
@@ -66,6 +67,7 @@ STEPS: Final[Sequence[Step]] = (
 )
 """The steps that run before entries are merged. A step may append entries, or point one at `Type/id`."""
 RULES: Final[Sequence[Callable[[PendingState], Awaitable[None]]]] = (
+    follow_orders,
     link_organisms,
     present_reports,
     reconcile_diagnoses,
@@ -176,8 +178,8 @@ async def complete(
         await rule(pending)
     await record_empty_lists(pending, now_s=now_s)
     move = await move_records(pending, records, is_limited=not is_exclusive)
-    await end_merged_drafts(pending)
     move.types.update(await join_copies(move.survivors, pending, records))
+    await join_merged_records(pending)
     await pass_on_details(pending, now_s=now_s)
     optional = (_types_in(ready).intersection(CHART_TYPES) | move.types) - written
     # Without other optional entries, a rejection shows whether the server denies Location.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from pathlib import Path
+from typing import Any
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.rest.fhir_servers import BASE
@@ -13,9 +14,13 @@ from tests.system.waiting import LOOPBACK, until
 
 
 def replay(
-    folder: Path, messages: list[str], server_port: int, declared: tuple[str, ...] = ("complete_lists",)
+    folder: Path,
+    messages: list[str],
+    server_port: int,
+    declared: tuple[str, ...] = ("complete_lists",),
+    **options: Any,
 ) -> None:
-    """Send the messages through a new gateway, and wait until it has delivered all of them."""
+    """Send the messages through a new `Gateway` with these options, and wait until it has delivered all."""
     port = free_port()
     documents = {
         "sources": {"his": {"driver": "hl7", "listen": f"{LOOPBACK}:{port}", "time_zone": "Europe/London"}},
@@ -25,7 +30,7 @@ def replay(
         "routes": [{"to": "ehr", "map": "hl7-to-fhir", **dict.fromkeys(declared, True)}],
     }
     config = {"version": 1, "gateway": {"name": "gw"}, "http": {"listen": f"{LOOPBACK}:0"}}
-    gateway = Gateway(folder, {**config, "documents": documents})
+    gateway = Gateway(folder, {**config, "documents": documents}, **options)
 
     def listens() -> bool:
         with socket.socket() as probe:

@@ -63,7 +63,8 @@ class Sender:
         self._numbers_lines = seed % 2 == 0
         self._results: dict[str, Result] = {}
         self._addenda: list[str] = []
-        self._status, self._conclusion, self._order = "", "", "active"
+        self._comments: list[tuple[str, bool]] = []  # with whether it came with an addendum
+        self._status, self._order = "", "active"
 
     def messages(self, steps: int) -> Iterator[list[str]]:
         """Yield the order, and then versions of its report. `content` is valid after each of them."""
@@ -82,7 +83,8 @@ class Sender:
         }
         results[ADDENDUM] = [(line, "final", "", "") for line in self._addenda]
         results = {code: lines for code, lines in results.items() if lines}
-        return Content(results, STATUSES.get(self._status, ""), self._conclusion, self._order)
+        conclusion = "\n".join(comment for comment, _ in self._comments if comment)
+        return Content(results, STATUSES.get(self._status, ""), conclusion, self._order)
 
     def _version(self, status: str) -> list[str]:
         choose, is_whole = self._random, self._declared is Declared.WHOLE_REPORTS
@@ -112,10 +114,11 @@ class Sender:
         }
         self._results, self._status, comment = kept | sent, status, self._maybe("Comment")
         if has_whole_texts:
-            self._addenda = []
-        omits_results = bool(kept.keys() - sent.keys() or self._addenda)  # the comment may be about those
-        if comment or is_whole or (status != "P" and not omits_results):
-            self._conclusion = comment
+            self._addenda, self._comments = [], [item for item in self._comments if not item[1]]
+        if kept.keys() - sent.keys():  # the stored comments may be about the results that it omits
+            self._comments.append((comment, False))
+        elif comment or is_whole or status != "P":
+            self._comments = [(comment, False), *(item for item in self._comments if item[1])]
         return self._report(sent, comment)
 
     def _finalise(self) -> list[str]:
@@ -129,7 +132,7 @@ class Sender:
         lines = tuple(f"Added {next(self._numbers)}." for _ in range(self._random.randint(1, 2)))
         comment = self._maybe("Comment")
         self._addenda += lines
-        self._conclusion = "\n".join(filter(None, (self._conclusion, comment)))
+        self._comments.append((comment, True))
         return self._report({ADDENDUM: Result(lines, "F")}, comment)
 
     def _maybe(self, word: str) -> str:

@@ -5,7 +5,7 @@ Nothing here is imported from the gateway.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from random import Random
 
@@ -13,6 +13,7 @@ from tests.system.hospital.events import segment, timestamp
 
 UNFINISHED = {"I", "P"}
 STATUSES = {"I": "registered", "P": "preliminary", "R": "preliminary", "F": "final", "C": "corrected"}
+MERGE, PLACED = "merge", "placed"  # in place of a report's status
 VITAL_SIGN = "8867-4^Heart rate^LN"
 
 
@@ -32,17 +33,18 @@ class Message:
     collected: int
     lines: tuple[Line, ...] = ()
     parent: str = ""  # the order of a culture
+    patient: str = "A"  # B is a second number of the same person
 
 
 def chart(messages):
-    """Return (order, code, value, status) of each valid result."""
+    """Return (order, code, value, status) of each valid result. All belong to A, wherever a merge comes."""
     results, repeatable = {}, set()  # by order, code and time
     for message in sorted(messages, key=lambda message: message.sent):
         own = [key for key in results if key[0] == message.order]
         for key in own:
             if message.status == "X" or (message.status in {"F", "C"} and results[key].status in UNFINISHED):
                 del results[key]
-        is_version = any(line.status in "IPC" for line in message.lines)  # and no further point of a series
+        is_version = any(line.status in "IPC" for line in message.lines)
         for line in message.lines:
             key = message.order, line.code, line.minute or message.collected
             others = [other for other in own if other[:2] == key[:2] and other in results]
@@ -50,7 +52,8 @@ def chart(messages):
                 continue
             if key not in results and line.code != VITAL_SIGN:
                 for other in others:
-                    if _replaces(line, results[other], may_repeat=is_version or other in repeatable):
+                    may_repeat = (is_version or other in repeatable) and line.minute in {None, message.sent}
+                    if _replaces(line, results[other], may_repeat=may_repeat):
                         del results[other]
             results[key] = line
             repeatable = repeatable | {key} if is_version else repeatable - {key}
@@ -77,9 +80,21 @@ class Laboratory:
 
     def __post_init__(self):
         self._random, self._minutes, self._values = Random(self.seed), count(700, 10), count(1)
-        stories = self._panel, self._panel, self._standing_order, self._monitor, self._culture
-        for order in ("1", "2"):
+        stories = *[self._panel] * 3, self._standing_order, self._repeats, self._monitor, self._culture
+        for order in (f"{self.seed}-1", f"{self.seed}-2"):
+            self._send(order, PLACED, 600, [])
             self._random.choice(stories)(order)
+        if self._random.random() < 0.7:
+            self._merge()
+
+    def _merge(self):
+        """Start under the second number. The laboratory may go on using it after the merge."""
+        merged = self._random.choice(self.messages).sent + 5
+        switched = self._random.choice([merged, merged, next(self._minutes)])
+        self.messages = [
+            replace(item, patient="B") if item.sent < switched else item for item in self.messages
+        ]
+        self.messages = sorted([*self.messages, Message(merged, "", MERGE, 0)], key=lambda item: item.sent)
 
     def _send(self, order, status, collected, lines, *, is_stamped=False, parent=""):
         sent = next(self._minutes)
@@ -130,6 +145,15 @@ class Laboratory:
         if not has_one_report:
             self._send(order, "C", collected, [("GLU", "C", self._value())])
 
+    def _repeats(self, order):
+        """Equal values: the points of a series beside a pending test, or one value that is released again."""
+        is_series = self._random.random() < 0.5
+        for sent in (next(self._minutes), next(self._minutes)):
+            lines = Line("GLU", "F", "5", sent - is_series), *[Line("CK", "I", "PENDING")] * is_series
+            self.messages.append(Message(sent, order, "P" if is_series else "F", 600, lines))
+        if not is_series and self._random.random() < 0.7:
+            self._send(order, "C", 600, [("GLU", "C", "6")], is_stamped=True)
+
     def _monitor(self, order):
         status = self._random.choice("PRF")
         for _ in range(3):
@@ -142,42 +166,24 @@ class Laboratory:
             self._send(order, "X", 600, [])
 
 
-def hl7(message):
-    """Return the segments of a message."""
-    sent = timestamp(message.sent)
-    request = {3: message.order, 4: "PANEL", 7: timestamp(message.collected), 22: sent, 25: message.status}
+def hl7(message, *, person="", day=0):
+    """Return the segments of a message. `person` ends both patient numbers."""
+    sent, collected = (timestamp(day * 1440 + minute) for minute in (message.sent, message.collected))
+    type_ = {MERGE: "ADT^A40", PLACED: "ORM^O01"}.get(message.status, "ORU^R01")
+    start = [
+        f"MSH|^~\\&|LAB|CLINIC|||{sent}||{type_}|{person}-{message.sent}|P|2.5",
+        f"PID|||{message.patient}{person}^^^CLINIC",
+    ]
+    if message.status == MERGE:
+        return [*start, f"MRG|B{person}^^^CLINIC"]
+    if message.status == PLACED:
+        return [*start, f"ORC|NW||{message.order}", f"OBR|||{message.order}|PANEL"]
+    request = {3: message.order, 4: "PANEL", 7: collected, 22: sent, 25: message.status}
     if message.parent:
         request |= {26: "ORG", 29: f"^{message.parent}"}
-    return [
-        f"MSH|^~\\&|LAB|CLINIC|||{sent}||ORU^R01|{message.sent}|P|2.5",
-        "PID|||A^^^CLINIC",
-        segment("OBR", request),
-        *(
-            segment(
-                "OBX",
-                {2: "NM" if line.value.isdecimal() else "ST", 3: line.code, 5: line.value, 11: line.status}
-                | ({14: timestamp(line.minute)} if line.minute else {}),
-            )
-            for line in message.lines
-        ),
+    lines = [
+        {2: "NM" if line.value.isdecimal() else "ST", 3: line.code, 5: line.value, 11: line.status}
+        | ({14: timestamp(day * 1440 + line.minute)} if line.minute else {})
+        for line in message.lines
     ]
-
-
-def read_chart(resources):
-    """Return what `chart` returns, from a server's resources. A report must list each valid result."""
-    orders = {
-        reference["reference"]: report["identifier"][0]["value"]
-        for report in resources.values()
-        if report["resourceType"] == "DiagnosticReport" and report["status"] != "entered-in-error"
-        for reference in report.get("result", ())
-    }
-    return sorted(
-        (
-            orders[path],
-            result["code"]["coding"][0]["code"],
-            result.get("valueString") or str(result.get("valueQuantity", {}).get("value", "")),
-            result["status"],
-        )
-        for path, result in resources.items()
-        if result["resourceType"] == "Observation" and result["status"] in STATUSES.values()
-    )
+    return [*start, segment("OBR", request), *(segment("OBX", line) for line in lines)]

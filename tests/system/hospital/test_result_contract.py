@@ -7,14 +7,17 @@ import pytest
 from tests.drivers.fhir.results.result_messages import Records
 from tests.drivers.fhir.validation.map_rig import bundle
 from tests.support.seeds import seeds
-from tests.system.hospital.result_model import Laboratory, chart, hl7, read_chart
+from tests.system.hospital.result_chart import read_chart
+from tests.system.hospital.result_model import MERGE, Laboratory, chart, hl7
 
 pytestmark = pytest.mark.slow
 
 
 def arrivals(messages, seed):
-    """Yield the order of sending and two others. A correction within a series follows the series' values."""
+    """Yield the order of sending and others. A correction within a series follows the series' values."""
     yield messages
+    if any(item.status == MERGE for item in messages):
+        yield sorted(messages, key=lambda item: item.status == MERGE)
     for number in range(2):
         shuffled = Random(f"{seed} {number}").sample(messages, len(messages))
         yield sorted(shuffled, key=lambda item: item.status == "C" and item.lines[0].code == "GLU")
@@ -23,7 +26,7 @@ def arrivals(messages, seed):
 @seeds(8, of=300)
 def test_the_chart_follows_from_the_set_of_messages(seed):
     messages = Laboratory(seed).messages
-    transactions = {message: bundle("hl7/oru-to-fhir", *hl7(message)) for message in messages}
+    transactions = {message: bundle("hl7/hl7-to-fhir", *hl7(message)) for message in messages}
     for arrived in arrivals(messages, seed):
         records, history = Records(), "\n".join(map(str, arrived))
         assert records.send(*map(transactions.get, arrived)) == [None] * len(arrived), history

@@ -172,7 +172,8 @@ VERSIONS = {
         ("PFAB", "PABF", "S. aureus|Sensitive|Phoned|Faxed"),
         ("PFA", "AFP", "S. aureus|Sensitive|Phoned"),
         ("PFAU", "PUAF", "S. aureus|Sensitive|Phoned"),
-        ("FACB", "FABC", "MRSA|Faxed"),
+        ("FACB", "FABC", "MRSA|Phoned|Faxed"),
+        ("FAB", "BAF", "S. aureus|Sensitive|Phoned|Faxed"),
         ("FCA", "AFC", "MRSA|Phoned"),
         ("FCA", "CAF", "MRSA|Phoned"),
     ],
@@ -189,7 +190,18 @@ def test_a_report_that_is_retried_after_additions_supplies_its_conclusion(sent, 
         assert report.get("conclusion", "").replace("\n", "|") == conclusion
 
 
+def test_a_report_that_is_retried_after_many_long_addenda_supplies_its_conclusion():
+    comments = ["\\.br\\".join([f"Added {number}"] * 30) for number in range(6)]
+    addenda = [oru(f"NTE|1||{text}", obx(text, code="&ADT"), sent=n) for n, text in enumerate(comments, 2)]
+    draft = oru("NTE|1||No growth", obx("none", "P"), obr={25: "P"})
+    records = after(draft, *addenda, oru("NTE|1||MRSA", obx("growth"), obr={25: "F"}, sent=1))
+    (report,) = records.resources_of_type("DiagnosticReport")
+    assert report["conclusion"].split("\n")[::30] == ["MRSA", *(f"Added {number}" for number in range(6))]
+
+
 def test_the_times_of_a_report_have_distinct_keys():
     names = [lateness._LAST, lateness._CORRECTED, lateness._NO_ORIGINAL, lateness._FINALISED, lateness._WHOLE]
-    names += [lateness._CONCLUDED, lateness._ADDED, lateness._STATED, *lateness._LINES]
+    names += [lateness._CONCLUDED, lateness._ADDED, lateness._STATED, lateness._COMPLETE, lateness._OMITTED]
+    names += [lateness._PROVISIONAL, lateness._UNVERIFIED, lateness._REPEATABLE, lateness._RELEASED]
+    names += [lateness._ENDED, lateness._CANCELLED]
     assert len(set(map(part_hash, names))) == len(names)

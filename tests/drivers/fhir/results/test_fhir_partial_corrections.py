@@ -32,9 +32,15 @@ def test_a_deleted_result_does_not_keep_the_comment() -> None:
     assert "conclusion" not in report
 
 
-@pytest.mark.xfail(strict=True, reason="a new comment may also correct the stored one")
 def test_a_partial_correction_with_a_comment_keeps_the_stored_one() -> None:
-    assert HAEMOLYSED in str(conclusion_after("NTE|1||Ward informed", SODIUM))
+    assert conclusion_after("NTE|1||Ward informed", SODIUM) == f"{HAEMOLYSED}\nWard informed"
+
+
+def test_a_report_that_arrives_after_its_partial_correction_brings_its_comment() -> None:
+    first = oru(f"NTE|1||{HAEMOLYSED}", obx("6.8"), obx("120", code="NA"), obr={25: "F"})
+    correction = oru("NTE|1||Ward informed", SODIUM, obr={25: "C"}, sent=1)
+    (report,) = after(correction, first, first).resources_of_type("DiagnosticReport")
+    assert report["conclusion"] == f"{HAEMOLYSED}\nWard informed"
 
 
 def number(value: str, status: str = "F") -> str:

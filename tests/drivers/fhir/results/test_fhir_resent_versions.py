@@ -77,7 +77,25 @@ def test_a_local_time_in_an_hour_that_may_repeat_is_not_older(hour: str, is_olde
     assert (report.backdated is not None) == is_older
 
 
-@pytest.mark.xfail(strict=True, reason="nothing shows that the version is older")
-def test_a_resent_version_without_its_time_changes_nothing() -> None:
-    records = after(version("6.8", "F", "", 0), version("4.1", "C", "", 10), version("6.8", "F", "", 20))
+@pytest.mark.parametrize(
+    ("status", "reason"), [("F", "a stored correction"), ("C", "a correction has replaced")]
+)
+def test_a_resent_version_without_its_time_is_dead_lettered(status: str, reason: str) -> None:
+    records = after(version("6.8", status, "", 0), version("4.1", "C", "", 10))
+    assert reason in str(records.send(version("6.8", status, "", 20)))
     assert records.valid() == ["A 4.1 corrected"]
+    assert records.send(version("6.8", "C", LATE, 30)) == [None]
+    assert records.valid() == ["A 6.8 corrected"]
+
+
+def test_a_resent_whole_report_without_its_time_is_dead_lettered() -> None:
+    first, correction, again = (
+        oru(obx(value, status), obr={25: status}, sent=sent, is_whole=True)
+        for sent, (value, status) in enumerate(["1F", "2C", "1F"])
+    )
+    assert "a correction has replaced" in str(after(first, correction).send(again))
+
+
+def test_a_correction_may_restore_the_original_value() -> None:
+    records = after(version("6.8", "F", "", 0), version("4.1", "C", "", 10), version("6.8", "C", "", 20))
+    assert records.valid() == ["A 6.8 corrected"]
