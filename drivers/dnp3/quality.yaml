@@ -63,6 +63,8 @@ master session:
   a flood of unsolicited responses, a restart during a poll, late or malformed responses: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_master.py]}
 
 master as a driver:
+  a breaker with OPEN and CLOSE at two indexes; inputs that change without events are named: {status: done, proof: [tests/drivers/dnp3/test_dnp3_feeder.py]}
+  the simulator has the outputs of `write.at` and `write.off_at`: {status: todo, kind: defect, why: "it rejects their controls as not supported"}
   start-up, integrity and class polls, unsolicited responses, assigned classes, time, restart, lost events: {status: done, how: "with opendnp3's outstation", proof: &driver [tests/drivers/dnp3/polling/test_dnp3_driver_interop.py, tests/drivers/dnp3/test_dnp3_driver.py]}
   py1815's outstation accepts all frames, segments and requests: {status: done, proof: *broken}
   values of every variation, and octets that are not valid values: {status: done, proof: [tests/drivers/dnp3/test_dnp3_intake.py]}
@@ -104,6 +106,10 @@ outstation session:
   INITIALIZE_DATA, starting and stopping applications, SAVE_CONFIGURATION: {status: exempt, why: "rejected with IIN2.0, because the gateway has nothing that they could act on"}
 
 outstation as a server:
+  status events go before measurements, in any class: {status: done, proof: [tests/pipeline/delivery/served/test_status_first.py]}
+  a test master does not take the events of a master that is away: {status: done, how: "for 24 hours", proof: [tests/pipeline/delivery/served/test_client_addresses.py]}
+  an edit keeps the connections: {status: done, proof: [tests/pipeline/delivery/served/test_kept_sessions.py]}
+  a freeze returns a current total, and a device's overflow is indicated: {status: done, proof: [tests/drivers/dnp3/test_dnp3_feeder.py]}
   class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark decodes everything that the gateway sends, and the checksums are correct", proof: &served [tests/drivers/dnp3/serving/test_dnp3_served.py, &functions tests/drivers/dnp3/serving/test_dnp3_served_functions.py, tests/drivers/dnp3/serving/test_dnp3_served_wireshark.py]}
   start-up, integrity, all classes, unsolicited responses, attributes: {status: done, how: "with opendnp3 as the master", proof: &system [tests/system/protocols/test_dnp3_outstation.py]}
   events come from the journal, survive SIGKILL, and reach each of several masters once: {status: done, how: "two opendnp3 masters; 10,000 events as fast as possible", proof: *system}

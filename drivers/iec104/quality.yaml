@@ -100,12 +100,24 @@ diagnosis:
 controlled station:
   any point as an information object; events have a time tag, responses do not: {status: done, how: "c104 receives every type", proof: &c104server [tests/system/protocols/test_iec104_server.py]}
   spontaneous, cyclic, background scan, on request: {status: done, proof: &served [tests/drivers/iec104/test_iec104_controlled.py]}
-  return information caused by a remote command (cause 11): {status: done, how: "for the first change within 10 s", proof: *served}
-  return information caused by a local command (cause 12):
+  return information caused by a remote command (cause 11), followed by the termination: {status: done, proof: &switching [tests/drivers/iec104/serving/test_iec104_switching.py]}
+  a station's own causes 11 and 12, and its termination: {status: done, proof: *switching}
+  cause 11 for a control centre that is away during a restart: {status: todo, kind: defect, why: "the last 16 commands of an object are remembered in memory; the changes of others are sent as spontaneous, unless their station gave them a cause"}
+  status events go before measurements: {status: done, proof: [tests/pipeline/delivery/served/test_status_first.py]}
+  a status event interrupts the response to an interrogation: {status: todo, kind: defect, why: "it waits for the end of the response, which takes a second for 1,000 measurements at 64 kbit/s"}
+  a test client does not take the events of a control centre that is away: {status: done, how: "for 24 hours", proof: [tests/pipeline/delivery/served/test_client_addresses.py]}
+  the same if the test client was there first:
     status: todo
     kind: defect
-    why: "it is sent as spontaneous, with the right value and time; see docs/reference/iec104-interoperability.md"
-  each redundancy group gets every event once and in order, across disconnects, stops and restarts: {status: done, how: "only unconfirmed events are resent", proof: [tests/drivers/iec104/test_iec104_cuts.py]}
+    risk: lost
+    when: "Without `clients`, the queue belongs to the first address that connects, until another has been connected 24 hours later. If a test client had it and returns within that time, it takes the events of a control centre that is away. This also applies to a DNP3 master without `allow`."
+    remedy: "List the control centre's addresses under `clients`, or in the master's `allow`."
+    why: "only one address has a stored position"
+  a freeze returns a current total, or marks it: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_counter_freeze.py]}
+  a control centre learns of a device's lost events: {status: exempt, why: "the protocol has no such indication; health has a warning"}
+  an edit keeps the connections: {status: done, proof: [tests/pipeline/delivery/served/test_kept_sessions.py]}
+  suppression of a switch's intermediate state: {status: done, how: "for tags of IEC 104, IEC 101 and DNP3", proof: [tests/drivers/iec104/test_iec104_intermediate.py]}
+  each redundancy group gets every event once and in each point's order, across disconnects, stops and restarts: {status: done, how: "only unconfirmed events are resent", proof: [tests/drivers/iec104/test_iec104_cuts.py]}
   20,000 values as fast as possible, none lost: {status: done, proof: *c104server}
   every committed event arrives after SIGKILL under load: {status: done, how: "events that were confirmed in the last few tenths of a second may be resent", proof: *c104server}
   two control centres not named in `clients` do not consume each other's events: {status: done, proof: *served}

@@ -106,7 +106,8 @@ class JournalSection(Model):
     alarm_share: Annotated[float, Percent()] = Field(
         "12.5%",
         validate_default=True,
-        description="Share of `max` that is reserved for tags with `priority: alarm`.",
+        description="Share of `max` that is reserved for tags with `priority: alarm`, and for the status "
+        "events of servers.",
     )
     unsynchronised: Literal["mark", "trust"] = Field(
         "mark",
