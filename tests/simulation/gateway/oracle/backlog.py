@@ -69,7 +69,9 @@ class Backlog:
     def _next_arrivals(self, value: Value) -> list[Arrival]:
         """Return the deliveries of the value that ends a gap."""
         later = next(self._successors(value), None)
-        return self._timeline.deliveries[self._name][later.number] if later else []
+        if later is None:
+            return []
+        return self._timeline.deliveries[self._name].get(later.number, [self._arrived[later.number]])
 
     def _gone_s(self, value: Value) -> float:
         """Return when a missing value had left the buffer, which is sent in order.

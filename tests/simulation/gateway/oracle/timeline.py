@@ -108,6 +108,10 @@ class Timeline:
         first: dict[str, dict[int, Arrival]] = defaultdict(dict)
         for name, deliveries in self.deliveries.items():
             first[name] = {number: arrivals[0] for number, arrivals in deliveries.items()}
+        for note in self.trace.noted("first reading"):  # only a Sparkplug birth has it
+            if note.data.number not in first[note.part]:
+                arrivals = sorted([*first[note.part].values(), note.data], key=lambda arrival: arrival.at_s)
+                first[note.part] = {arrival.number: arrival for arrival in arrivals}
         return first
 
     @property

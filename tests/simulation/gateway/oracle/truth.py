@@ -98,6 +98,9 @@ def sound_values_are_good(timeline: Timeline) -> Iterator[Violation]:
     """A value that was read while the device, the disk and the clock were in order arrives as good."""
     trace = timeline.trace
     good = {(a.receiver, a.number) for a in trace.arrivals if a.quality == "good" and not a.is_response}
+    good |= {
+        (note.part, note.data.number) for note in trace.noted("first reading") if note.data.quality == "good"
+    }
     for name, arrivals in timeline.first_arrivals.items():
         for number, arrival in arrivals.items():
             value = trace.values.get(number)

@@ -123,6 +123,7 @@ class Scada(BrokerUplink):
     WILL_S = 80
     is_listening = is_announced = True
     session = 1
+    _is_known = False  # whether the gateway has had time to store that this host exists
 
     @classmethod
     def episodes(cls, dice: Random, site: Site) -> list[list[str]]:
@@ -140,7 +141,7 @@ class Scada(BrokerUplink):
             self.is_listening, self.session, self._births = True, self.session + 1, {}
             self.trace.faults.append(Fault(self.name, "absent", self._left_s, self.world.now_s()))
             self._announce(is_online=True)
-        elif change != "returns" and self.is_listening:
+        elif change != "returns" and self.is_listening and self._is_known:
             self.is_listening, self._left_s = False, self.world.now_s()
             self.world.spawn(self._send_will(self.session, self.WILL_S if change == "fails" else 0))
 
@@ -158,6 +159,12 @@ class Scada(BrokerUplink):
     def after_packet(self, kind: int, body: bytes) -> None:
         if kind == SUBSCRIBE and b"/STATE/" in body:
             self._announce(is_online=self.is_announced, retain=True)
+            self.world.spawn(self._become_known(self.connection))
+
+    async def _become_known(self, connection: BrokerConnection) -> None:
+        await asyncio.sleep(3)
+        is_disturbed = any(fault.to_s > self.world.now_s() - 3 for fault in self.trace.faults)
+        self._is_known |= not (is_disturbed or connection.writer.is_closing())
 
     async def heal(self) -> None:
         await super().heal()
@@ -204,19 +211,16 @@ class Scada(BrokerUplink):
             time_ms=metric.timestamp,
             origin=properties.get("TimeOrigin", "gateway"),
             unit=unit,
-            is_response=is_birth and not self._is_first_report(number, metric.timestamp),
+            is_response=is_birth,
             is_historical=bool(metric.is_historical),
         )
+        if is_birth and self._has_original_time(self.trace.arrivals[-1].number, metric.timestamp):
+            self.world.note(self.name, "first reading", self.trace.arrivals[-1])
 
-    def _is_first_report(self, number: object, time_ms: int) -> bool:
-        """Return whether a birth has a new value with its original time, so that no DDATA need repeat it."""
-        number = int(number.partition(" ")[0]) if isinstance(number, str) else number
+    def _has_original_time(self, number: object, time_ms: int) -> bool:
+        """Return whether a birth has a value with the time of its first reading, so that no DDATA is owed."""
         value = self.trace.values.get(number)
         if value is None or not value.sent_s:
-            return False
-        if any(
-            a.number == number and a.receiver == self.name and not a.is_response for a in self.trace.arrivals
-        ):
             return False
         offsets_s = {0, *(clock.offset_s for clock in self.trace.clock)}
         return not self.trace.tags[value.tag].scan_s or any(
