@@ -365,10 +365,12 @@ class Client:
         session = self.session
         if session.state is not State.STARTED or self._group.started is not self:
             return
-        queue_max = session.settings.queue_max
+        queue_max, other = session.settings.queue_max, self._group.encoder.other
+        has_only_other = False  # then no status event can arrive before this call returns
         while queue_max - session.capacity() < self._fill_below:
-            event = self._next_events()
+            event = other.ready.popleft() if has_only_other and other.ready else self._next_events()
             if event is not None:
+                has_only_other = event.queue is other
                 if not self._mirrors.admit(event.asdu):
                     event.requeue()
                     return
