@@ -8,12 +8,14 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import Field
 
+from drivers.dnp3.dialect import Dnp3Dialect
 from drivers.dnp3.point_address import Family, PointAddressField
 from drivers.dnp3.wire.files import NAME_SIZE_MAX
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Name
-from gateway.config.models import Exposed, Exposure, ServerLink
+from gateway.config.models import Exposed, Exposure
 from gateway.config.parsing.scalars import format_choices
+from gateway.config.tags.dialect import Dialect
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.values.conversion import WireForm
@@ -78,7 +80,7 @@ def default_class(family: Family) -> int:
 class Dnp3Exposure(Exposure):
     """Exposes gateway points as the points of one outstation."""
 
-    signal_keys: ClassVar[Mapping[str, str]] = {"address": "at", "class": "event_class"}
+    table_dialect: ClassVar[Dialect] = Dnp3Dialect()
 
     outstation: Name | Literal[""] = Field(
         "",
@@ -104,8 +106,8 @@ class Dnp3Exposure(Exposure):
         return {"address": str(exposed.at), "class": str(exposed.effective_class)}
 
     @classmethod
-    def servers_of(cls, name: str, link: ServerLink) -> dict[str, dict[str, object]]:
-        named: Iterable[str] = getattr(link, "outstations", ())  # the link's module imports this one
+    def servers_of(cls, name: str, link: Mapping[str, object]) -> dict[str, dict[str, object]]:
+        named = map(str, outstations) if isinstance(outstations := link.get("outstations"), dict) else ()
         return super().servers_of(name, link) | {
             server_name(name, outstation): {"link": name, "outstation": outstation} for outstation in named
         }

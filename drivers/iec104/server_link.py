@@ -11,6 +11,7 @@ from typing import Annotated, ClassVar, Final, Literal
 from pydantic import BeforeValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from drivers.iec104.config import COMMON_ADDRESS_MAX, COUNTER_GROUPS, GROUPS
+from drivers.iec104.dialect import Iec104Dialect
 from drivers.iec104.information import SWITCHES
 from drivers.iec104.link import PORT, PORT_TLS, ProtocolParameters
 from drivers.iec104.tag import Information, ObjectAddress
@@ -19,6 +20,7 @@ from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS, certificate_f
 from gateway.config.keys.networks import Network, NetworkField
 from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
+from gateway.config.tags.dialect import Dialect
 from gateway.config.values import Duration, FileRef, HostPort, Size, host_port, wrap_in_list
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
@@ -220,13 +222,7 @@ class Iec104Exposure(Exposure):
     form_hints: ClassVar[FormHints] = FormHints(
         initial={"common_address": 1}, groups={"File transfer": ("files",)}
     )
-    signal_keys: ClassVar[Mapping[str, str]] = {
-        "common address": "common_address",
-        "address": "at",
-        "type": "type",
-        "group": "group",
-        "command address": "command_at",
-    }
+    table_dialect: ClassVar[Dialect] = Iec104Dialect()
 
     common_address: int = Field(
         ge=1, le=COMMON_ADDRESS_MAX, description="Common address of ASDUs for these tags, 1 to 65534."

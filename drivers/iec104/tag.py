@@ -7,6 +7,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import Field, PlainValidator, WithJsonSchema
 
+from drivers.iec104.dialect import Iec104Dialect
 from drivers.iec104.information import (
     COMMAND_OF,
     FAMILIES,
@@ -25,6 +26,7 @@ from gateway.config.keys.intermediate_key import SwitchgearTag
 from gateway.config.model import Model
 from gateway.config.parsing.scalars import did_you_mean, format_choices, format_value
 from gateway.config.tag import Write
+from gateway.config.tags.dialect import Dialect
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
@@ -148,6 +150,7 @@ class Iec104Tag(Information, SwitchgearTag):
     form_hints: ClassVar[FormHints] = FormHints(
         common=("at", "type"), groups={"Events": ("suppress_intermediate",)}, hidden=("scan",)
     )
+    table_dialect: ClassVar[Dialect] = Iec104Dialect()
 
     write: Iec104Write | None = Field(
         None, description="Makes the tag writable; without it the tag is read-only."

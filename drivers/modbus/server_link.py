@@ -29,6 +29,7 @@ from gateway.config.keys.lines import (
 from gateway.config.keys.networks import NetworkField
 from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.parsing.scalars import format_value
+from gateway.config.tags.dialect import Cells, Dialect, OctetOrder
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem, split_found_expected
@@ -157,6 +158,23 @@ class ModbusServerLink(ServerLink):
             yield from server_problems(self)
 
 
+class _ModbusDialect(Dialect):
+    """Reads the cells that `ModbusExposure.signal` writes: `hr:9 bit 3` and `float32 CDAB`."""
+
+    titles: ClassVar[Mapping[str, str]] = dict.fromkeys(("unit_id", "slave_id", "slave_address"), "unit")
+    template = ("unit", "address", "type", "scale", "expr", "write")
+    implied_keys = frozenset({"bit", "order"})
+
+    def read(self, cells: Cells, octets: OctetOrder) -> Cells:  # noqa: ARG002 - an address is one number
+        result = dict(cells)
+        if "at" in cells:
+            result["at"], _, bit = " ".join(cells["at"].lower().split()).partition(" bit ")
+            result["bit"] = bit or cells.get("bit", "")
+        if len(words := cells.get("type", "").split()) == 2:
+            result["type"], result["order"] = words
+        return result
+
+
 class ModbusExposure(Exposure):
     """The gateway points that are exposed on one unit of a server."""
 
@@ -167,7 +185,7 @@ class ModbusExposure(Exposure):
         help={"gaps": ""},
         choices={"gaps": {"refuse": "respond with exception 2", "zero": "read as zero"}},
     )
-    signal_keys: ClassVar[Mapping[str, str]] = {"unit": "unit", "address": "at", "type": "type"}
+    table_dialect: ClassVar[Dialect] = _ModbusDialect()
 
     unit: int = Field(ge=0, le=255, description="Unit identifier under which the tags are exposed.")
     gaps: Literal["refuse", "zero"] = Field(
@@ -180,19 +198,7 @@ class ModbusExposure(Exposure):
         assert isinstance(exposed, ModbusExposed)
         address = str(exposed.at) if exposed.bit is None else f"{exposed.at} bit {exposed.bit}"
         order = "" if exposed.order == "ABCD" else f" {exposed.order}"
-        factor = {"scale factor": str(exposed.scale)} if isinstance(exposed.scale, Address) else {}
-        return {"unit": str(self.unit), "address": address, "type": f"{exposed.type_name}{order}", **factor}
-
-    @classmethod
-    def signal_settings(cls, column: str, value: object) -> dict[str, object]:
-        match column, str(value).split():
-            case "address", [at, "bit", bit] if bit.isdecimal() and len(bit) <= 2:
-                return {"at": at, "bit": int(bit)}
-            case "address", _:
-                return {"at": value, "bit": None}
-            case "type", [name, order]:
-                return {"type": name, "order": order}
-        return super().signal_settings(column, value)
+        return {"unit": str(self.unit), "address": address, "type": f"{exposed.type_name}{order}"}
 
     def problems(self) -> Iterable[Problem]:
         yield from ()

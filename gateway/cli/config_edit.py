@@ -34,12 +34,17 @@ class ConfigEdit:
         self._files: Final = ConfigFiles(self._file.parent, state)
         self.site: Final = load(self._file, kinds(state=state))
         self._workspace: Final = Workspace(self._file, {}, kinds(state=state), self._files.read_only)
+        self._proposed: dict[str, bytes] = {}
+
+    def proposed(self) -> Workspace:
+        """Return the result of the last `propose`, even if it is invalid."""
+        return self._workspace.with_files(self._proposed)
 
     def propose(self, operations: Callable[[Workspace], Sequence[Operation]]) -> dict[str, bytes]:
         """Return the validated new content of the files that the operations change."""
         directory = self._file.parent
         try:
-            files = apply_operations(self._workspace, operations(self._workspace)).files
+            self._proposed = files = apply_operations(self._workspace, operations(self._workspace)).files
         except EditError as error:
             place = f"{directory / error.file}:{error.line or 1}: " if error.file else ""
             raise GatewayError(f"{place}{error}") from error

@@ -71,7 +71,7 @@ class Importer(NamedTuple):
             option = name.replace("_", "-")
             raise ConfigError(
                 f"found --{option} with {self.format.name}, expected it only "
-                f"with {_format_names(supporting_formats)}"
+                f"with {_format_names(supporting_formats or [SIGNALS])}"
             )
         draft = self.format.read(data, file, **given_options)
         if self.driver in (drivers := kinds().drivers):
@@ -106,13 +106,20 @@ def _failing_reader(error: Exception) -> Callable[..., Draft]:
 def import_command() -> click.Command:
     """Build the `gateway import` command with the formats of the installed drivers."""
     by_name = importers()
-    options = _merge_options(option for importer in by_name.values() for option in importer.format.options)
+    octets = click.Option(
+        ["--octets"],
+        type=click.Choice(["high-first", "low-first"]),
+        help="signals: the order of the octets in addresses such as 10.2.31.",
+    )
+    options = _merge_options(
+        [octets, *(option for item in by_name.values() for option in item.format.options)]
+    )
     labels = [
         f"{name} ({importer.format.note})" if importer.format.note else name
         for name, importer in by_name.items()
     ]
     if SIGNALS not in by_name:  # a plug-in may have this name already
-        labels.append(f"{SIGNALS} (a signal list as from `gateway points`, with --into)")
+        labels.append(f"{SIGNALS} (a table of tags and served points, with --into)")
     return click.Command(
         "import",
         callback=_import,

@@ -40,7 +40,7 @@ def points(config: Path, form: str, out: Path | None) -> None:
     from gateway.config.resolve.discovered_tags import describe_discovered
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
-    from gateway.pipeline.plan.signal_list import signal_list
+    from gateway.pipeline.plan.tables.signal_list import signal_list
     from gateway.pipeline.plan.tables.spreadsheet import csv_table, workbook
 
     if is_json() and (form != "csv" or out is not None):

@@ -179,6 +179,7 @@ class ExposedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     path: Path_
     declared_traits: PointTraits | None = None  # None: they follow from the type
     terms: WriteTerms = WriteTerms()
+    settings: dict[str, object] = {}  # its keys as they are written, without `at` and `stride`
     step: int | None = None  # its position among the matches, if a pattern gives it an address
 
     @property

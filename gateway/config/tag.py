@@ -26,6 +26,7 @@ from gateway.config.tag_parts import (
     Range,
     Write,
 )
+from gateway.config.tags.dialect import Dialect
 from gateway.config.values import Deadband, Text
 from gateway.core.errors import Problem
 from gateway.core.native_type import Element, NativeType
@@ -73,6 +74,7 @@ class Tag(Model):
     has_own_unmeasured_key: ClassVar[bool] = False  # the same for `unmeasured`
     sends_backlog_first: ClassVar[bool] = False  # on a new connection, events before the state are past ones
     form_hints: ClassVar[FormHints] = form_layouts.TAG
+    table_dialect: ClassVar[Dialect] = Dialect()
 
     scan: Name = Field("normal", description="Scan class that reads the tag.")
     description: Text = Field(

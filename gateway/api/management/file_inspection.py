@@ -14,8 +14,7 @@ from gateway.config.plugins.packages import PluginError
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.plugins import load_driver_part
-from gateway.pipeline.plan.signals.signal_sheet import is_signal_list
-from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
+from gateway.pipeline.plan.tables.tag_sheet import names_tags, read_tag_sheet
 
 _log = logging.getLogger("gateway.management")
 # Offered after the guess
@@ -57,7 +56,7 @@ class FileFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     encodings: list[EncodingChoice]  # the guess first; none for Unicode and for binary files
     is_table: bool  # it has the columns for `POST /config/tags/import`
-    is_signal_list: bool  # it has those for `POST /config/signals/import`
+    is_signal_list: bool  # it is such a table, with names like `device/tag`
     formats: list[str]  # those of the device's driver, for `POST /import`
 
 
@@ -70,7 +69,7 @@ def inspect_file(data: bytes, driver: str) -> FileFacts:
     return FileFacts(
         encodings=_encodings(data),
         is_table=sheet is not None and sheet.is_native,
-        is_signal_list=sheet is not None and is_signal_list(sheet),
+        is_signal_list=sheet is not None and names_tags(sheet, is_certain=True),
         formats=import_formats(driver) if driver else [],
     )
 

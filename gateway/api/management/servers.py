@@ -101,7 +101,7 @@ class ServerResource:
         name, site = self._server_name(request), self._ports.site()
 
         def encode() -> bytes:
-            table = address_table(site, name)
+            table = address_table(site, name, is_file=True)
             if suffix == "csv":
                 return codecs.BOM_UTF8 + csv_table(table.columns, table.rows)  # Excel needs the mark
             return workbook("Addresses", table.columns, table.rows)

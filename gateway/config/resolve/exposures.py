@@ -53,6 +53,7 @@ class Exposures:
         self._is_declared = is_declared
         self._errors = errors
         self._shared_traits: dict[PointTraits, PointTraits] = {}  # a large site has few distinct ones
+        self._shared_settings: dict[str, dict[str, object]] = {}
 
     def build(self, section: Node | None) -> tuple[ExposeRule, ...]:
         """Return the rules for the valid entries."""
@@ -223,6 +224,7 @@ class Exposures:
             return
         is_derived = "*" in key and "at" in node.items
         model: Exposed | None = None
+        settings: dict[str, object] = {}
         for number, (spec, point, tag_model) in enumerate(matched):
             owner = point.device or spec.name
             if model is None or by:  # without a stride, all points share one model
@@ -238,7 +240,10 @@ class Exposures:
                         found_text = f"{format_value(last)} for {owner}/{point.tag}, {error[0]}"
                         self._errors.add((at.place, found_text, f"fewer tags, or {error[1]}"))
                         return
-                model, errors = validate(models.point, member, to_python(member), position)
+                keys = to_python(member)
+                model, errors = validate(models.point, member, keys, position)
+                settings = {name: value for name, value in keys.items() if name not in {"at", "stride"}}
+                settings = self._shared_settings.setdefault(repr(settings), settings)
                 for point_error in errors:
                     self._errors.add(point_error)
                 if model is None or errors:
@@ -262,6 +267,7 @@ class Exposures:
                 terms=_write_terms(tag_model, is_plug_in=self._has_plug_in(spec))
                 if model.write
                 else _NO_TERMS,
+                settings=settings,
                 step=number if is_derived else None,
             )
 

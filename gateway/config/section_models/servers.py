@@ -11,6 +11,7 @@ from gateway.config.form_hints import FormHints
 from gateway.config.keys.publish import Buffer, Report
 from gateway.config.model import UID_DESCRIPTION, Model, Name, defaults
 from gateway.config.section_models.links import Link
+from gateway.config.tags.dialect import Dialect
 from gateway.config.values import HostPort, Text
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
@@ -199,8 +200,7 @@ class Exposure(Model):
         common=("link",), refers={"link": ("server",)}, labels={"link": "Server"}
     )
 
-    signal_keys: ClassVar[Mapping[str, str]] = {}
-    """For each column of `signal`, the key of this entry or of a point that an imported signal list sets."""
+    table_dialect: ClassVar[Dialect] = Dialect()
 
     link: Name = Field(description="Name of a link with role: server.")
 
@@ -217,11 +217,6 @@ class Exposure(Model):
         return {}
 
     @classmethod
-    def signal_settings(cls, column: str, value: object) -> dict[str, object]:
-        """Return the keys that a cell of an imported signal list sets. A key with None is removed."""
-        return {cls.signal_keys[column]: value}
-
-    @classmethod
-    def servers_of(cls, name: str, link: ServerLink) -> dict[str, dict[str, object]]:  # noqa: ARG003
-        """Return each `server` of a link, with the keys of an entry that select it."""
+    def servers_of(cls, name: str, link: Mapping[str, object]) -> dict[str, dict[str, object]]:  # noqa: ARG003
+        """Return each `server` of a link's written keys, with the keys of an entry that select it."""
         return {name: {"link": name}}

@@ -5,12 +5,10 @@ import { button, openDialog, useStyles } from "./dialogs.js";
 import { chosen, field } from "./discovery.js";
 import { refreshDraft } from "./draft.js";
 import { element } from "./elements.js";
-import { signalPreview } from "./signal-list.js";
-import { changeCount, hint, notice, previewOf } from "./tag-files.js";
+import { hint, notice, previewOf, templateButton } from "./tag-files.js";
 
 const POLL_MS = 400;
 const TABLE = ""; // the format of an export
-const SIGNALS = "signal list"; // unlike the names of the drivers' formats, it has a space
 const BY_SUFFIX = {
   xlsx: "csv", xlsm: "csv", xlsb: "csv", xls: "csv", ods: "csv", tsv: "csv", txt: "csv", conf: "telegraf", toml: "telegraf", dcf: "eds",
   sdf: "tia", db: "tia", udt: "tia", scl: "tia", awl: "tia", asc: "tia", yaml: "homeassistant", yml: "homeassistant", json: "thingsboard",
@@ -33,11 +31,13 @@ export async function openImport(device = "", onJob = null) {
 
 class ImportDialog {
   #file = element("input", { type: "file", name: "file", onchange: () => this.#inspect(this.#file.files[0]) });
-  #format = element("select", { name: "format", onchange: () => this.#useFormat() }, option(TABLE, "Table of tags and devices"), option(SIGNALS, "Signal list (addresses on servers)"));
+  #format = element("select", { name: "format", onchange: () => this.#useFormat() }, option(TABLE, "Table of tags, or signal list"));
   #encoding = element("select", { name: "encoding", onchange: () => this.#preview() });
   #words = element("p", { className: "words" });
   #remove = element("input", { type: "checkbox", name: "remove", onchange: () => this.#preview() });
   #keep = element("input", { type: "checkbox", name: "keep", onchange: () => this.#preview() });
+  #octets = element("select", { name: "octets", onchange: () => this.#preview() },
+    option("", "Choose …"), option("high-first", "High octet first: 0.1.2 is 258"), option("low-first", "Low octet first: 2.1.0 is 258"));
   #address = element("input", { name: "address", autocomplete: "off", oninput: () => this.#preview() });
   #password = element("input", { name: "password", type: "password", autocomplete: "off" });
   #options = element("div", { className: "fields", oninput: () => this.#preview() });
@@ -46,7 +46,7 @@ class ImportDialog {
   #parts;
   #listing = null;
   #tools = [];
-  #upload = null; // the name, bytes and encodings of the file as it was when it was chosen
+  #upload = null; // the name, bytes and encodings of the file as it was when it was chosen, and the questions that it has raised
   #steps = 0;
 
   constructor(device, onJob) {
@@ -56,10 +56,12 @@ class ImportDialog {
       format: labelled("Format", this.#format),
       peer: element("div", { className: "fields" }, labelled("Device address", this.#address), labelled("Password, if an option names a user", this.#password)),
       encoding: element("div", {}, labelled("Encoding", element("small", {}, "The file does not state its encoding. Choose the one in which the words below are right."), this.#encoding), this.#words),
-      table: element("div", {}, hint(`Use the columns of an export, such as tag, at, type and unit.${device ? "" : " A list with the columns device, link, unit and use creates devices."} An empty cell removes that setting of a tag.`),
-        element("label", { className: "check" }, this.#remove, "Remove tags that are not in the file")),
-      signals: element("div", {}, hint("Each row has a tag and its addresses, in columns that start with a server's name, such as “scada address” and “scada type”. Empty cells and other columns change nothing."),
-        element("label", { className: "check" }, this.#keep, "Skip the rows that would move an address")),
+      table: element("div", {},
+        hint(`Each column is a key of the tags, such as at, type or unit${device ? "" : ", or a server's name and a key, such as “scada address” or “scada scale”"}. An empty cell removes a tag's setting${device ? "" : ", but keeps a server's. A list with the columns device, link, unit and use creates devices"}.`),
+        device ? null : templateButton()),
+      octets: labelled("Order of the octets", element("small", {}, "The file has addresses such as 10.2.31. Ask its author which octet comes first."), this.#octets),
+      remove: element("label", { className: "check" }, this.#remove, "Remove tags that are not in the file"),
+      keep: element("label", { className: "check" }, this.#keep, "Skip the rows that would move a server's address"),
       options: element("details", { className: "advanced" }, element("summary", {}, "Options"), this.#options),
     };
     this.dialog = openDialog("tag-import", device ? `Import tags into ${device}` : "Import",
@@ -124,6 +126,7 @@ class ImportDialog {
 
   #inspect(file) {
     this.#upload = null;
+    [this.#octets.value, this.#remove.checked, this.#keep.checked] = ["", false, false]; // the answers belong to one file
     this.#preview();
     if (!file) return;
     this.#step(`Reading ${file.name} …`, async () => {
@@ -135,12 +138,12 @@ class ImportDialog {
       });
       await this.#listFormats(facts.formats);
       if (file !== this.#file.files[0]) return;
-      this.#upload = { name: file.name, body, encodings: facts.encodings };
+      this.#upload = { name: file.name, body, encodings: facts.encodings, asked: new Set() };
       this.#encoding.replaceChildren(...facts.encodings.map(({ name, label, words }) => option(name, `${label}: ${words.slice(0, 2).join(", ")}`)));
       const suffix = file.name.split(".").pop().toLowerCase();
       const usual = BY_SUFFIX[suffix] || suffix;
       const likely = this.#tools.find(({ name }) => name === usual) ?? (this.device && (this.#tools.find(({ name }) => name.endsWith(usual)) ?? this.#tools[0]));
-      const format = facts.is_signal_list ? SIGNALS : facts.is_table || !likely ? TABLE : likely.name;
+      const format = facts.is_signal_list || facts.is_table || !likely ? TABLE : likely.name;
       if (format === this.#format.value || (this.#format.dataset.chosen && !this.#tool?.asks_device)) return this.#preview();
       this.#format.value = format;
       return this.#useFormat("");
@@ -158,42 +161,31 @@ class ImportDialog {
   #preview() {
     const [tool, upload] = [this.#tool, this.#upload];
     const encoding = !tool?.asks_device && upload?.encodings[this.#encoding.selectedIndex];
-    const signals = this.#format.value === SIGNALS;
-    const shown = { file: !tool?.asks_device, format: !this.device || upload, peer: tool?.asks_device, encoding, table: !tool && !signals, signals, options: tool?.options?.length };
-    for (const [name, part] of Object.entries(this.#parts)) part.hidden = !shown[name];
+    const shown = { file: !tool?.asks_device, format: !this.device || upload, peer: tool?.asks_device, encoding, table: !tool && !upload, options: tool?.options?.length };
+    for (const [name, part] of Object.entries(this.#parts)) part.hidden = !(shown[name] || (!tool && upload?.asked.has(name)));
     this.#words.replaceChildren(...(encoding?.words ?? []).map((word) => element("samp", {}, word)));
     if (tool) return this.#step("", () => this.#offer("Read", () => this.#convert(), this.#canConvert));
-    this.#offer("Add to the draft", () => this.#sendTable(true), false);
+    this.#offer("Add to the draft", null, false);
     if (!upload) return this.#step("", () => {});
-    return signals ? this.#sendSignals() : this.#sendTable(false);
+    return this.#sendTable();
   }
 
-  /** Previews a signal list, or saves it with the user's `answers`. */
-  #sendSignals(answers = null) {
+  /** Previews a table, or saves it with the user's `answers`. */
+  #sendTable(answers = null) {
     return this.#step(answers ? "Importing …" : "Checking …", async (isCurrent) => {
-      const moves = this.#keep.checked ? "keep" : "ask";
-      const query = new URLSearchParams({ file: this.#upload.name, encoding: this.#encoding.value, moves, save: Boolean(answers), ...answers });
-      const preview = await api("POST", `config/signals/import?${query}`, this.#upload.body);
+      const [upload, remove, moves] = [this.#upload, this.#remove.checked, this.#keep.checked ? "keep" : "ask"];
+      const query = new URLSearchParams({ device: this.device, file: upload.name, encoding: this.#encoding.value, octets: this.#octets.value, remove, moves, save: Boolean(answers), ...answers });
+      const preview = await api("POST", `config/tags/import?${query}`, upload.body);
       if (preview.is_saved) {
         await refreshDraft();
         this.dialog.close("saved");
       } else if (isCurrent()) {
-        this.#result.replaceChildren(...signalPreview(preview, (given) => this.#offer("Add to the draft", () => this.#sendSignals(given), Boolean(given))));
-      }
-    });
-  }
-
-  #sendTable(save) {
-    return this.#step(save ? "Importing …" : "Checking …", async (isCurrent) => {
-      const remove = this.#remove.checked;
-      const query = new URLSearchParams({ device: this.device, file: this.#upload.name, encoding: this.#encoding.value, remove, save });
-      const preview = await api("POST", `config/tags/import?${query}`, this.#upload.body);
-      if (preview.is_saved) {
-        await refreshDraft();
-        this.dialog.close("saved");
-      } else if (isCurrent()) {
-        this.#result.replaceChildren(...previewOf(preview, remove));
-        this.#next.disabled = Boolean(preview.error_count) || !changeCount(preview, remove);
+        for (const [name, applies] of [["octets", preview.needs_octets], ["remove", preview.missing.count], ["keep", preview.moves.length]]) {
+          if (applies) upload.asked.add(name);
+          this.#parts[name].hidden = !upload.asked.has(name);
+        }
+        if (preview.needs_octets) return this.#result.replaceChildren();
+        this.#result.replaceChildren(...previewOf(preview, remove, (given) => this.#offer("Add to the draft", () => this.#sendTable(given), Boolean(given))));
       }
     });
   }

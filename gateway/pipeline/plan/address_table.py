@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
+from gateway.config.resolve.served_tables import source_tag
 from gateway.config.site import ExposedPoint, Site
 from gateway.core.formatting import exact
 from gateway.core.values.scale import Scale
-from gateway.pipeline.plan.signal_list import source_of
+from gateway.pipeline.plan.tables.signal_list import point_cells
 
 
 class AddressTable(msgspec.Struct, frozen=True, kw_only=True):
@@ -18,8 +19,11 @@ class AddressTable(msgspec.Struct, frozen=True, kw_only=True):
     total: int  # the number of matching rows on all pages
 
 
-def address_table(site: Site, server: str, *, find: str = "") -> AddressTable:
-    """Return the rows of a server that contain all words of `find`. Columns without any text are left out."""
+def address_table(site: Site, server: str, *, find: str = "", is_file: bool = False) -> AddressTable:
+    """Return the rows of a server that contain all words of `find`. Columns without any text are left out.
+
+    In a file, a point has the columns of a signal list, so that it can be imported again.
+    """
     records = []
     protocol_columns: dict[str, str] = {}
     tag_columns: dict[str, str] = {}
@@ -28,6 +32,10 @@ def address_table(site: Site, server: str, *, find: str = "") -> AddressTable:
         for exposed in rule.points:
             tag_columns = _tag_cells(site, exposed)
             cells = rule.model.signal(exposed.model) or {"address": exposed.model.place(tag_columns["tag"])}
+            if is_file:
+                cells = point_cells(rule.model, exposed.model, exposed.settings, tag_columns["tag"])
+                cells = {f"{rule.model.server} {title}": cell for title, cell in cells.items()}
+                tag_columns |= {"expression": "", "scale": ""}
             protocol_columns |= cells
             records.append({"station": station, **cells, **tag_columns})
     names = dict.fromkeys(("station", *protocol_columns, *tag_columns))
@@ -39,7 +47,8 @@ def address_table(site: Site, server: str, *, find: str = "") -> AddressTable:
 
 
 def _tag_cells(site: Site, exposed: ExposedPoint) -> dict[str, str]:
-    model, source = exposed.model, source_of(site, exposed.point)
+    device, _, tag = source_tag(site, exposed).partition("/")
+    model, source = exposed.model, site.devices[device].tags[tag].point
     return {
         "tag": source.name,
         "tag unit": source.unit,

@@ -117,7 +117,7 @@ def test_an_import_keeps_long_forms_and_overrides_a_template(rig):
         b"b;long;4;;{high: 80}\n"
         b"b;short;2;;{high: {priority: urgent}}\n"
     )
-    preview = rig.request("POST tags/import", table, save="true")[1]
+    preview = rig.request("POST tags/import", table, save="true", confirm_outputs="true")[1]
     assert preview["errors"] == []
     assert "scale 0.5 → 0.25" in preview["changed"]["first"][0]
     text = rig.draft_text()

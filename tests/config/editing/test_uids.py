@@ -14,14 +14,15 @@ from drivers.modbus.config import ModbusDevice
 from gateway.config.editing.document import EditError
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.workspace import Workspace
+from gateway.config.imports.review import Review
 from gateway.config.load import check, load
 from gateway.config.resolve.outlines import outline_of
 from gateway.core.changes.outline import Succession
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.tables.site_tags import TagTables
+from gateway.pipeline.plan.tables.table_import import TableImport
 from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
-from gateway.pipeline.plan.tables.tag_table import TagImport
 from tests.config.editing.edit_rig import edit
 from tests.config.editing.edit_rig import operation as op
 
@@ -261,7 +262,9 @@ def test_an_imported_table_neither_drops_nor_copies_a_uid(row, device, tag, iden
         MAIN, {MAIN.name: edit(SITE, op("rename", "devices.a.tags.x", "w")).encode()}, kinds()
     )
     sheet = read_tag_sheet(f"device,tag,uid,at,type\n{row},hr:9,int16\n".encode(), "tags.csv")
-    operations = TagImport(TagTables(workspace), sheet, device=device).operations
+    operations = TableImport(
+        TagTables(workspace), sheet, Review(), workspace.site, device=device
+    ).operations()
     assert (
         site_of(apply_operations(workspace, operations).files[MAIN.name].decode()).identities.of(tag)
         == identity

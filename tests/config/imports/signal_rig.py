@@ -16,6 +16,7 @@ links:
   centre: {driver: iec104, role: server, listen: "127.0.0.1:0"}
   scada: {driver: dnp3, role: outstation, listen: "127.0.0.1:0", local: 10, masters: {one: 1},
           outstations: {bay-2: 11}}
+  ua: {driver: opcua, role: server, listen: "127.0.0.1:0"}
   hmi: {driver: modbus, role: server, listen: "127.0.0.1:0"}
 devices:
   bay:

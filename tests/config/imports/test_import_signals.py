@@ -51,7 +51,7 @@ def test_an_export_fills_the_servers_of_another_site(site, bare):
         csv.DictReader(io.StringIO(site.export().decode()))
     )
     assert bare.points("centre")["bay/breaker"].write
-    assert not bare.points("scada")["bay/breaker"].write  # the tag is writable, but the row has no command
+    assert bare.points("scada")["bay/breaker"].select
 
 
 def test_a_change_keeps_the_keys_points_and_comments_that_the_sheet_omits(site):
@@ -99,7 +99,7 @@ def test_a_command_address_moves_only_if_that_is_accepted_and_confirmed(site, ta
 
 def test_another_type_of_a_command_needs_a_confirmation(site):
     output = site.run("tag,centre type\nbay/breaker,double", "--yes --accept '*'", code=78)
-    assert "takes commands at 200 (common address 1) as double instead of single" in output
+    assert "takes commands at 200 (common address 1) with type single -> double" in output
 
 
 def test_a_point_takes_commands_only_with_a_command_address_and_a_writable_tag(bare):
@@ -133,7 +133,7 @@ def test_moving_one_tag_of_a_pattern_keeps_the_others_in_place(site):
 
 def test_two_tags_exchange_their_addresses_only_together(site):
     table = "tag,centre address\nbay/u2,102\nbay/u3,101\n"
-    assert "for both bay/u2 and bay/u3 (row 3)" in site.run(
+    assert "row 3: found bay/u3 at 102, which bay/u2 already uses" in site.run(
         table, "--yes --accept bay/u2 --keep '*'", code=78
     )
     site.run(table, ALL)
@@ -178,11 +178,11 @@ def test_a_second_row_serves_a_tag_at_a_second_address(site):
         ("tag,scada address\nbay/u22,ai:7", "row 2, tag: found the unknown tag 'bay/u22'"),
         (
             "tag,scada address\nbay/u2,ai:7\nbay/u3,ai:7",
-            "row 3, scada address: found ai:7 for both bay/u3 and",
+            "row 3: found bay/u3 at ai:7, which bay/u2 already uses",
         ),
-        ("tag,scada address\nbay/u2,ai:0", "both bay/u2 and bay/u1 (not in the file)"),
-        ("tag,hmi address,hmi type\nbay/u2,hr:1,int16", "unit 1 hr:1 for both bay/u2 and bay/u1"),
-        ("tag,scada address\nbay/u2,7", "row 2, scada address: found the number 7, expected a point"),
+        ("tag,scada address\nbay/u2,ai:0", "row 2: found bay/u2 at ai:0, which bay/u1 already uses"),
+        ("tag,hmi address,hmi type\nbay/u2,hr:1,int16", "row 2: found bay/u2, which overlaps bay/u1"),
+        ("tag,scada address\nbay/u2,7", "row 2, scada address: found '7', expected a point"),
         ("tag,scada address,scada class\nbay/u2,ai:7,4", "row 2, scada class: found the number 4"),
         (
             "tag,centre address,centre type\nbay/trip,7,single",
@@ -194,7 +194,7 @@ def test_a_second_row_serves_a_tag_at_a_second_address(site):
         ("tag,scada command address\nbay/reset,bo:2", "found a command address without an address"),
         ("tag,scada address\nbay/u2,#REF!", "its formula failed"),
         ("tag,scada address\nbay/u2,ai:7,x", "found more cells than titles"),
-        ("tag,ioa\nbay/u2,7", "found no column of a server, expected titles such as 'centre address'"),
+        ("tag,text\nbay/u2,a", "found no column of a server, expected titles such as 'centre address'"),
         ("tag,hmi address,hmi address\nbay/u2,7,8", "found this column twice"),
         ("signal,ioa\nbay/u2,7", "expected one such as tag,scada address"),
         ("tag,scada address\nbay/name,ai:7", "bay/name"),
@@ -225,7 +225,7 @@ TEXT = "\r\n".join(";".join(map(str, row)) for row in ROWS)
     ids=["bom", "cp1252", "utf-16", "headings", "decimals", "case", "xlsx"],
 )
 def test_files_as_spreadsheets_save_them(bare, data):
-    assert "Columns that are not imported: text." in bare.run(data)
+    assert "The column 'text' is ignored" in bare.run(data)
     assert {tag: point.at for tag, point in bare.points("centre").items()} == {"bay/u1": 1001}
 
 

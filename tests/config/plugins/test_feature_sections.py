@@ -16,7 +16,7 @@ from gateway.config.secrets.inventory import read_inventory
 from gateway.pipeline.plan.advice.dead_ends import dead_ends
 from gateway.pipeline.plan.compiled import compile_site, is_unchanged_on_disk
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.signal_list import HEADINGS, signal_list
+from gateway.pipeline.plan.tables.signal_list import HEADINGS, signal_list
 from tests.config.kinds import kinds as few_kinds
 from tests.config.loading import HEAD, errors, written
 from tests.kit.simulate.simulator import COMMAND

@@ -29,15 +29,22 @@ def test_moves_and_commands_must_be_ticked(open_page, console, tmp_path):
     require("axe-core")
     page = open_page("erik", "devices", bypass_csp=True)
     page.click("[data-action=import]")
+    with page.expect_download() as download:
+        page.click("#tag-import button:text('Download a template')")
+    download.value.save_as(file := tmp_path / "template.xlsx")
+    page.set_input_files("#tag-import [name=file]", file)
+    page.wait_for_selector("#tag-import :text('There is nothing to import')")
+
     heads = "tag;centre address;centre type;centre command address\n"
     (file := tmp_path / "wrong.csv").write_text(f"{heads}oven/<b>x</b>;1;float;\n")
     page.set_input_files("#tag-import [name=file]", file)
     page.wait_for_selector("#tag-import td:has-text('oven/<b>x</b>')")
     assert page.is_disabled(SAVE)
 
-    rows = "oven/r2;101;float;\noven/sp;200;scaled;5200\noven/r4;300;float;5300\n"
+    rows = "oven/r2;0.0.101;float;\noven/sp;200;scaled;5200\noven/r4;300;float;5300\n"
     (file := tmp_path / "list.csv").write_text(heads + rows)
     page.set_input_files("#tag-import [name=file]", file)
+    page.select_option("#tag-import [name=octets]", "high-first")
     page.check("#tag-import [name=moves]")
     assert page.is_disabled(SAVE)
     page.add_script_tag(path=SCRIPT)

@@ -207,8 +207,8 @@ def test_the_server_page_has_the_clients_and_the_addresses_that_they_read(consol
     text = vera("GET", "servers/scada/addresses.csv").body.decode()
     assert text[0] == "\ufeff"  # otherwise Excel reads it in the local code page
     rows = list(csv.DictReader(io.StringIO(text[1:])))
-    assert [(row["address"], row["tag"], row["scale"], row["access"]) for row in rows[:4]] == [
-        ("hr:0", "oven/level", "raw * 0.1", "read"),
+    assert [(row["scada address"], row["tag"], row["scada scale"], row["access"]) for row in rows[:4]] == [
+        ("hr:0", "oven/level", "0.1", "read"),
         ("hr:1", "oven/sp", "", "read, write"),
         ("hr:10", "oven/r2", "", "read"),
         ("hr:12", "oven/r3", "", "read"),
@@ -218,6 +218,7 @@ def test_the_server_page_has_the_clients_and_the_addresses_that_they_read(consol
         assert b"=1+1" in book.read("xl/sharedStrings.xml")
     table = vera("GET", "servers/scada/addresses?find=OVEN/R&offset=5").json
     assert (table["total"], [row[1] for row in table["rows"]]) == (6, ["hr:20"])
+    assert "raw * 0.1" in vera("GET", "servers/scada/addresses").json["rows"][0]
     assert vera.page("/servers/plc").code == 404
     assert b"Clients" not in vera.page("/servers/scada").body
 

@@ -12,11 +12,20 @@ from gateway.config.imports.review import Review
 from gateway.config.site import Site
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.signals.signal_import import SignalImport
-from gateway.pipeline.plan.signals.signal_sheet import read_signal_sheet
+from gateway.pipeline.plan.tables.site_tags import TagTables
+from gateway.pipeline.plan.tables.table_import import TableImport
+from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
 from tests.parsers.entry import Entry
 
-COVERS = ("gateway/pipeline/plan/signals", "gateway/config/editing/exposed_points.py")
+COVERS = (
+    *(
+        f"gateway/pipeline/plan/tables/{name}.py"
+        for name in ("table_import", "columns", "tag_rows", "point_rows", "listed_points")
+    ),
+    "gateway/config/editing/exposed_points.py",
+    "drivers/iec104/dialect.py",
+    "drivers/dnp3/dialect.py",
+)
 SITE = b"""\
 version: 1
 gateway: {name: gw}
@@ -35,6 +44,8 @@ LISTS = [
     b"tag,i common address,i address,i type,i group,i command address\na/u1,1,3,single,2,\na/q,1,6,double,,7",
     b"tag;d address;d class;d command address\na/q;bo:1;2;bo:1\na/u2;bi:1;;",
     b"tag,m unit,m address,m type,m command address\na/u1,2,hr:1 bit 2,bool,\na/q,1,40003,int16 BADC,hr:2",
+    b"tag;CA;IOA;TI;i select;d type;d index\na/q;2;0.1.2;M_SP_NA_1;;BI;4\na/q;2;0.1.3;45;x;CROB;1",
+    b"device,tag,at,type,write,scale.factor,d address,d scale\na,v,hr:4,int16,yes,0.1,AO4,0.1",
 ]
 
 
@@ -51,7 +62,8 @@ def _site() -> Site:
 
 def signal_list(data: bytes) -> None:
     workspace = _workspace()
-    result = SignalImport(workspace, _site(), read_signal_sheet(data, "a", None), Review(accept=["*"]))
+    sheet, review = read_tag_sheet(data, "a"), Review(accept=["*"])
+    result = TableImport(TagTables(workspace), sheet, review, _site, octets="high-first")
     if not result.errors:
         apply_operations(workspace, result.operations())
 

@@ -47,6 +47,15 @@ def faults_with_paths(workspace: Workspace, lines: Sequence[str], *, directory: 
     ]
 
 
+def fault_parts(fault: Fault) -> tuple[Path, str, str]:
+    """Return a fault's field path, its text without its position, and its text with it."""
+    return (
+        fault.path,
+        f"found {fault.found}, expected {fault.expected}" if fault.found else fault.text,
+        fault.text,
+    )
+
+
 def blocking_faults(
     errors: Sequence[Fault], earlier: Sequence[Fault], edit: EditResult, workspace: Workspace
 ) -> list[Fault]:

@@ -19,7 +19,6 @@ from gateway.api.management.editor.configuration_draft_files import DraftFiles
 from gateway.api.management.editor.configuration_edit_routes import EditRoutes
 from gateway.api.management.editor.configuration_editor import DraftEditor
 from gateway.api.management.editor.configuration_files import ConfigurationFiles
-from gateway.api.management.editor.configuration_signals import SignalRoutes
 from gateway.api.management.editor.configuration_tag_files import TagFileRoutes
 from gateway.api.management.restart import RestartRoutes
 from gateway.api.ports import Configuration, Ports
@@ -74,7 +73,6 @@ def configuration_resource(
             *restart.routes(),
             *EditRoutes(editor).routes(),
             *TagFileRoutes(editor, worker).routes(),
-            *SignalRoutes(editor, worker).routes(),
         ],
         try_out=configuration.try_out,
         worker=worker,

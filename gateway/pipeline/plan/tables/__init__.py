@@ -1,5 +1,5 @@
-"""Tags as CSV files and workbooks, and the table readers that importers share.
+"""Tables of tags and of served points as CSV files and workbooks, and the table readers that importers share.
 
-Start with `site_tags`, which converts tags to rows, and `tag_table`, which imports rows. `tag_sheet` finds
-the rows of a file, and `workbook` reads sheets.
+Start with `table_import`. `tag_sheet` finds the rows of a file, and `columns` the meaning of its titles.
+`tag_rows` and `point_rows` compare the rows with the site. `site_tags` and `signal_list` export it.
 """

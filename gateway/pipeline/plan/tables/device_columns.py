@@ -8,15 +8,16 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Iterable
-from functools import cache
 from typing import Any, Final, NamedTuple
 
 from gateway.config.editing.document import Path
 from gateway.config.editing.operations import Operation
 from gateway.config.editing.short_forms import Settings, merged
 from gateway.config.model import UID, Model
+from gateway.config.models import Device
 from gateway.config.parsing.scalars import clip
 from gateway.config.resolve.identities import driver_of
+from gateway.config.tags.dialect import CellError
 from gateway.core.encoding.csv_reader import Row
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.site_tags import TagTables
@@ -24,12 +25,10 @@ from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, TagShe
 
 _LINK: Final = "link"
 _NAMES: Final = frozenset({(_LINK,), ("use",)})  # always text
-_FORMATTED_INTEGER: Final = re.compile(r"([0-9]{1,15})(?:[.,]00?)?")  # 010 or 10,0, but not 1,000
 _SIMILARITY_MIN: Final = 0.75  # of a misspelt key: `unti` has it, and `notes` compared with `host` does not
 _SETTING_WORDS: Final = frozenset(
     {"map", "scan", "baud", "slave", "slaveid", "ip", "addr", "address", "port", "unit", "host", "disabled"}
 )
-_Types = dict[tuple[str, ...], set[str]]
 
 
 class _Column(NamedTuple):
@@ -53,7 +52,7 @@ class DeviceColumns:
         self._errors: Final = errors
         self._new: Final[dict[tuple[str, str], _Entry]] = {}
         self._ignored: Final[dict[str, dict[str, None]]] = {}  # the columns that differ, by existing device
-        self.unknown: Final[set[int]] = set()  # ignored columns, such as `remarks`
+        self.unknown: Final[dict[int, str]] = {}  # ignored columns, such as `remarks`
         header = sheet.header
         known_keys = set() if TAG in header.cells else _known_keys(tables, sheet)
         places: dict[tuple[str, tuple[str, ...]], int] = {}
@@ -63,7 +62,7 @@ class DeviceColumns:
                 if title in {DEVICE, ""} or TAG in header.cells:
                     continue
                 if not _resembles_key(owner, known_keys, has_unit="unit" in header.cells):
-                    self.unknown.add(at)
+                    self.unknown[at] = title
                     continue
                 owner, keys = DEVICE, title.split(".")
             if keys[0] in {UID, "tags"}:
@@ -72,6 +71,10 @@ class DeviceColumns:
             column = self.columns[at] = _Column(title, f"{owner}s", tuple(keys))
             if places.setdefault(column[1:], at) != at:
                 errors.append(RowError(header.number, title, "found this column twice, expected it once"))
+
+    def has(self, key: str) -> bool:
+        """Return whether the table has a column for a key of its devices."""
+        return any(column[1:] == ("devices", (key,)) for column in self.columns.values())
 
     def cell(self, row: Row, key: str) -> str:
         """Return a row's cell for a key of its device, or an empty string."""
@@ -88,13 +91,16 @@ class DeviceColumns:
                     if cell:
                         self._read(device, row, column, cell)
         return [
-            Operation("add", path, self._settings(entry, self._types(*path), uses_commas=uses_commas))
+            Operation("add", path, self._settings(entry, self._model(*path), uses_commas=uses_commas))
             for path, entry in self._new.items()
         ]
 
     def notes(self) -> list[str]:
-        """Return a note for each existing device that has other settings in the file."""
+        """Return a note for each unknown column, and each existing device with other settings in the file."""
         return [
+            f"The column '{clip(title)}' is ignored, because devices have no such key."
+            for title in self.unknown.values()
+        ] + [
             f"The device {name} exists and keeps its settings. The file differs in: {', '.join(titles)}."
             for name, titles in self._ignored.items()
         ]
@@ -134,32 +140,25 @@ class DeviceColumns:
             return self._tables.workspace.text_at(path)
         return next((cell for column, (cell, _) in entry.cells.items() if column.keys == tuple(keys)), "")
 
-    def _types(self, section: str, name: str) -> _Types:
-        """Return the types of the keys of a new device or link, which depend on its driver."""
+    def _model(self, section: str, name: str) -> type[Model]:
+        """Return the model of a new device or link, which depends on its driver."""
         kinds, is_device = self._tables.workspace.kinds, section == "devices"
         driver = (
             driver_of(self._text_at, kinds, name) if is_device else self._text_at((section, name, "driver"))
         )
         models = kinds.drivers.get(driver)
-        return {} if models is None else _key_types(models.device if is_device else models.link)
+        return Device if models is None else models.device if is_device else models.link
 
-    def _settings(self, entry: _Entry, types: _Types, *, uses_commas: bool) -> Settings:
+    def _settings(self, entry: _Entry, model: type[Model], *, uses_commas: bool) -> Settings:
         settings: Settings = {}
         for column, (cell, row) in entry.cells.items():
-            is_text = (
-                column.keys in _NAMES
-                or column.keys[:-1] == ("attributes",)
-                or types.get(column.keys) == {"string"}
-            )
             try:
-                value = tag_cells.value_of_cell("", cell, uses_commas=uses_commas)
-            except tag_cells.CellError as error:
+                value = tag_cells.value_for(model, ".".join(column.keys), cell, uses_commas=uses_commas)
+            except CellError as error:
                 self._errors.append(RowError(row, column.title, str(error)))
                 continue
-            if is_text and not isinstance(value, str):
+            if (column.keys in _NAMES or column.keys[:-1] == ("attributes",)) and not isinstance(value, str):
                 value = cell
-            elif types.get(column.keys) == {"integer"} and (integer := _integer(cell)) is not None:
-                value = integer
             for key in reversed(column.keys):
                 value = {key: value}
             if value != {"defaults": {}}:
@@ -191,22 +190,9 @@ def _resembles_key(title: str, keys: set[str], *, has_unit: bool) -> bool:
     return bool(difflib.get_close_matches(title, {*keys, DEVICE, UID, "tags", "use"}, 1, _SIMILARITY_MIN))
 
 
-@cache
-def _key_types(model: type[Model]) -> _Types:
-    """Return the JSON Schema types of each key, other than null."""
-    return {
-        (key,): {str(option.get("type")) for option in schema.get("anyOf", [schema])} - {"null"}
-        for key, schema in model.model_json_schema().get("properties", {}).items()
-    }
-
-
-def _integer(cell: str) -> int | None:
-    return int(match[1]) if (match := _FORMATTED_INTEGER.fullmatch(cell)) else None
-
-
 def _has_value(settings: Any, keys: tuple[str, ...], cell: str) -> bool:
     for key in keys:
         settings = settings.get(key, {}) if isinstance(settings, dict) else {}
-    if isinstance(settings, int) and _integer(cell) == settings:
+    if isinstance(settings, int) and re.fullmatch(f"0*{settings}([.,]00?)?", cell):
         return True
     return cell == settings or tag_cells.is_unchanged("", cell, settings)

@@ -15,6 +15,7 @@ from gateway.config.mapfiles.maps import Maps, load_map
 from gateway.config.model import UID
 from gateway.config.parsing.tree import Mapping, Scalar, merge_nodes, to_python
 from gateway.config.resolve.identities import device_takes_uid, driver_of
+from gateway.config.tag import Tag
 from gateway.config.tags.virtual import VIRTUAL_KEYS
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.spreadsheet import Cell
@@ -119,9 +120,15 @@ class TagTables:
         """Return whether `uid` is the identity of a device's tags."""
         return device_takes_uid(self.workspace.text_at, self.workspace.kinds, device, "tag")
 
+    def tag_model(self, device: str) -> type[Tag]:
+        """Return the model of a device's tags, or the common one if it has no driver."""
+        kinds = self.workspace.kinds
+        models = kinds.drivers.get(driver_of(self.workspace.text_at, kinds, device))
+        return Tag if models is None else models.tag
+
     def is_key(self, key: str) -> bool:
         """Return whether a tag of one of the site's drivers can have a key."""
-        shape = self._entries.values.shape_at(("devices", "", "tags", "", key))
+        shape = self._entries.values.shape_at(("devices", "", "tags", "", key.partition(".")[0]))
         return shape is not None or key in {*VIRTUAL_KEYS, "repeat"}
 
     def table(self, devices: Sequence[str]) -> tuple[list[str], list[list[Cell]]]:

@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Iterable
+from functools import cache
 from typing import Any, Final
 
+from gateway.config.editing.short_forms import Settings, with_value
 from gateway.config.editing.style import format_inline, format_scalar
+from gateway.config.model import Model
+from gateway.config.models import Exposed
 from gateway.config.parsing.reader import read_text
 from gateway.config.parsing.scalars import ScalarError, clip, resolve
 from gateway.config.parsing.tree import to_python
-from gateway.core.encoding.csv_reader import clean_cell
+from gateway.config.tag import Tag
+from gateway.config.tags.dialect import CellError
+from gateway.core.encoding.csv_reader import Row, clean_cell
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT
 from gateway.pipeline.plan.tables.spreadsheet import Cell, plain_cell
 
@@ -30,10 +37,10 @@ _ASCII_DIGITS: Final = {0xFEE0 + ord(sign): sign for sign in "0123456789+-.,"} |
 _BOOLS: Final = dict.fromkeys(("true", "wahr", "vrai", "verdadero", "vero", "waar"), True) | dict.fromkeys(
     ("false", "falsch", "faux", "falso", "onwaar"), False
 )
-
-
-class CellError(ValueError):
-    """A cell has no unambiguous value."""
+ANSWERS: Final = _BOOLS | dict.fromkeys(("yes", "y", "ja", "oui", "si", "sí", "sì"), True)
+ANSWERS.update(dict.fromkeys(("no", "n", "nein", "non", "nee"), False))
+FLAGS: Final = ANSWERS | {"x": True, "1": True, "0": False}  # in the column of a key that is true or false
+_INTEGER: Final = re.compile(r"([0-9]{1,15})(?:[.,]00?)?")  # 010 or 10,0, but not 1,000
 
 
 def cell_of(key: str, value: Any) -> Cell:
@@ -48,7 +55,11 @@ def cell_of(key: str, value: Any) -> Cell:
 
 def is_unchanged(key: str, cell: str, value: Any) -> bool:
     """Return whether a clean cell is the export of `value`, perhaps as a spreadsheet has saved it again."""
-    exported = cell_of(key, value)
+    return is_exported(cell, cell_of(key, value))
+
+
+def is_exported(cell: str, exported: Cell) -> bool:
+    """Return whether a clean cell is an exported one, perhaps as a spreadsheet has saved it again."""
     if cell == plain_cell(clean_cell(str(exported))):
         return True
     if isinstance(exported, str):  # a spreadsheet drops leading zeros
@@ -56,10 +67,10 @@ def is_unchanged(key: str, cell: str, value: Any) -> bool:
     return cell.replace(",", ".") in {repr(exported), f"{exported:.15g}"}
 
 
-def has_decimal_comma(cell: str) -> bool:
-    """Return whether a cell is a number that can only be read with a decimal comma."""
-    cell = cell.translate(_ASCII_DIGITS)
-    return _COMMA.fullmatch(cell) is not None and _GROUPED.fullmatch(cell) is None
+def uses_commas(rows: Iterable[Row], columns: Collection[int]) -> bool:
+    """Return whether these columns have a number that can only be read with a decimal comma."""
+    cells = {row.cells[at].translate(_ASCII_DIGITS) for row in rows for at in columns if at < len(row.cells)}
+    return any(_COMMA.fullmatch(cell) and not _GROUPED.fullmatch(cell) for cell in cells)
 
 
 def is_text_key(key: str) -> bool:
@@ -107,6 +118,61 @@ def value_of_cell(key: str, cell: str, *, uses_commas: bool = False) -> Any:
         return _BOOLS[cell.lower()] if cell.lower() in _BOOLS else resolve(cell)
     except ScalarError:  # leading zeros, as in the coil 00005
         return cell
+
+
+def value_for(model: type[Model], key: str, cell: str, *, uses_commas: bool = False) -> Any:
+    """Like `value_of_cell`, but the types that a model accepts for the key decide. Raises `CellError`."""
+    types, choices = _accepted(model).get(key, (set(), {}))
+    try:
+        value = value_of_cell(key if issubclass(model, Tag | Exposed) else "", cell, uses_commas=uses_commas)
+    except CellError as error:
+        raise CellError(str(error), key) from None
+    if types == {"boolean"}:
+        return FLAGS.get(cell.lower(), value)
+    if "integer" in types and "number" not in types and (match := _INTEGER.fullmatch(cell)):
+        return match[1] if "string" in types and isinstance(value, str) else int(match[1])
+    if isinstance(value, str):
+        return choices.get(value.lower(), value)
+    is_text = types == {"string"} or (
+        isinstance(value, float) and "integer" in types and "number" not in types
+    )
+    return cell if is_text and value is not None else value
+
+
+@cache
+def _accepted(model: type[Model]) -> dict[str, tuple[set[str], dict[str, str]]]:
+    """Return the JSON Schema types of each key, other than null, and its choices by their lower case."""
+    accepted = {}
+    for key, schema in model.model_json_schema().get("properties", {}).items():
+        options = schema.get("anyOf", [schema])
+        names = [name for option in options for name in option.get("enum", ()) if isinstance(name, str)]
+        choices = {name.lower(): name for name in names}
+        types = {str(option.get("type")) for option in options} - {"null"}
+        accepted[key] = types, choices if len(choices) == len(names) else {}
+    return accepted
+
+
+def key_in(settings: Any, key: str) -> Any:
+    """Return the value of a key such as `write.mode`, or None."""
+    for part in key.split("."):
+        settings = settings.get(part) if isinstance(settings, dict) else None
+    return settings
+
+
+def with_key(settings: Settings, key: str, value: Any) -> Settings:
+    """Return a copy in which a key such as `write.mode` is set, or removed by None. Raises `CellError`."""
+    parent, _, last = key.rpartition(".")
+    if value is None:
+        mapping = key_in(settings, parent) if parent else settings
+        rest = (
+            {name: item for name, item in mapping.items() if name != last}
+            if isinstance(mapping, dict)
+            else mapping
+        )
+        return with_key(settings, parent, rest) if parent else rest
+    if (result := with_value(settings, tuple(key.split(".")), value)) is None:
+        raise CellError(f"found a part of {parent}, expected all of it in one column", key)
+    return result
 
 
 def _reads_as_text(text: str) -> bool:

@@ -26,7 +26,7 @@ TITLES_MAX: Final = 1000
 _TITLE_ROWS_MAX: Final = 20
 _TAG_ALIASES: Final = {"name": TAG, "tag_name": TAG, "address": "at"}
 _DEVICE_ALIASES: Final = {"name": DEVICE, "device_name": DEVICE, "unit_id": "unit", "template": "use"}
-_EXAMPLE: Final = "device,tag,at,type,unit, or device,link,unit,use for a list of devices"
+_EXAMPLE: Final = "tag,scada address, or device,tag,at,type,unit, or device,link,unit,use"
 
 
 class RowError(msgspec.Struct, frozen=True):
@@ -49,9 +49,9 @@ class TagSheet(msgspec.Struct, frozen=True):
 
 
 def read_tag_sheet(
-    data: bytes, file: str, encoding: str | None = None, *, sheet: str | None = None, example: str = _EXAMPLE
+    data: bytes, file: str, encoding: str | None = None, *, sheet: str | None = None
 ) -> TagSheet:
-    """Read a table of tags. `example` is a header for the error message. Blocks. Raises `ConfigError`."""
+    """Read a CSV file or a workbook. Blocks. Raises `ConfigError`."""
     notes: list[str] = []
     if is_workbook(data):
         book = read_sheets(data, file, sheet, rows_max=ROWS_MAX + _TITLE_ROWS_MAX)
@@ -67,7 +67,7 @@ def read_tag_sheet(
         rows = list(islice(read_table(text, file, _header_width).rows, ROWS_MAX + _TITLE_ROWS_MAX + 1))
     index = _header_index(rows)
     if index is None:
-        raise ConfigError(f"{file}: found no header with the column 'tag', expected one such as {example}")
+        raise ConfigError(f"{file}: found no header with the column 'tag', expected one such as {_EXAMPLE}")
     header = Row(rows[index].number, _titles(rows[index]))
     if sum(map(bool, header.cells)) > TITLES_MAX:
         raise ConfigError(
@@ -84,6 +84,15 @@ def read_tag_sheet(
         "address" not in written and not written.isdisjoint({TAG, DEVICE})
     )
     return TagSheet(header, body, notes, is_native)
+
+
+def names_tags(sheet: TagSheet, *, is_certain: bool = False) -> bool:
+    """Return whether a table has names such as `device/tag`: any, or most if it could be another table."""
+    titles = sheet.header.cells
+    names = [cell_at(row, titles.index(TAG)) for row in sheet.rows] if TAG in titles else []
+    if is_certain or DEVICE in titles:
+        return 2 * sum(bool(re.fullmatch(r"[\w.-]+/[\w.-]+", name)) for name in names) > len(names)
+    return any("/" in name for name in names)
 
 
 def cell_at(row: Row, at: int) -> str:

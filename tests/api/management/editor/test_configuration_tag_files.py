@@ -65,7 +65,13 @@ def test_an_export_recreates_its_tags_in_another_device(rig):
     rig.main.write_text(
         RICH.replace("user:planted@", "").replace(" a\\nb ", "a\\nb") + "  copy: {link: plc, unit: 3}\n"
     )
-    preview = upload(rig, rig.request("GET tags/export", device="oven")[1], device="copy", save="true")
+    data = rig.request("GET tags/export", device="oven")[1]
+    preview = upload(rig, data, device="copy", save="true")
+    assert (preview["outputs"], preview["is_saved"]) == (
+        ["copy/mode  becomes writable, with write: {}"],
+        False,
+    )
+    preview = upload(rig, data, device="copy", save="true", confirm_outputs="true")
     assert (preview["errors"], preview["is_saved"]) == ([], True)
     original, copy = (
         {tag["key"]: tag["value"] for tag in rig.entries("devices", name, "tags")["entries"]}
