@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import ClassVar, Final
 
 from drivers.dnp3.point_address import FAMILIES
-from gateway.config.tags.dialect import COMMAND_AT, CellError, Cells, Dialect, OctetOrder
+from gateway.config.parsing.table_dialect import COMMAND_AT, CellError, Cells, Dialect, OctetOrder
 
 _COMMANDS: Final = {"crob": "bo", "aob": "ao"}
 _TYPES: Final = {name: key for key in FAMILIES for name in (key, FAMILIES[key].words)} | _COMMANDS
@@ -40,3 +40,7 @@ class Dnp3Dialect(Dialect):
                 if key == "at" and not _COMMANDS.keys().isdisjoint({named, match[1]}):
                     result["write"] = cells.get("write") or "yes"
         return result
+
+    def classify(self, type_name: object) -> tuple[object, bool]:
+        name = str(type_name).lower().partition(":")[0]  # an address has its type
+        return name in {"bi", "dbi", "crob"}, name in _COMMANDS

@@ -15,7 +15,7 @@ from gateway.config.form_hints import FormHints
 from gateway.config.model import Name
 from gateway.config.models import Exposed, Exposure
 from gateway.config.parsing.scalars import format_choices
-from gateway.config.tags.dialect import Dialect
+from gateway.config.parsing.table_dialect import Dialect
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.values.conversion import WireForm

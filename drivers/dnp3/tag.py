@@ -7,15 +7,15 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
 
-from drivers.dnp3.point_address import PointAddress, PointAddressField
 from drivers.dnp3.dialect import Dnp3Dialect
+from drivers.dnp3.point_address import PointAddress, PointAddressField
 from drivers.dnp3.quality import Flags
 from drivers.dnp3.wire.terms import Flag
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.intermediate_key import SwitchgearTag
 from gateway.config.model import Model, Name
+from gateway.config.parsing.table_dialect import Dialect
 from gateway.config.tag import Write
-from gateway.config.tags.dialect import Dialect
 from gateway.config.values import Duration
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType

@@ -7,7 +7,14 @@ from collections.abc import Mapping
 from typing import ClassVar, Final
 
 from drivers.iec104.information import parse_type
-from gateway.config.tags.dialect import COMMAND_AT, CellError, Cells, Dialect, OctetOrder, OctetOrderError
+from gateway.config.parsing.table_dialect import (
+    COMMAND_AT,
+    CellError,
+    Cells,
+    Dialect,
+    OctetOrder,
+    OctetOrderError,
+)
 
 _OCTETS: Final = re.compile(r"([0-9]{1,4})[./-]([0-9]{1,4})[./-]([0-9]{1,4})")
 _TYPE_NUMBER: Final = re.compile(r"(?i)(?:TI ?)?<?([0-9]{1,3})(?:[.,]00?)?>?")

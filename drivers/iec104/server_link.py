@@ -20,7 +20,7 @@ from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS, certificate_f
 from gateway.config.keys.networks import Network, NetworkField
 from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
-from gateway.config.tags.dialect import Dialect
+from gateway.config.parsing.table_dialect import Dialect
 from gateway.config.values import Duration, FileRef, HostPort, Size, host_port, wrap_in_list
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem

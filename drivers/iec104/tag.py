@@ -25,8 +25,8 @@ from gateway.config.form_hints import FormHints
 from gateway.config.keys.intermediate_key import SwitchgearTag
 from gateway.config.model import Model
 from gateway.config.parsing.scalars import did_you_mean, format_choices, format_value
+from gateway.config.parsing.table_dialect import Dialect
 from gateway.config.tag import Write
-from gateway.config.tags.dialect import Dialect
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType

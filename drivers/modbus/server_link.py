@@ -29,7 +29,7 @@ from gateway.config.keys.lines import (
 from gateway.config.keys.networks import NetworkField
 from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.parsing.scalars import format_value
-from gateway.config.tags.dialect import Cells, Dialect, OctetOrder
+from gateway.config.parsing.table_dialect import Cells, Dialect, OctetOrder
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem, split_found_expected

@@ -18,7 +18,7 @@ from gateway.config.editing.workspace import Workspace
 from gateway.config.imports.review import Review
 from gateway.config.load import ConfigErrors
 from gateway.config.parsing.bounded_read import TABLE_BYTES_MAX, read_bounded
-from gateway.config.tags.dialect import OctetOrder
+from gateway.config.parsing.table_dialect import OctetOrder
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import format_count
 from gateway.disk.state_directory import default_state_dir

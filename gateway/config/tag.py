@@ -16,6 +16,7 @@ from gateway.config.keys.meter_key import MeterKey
 from gateway.config.keys.native_key import NAMED_TYPES, NativeKey, carrier_type, native_problems
 from gateway.config.keys.value_keys import VALUE_KEYS, EncodingKey, InvalidKey, ScaleKey, ValueKeys
 from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, cede_key
+from gateway.config.parsing.table_dialect import Dialect
 from gateway.config.tag_overrides import ObsoleteKeys
 from gateway.config.tag_parts import (
     Convert,
@@ -26,7 +27,6 @@ from gateway.config.tag_parts import (
     Range,
     Write,
 )
-from gateway.config.tags.dialect import Dialect
 from gateway.config.values import Deadband, Text
 from gateway.core.errors import Problem
 from gateway.core.native_type import Element, NativeType

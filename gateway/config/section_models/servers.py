@@ -10,8 +10,8 @@ from pydantic import Field
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.publish import Buffer, Report
 from gateway.config.model import UID_DESCRIPTION, Model, Name, defaults
+from gateway.config.parsing.table_dialect import Dialect
 from gateway.config.section_models.links import Link
-from gateway.config.tags.dialect import Dialect
 from gateway.config.values import HostPort, Text
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem

@@ -1,7 +1,11 @@
 """Every export can be imported again: it changes nothing, and it gives an empty site the same points."""
 
+import csv
+import io
 import json
 import random
+import re
+import zipfile
 
 import pytest
 
@@ -67,6 +71,13 @@ def random_site(rng):
     return {"bay": {"host": "127.0.0.1", "unit": 7, "tags": tags}}, entries
 
 
+def has_formula(data, form):
+    if form == "xlsx":
+        return b"<f>" in zipfile.ZipFile(io.BytesIO(data)).read("xl/worksheets/sheet1.xml")
+    cells = [cell for row in csv.reader(io.StringIO(data.decode("utf-8-sig"))) for cell in row]
+    return any(re.match(r"[=+@]|-(?![0-9]+$)", cell) for cell in cells)
+
+
 def meaning(file):
     site = load(file, kinds())
     points = [
@@ -101,6 +112,7 @@ def test_every_export_can_be_imported_again(tmp_path, seed):
             (LINKS, [rig.request("GET tags/export", format=form, template="true")[1]]),
         ]
         for emptied, files in exports:
+            assert not any(has_formula(data, form) for data in files)
             for text in full, emptied:
                 rig.main.write_text(text)
                 for data in files:

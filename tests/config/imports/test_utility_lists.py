@@ -154,7 +154,7 @@ device,device.link,device.common_address,tag,description,IOA,TI,scale,write.mode
 centre CA,centre IOA,centre TI
 Feeder 1
 f1,rtu,7,breaker,Q0,0.1.1,M_DP_TB_1,,,1,100,M_DP_TB_1
-f1,,,breaker,Q0 command,0.2.1,C_DC_NA_1,,select,1,500,C_DC_NA_1
+f1,,,breaker,Q0 command,513.0,C_DC_NA_1,,Select,1,500,C_DC_NA_1
 f1,,,current,I L1,0.3.1,M_ME_NB_1,0.1,,1,101,M_ME_NC_1
 """
     output = site.run(table, "--yes --octets high-first", code=78)
@@ -190,4 +190,17 @@ r1,ied,4,current,,AI7,2,AI1,
         ("dbi:1", False), ("bo:2", True), ("ai:7", False),
     ]  # fmt: skip
     assert site.points("scada")["r1/control"].write
+    assert "up to date" in site.run(table)
+
+
+def test_a_dnp3_control_row_commands_the_input_of_the_same_tag(tmp_path):
+    site = Station(tmp_path, SOURCES)
+    table = """\
+device,device.link,device.remote,tag,type,index,write.off_at,suppress intermediate
+r1,ied,4,breaker,CROB,2,BO3,
+r1,ied,4,breaker,DBI,1,,2s
+"""
+    site.run(table, ALL)
+    model = load(site.root, kinds()).devices["r1"].tags["breaker"].model
+    assert (model.field_address(), model.suppress_intermediate_ns) == ("dbi:1 write bo:2 off bo:3", 2 * 10**9)
     assert "up to date" in site.run(table)

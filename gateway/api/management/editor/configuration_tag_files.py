@@ -25,9 +25,9 @@ from gateway.config.editing.style import format_inline
 from gateway.config.editing.workspace import Workspace
 from gateway.config.imports.review import Review
 from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.table_dialect import OctetOrder
 from gateway.config.resolve.identities import driver_of
 from gateway.config.site import Site
-from gateway.config.tags.dialect import OctetOrder
 from gateway.core.errors import ConfigError
 from gateway.core.role import Role
 from gateway.pipeline.plan.tables.columns import servers_of

@@ -13,8 +13,15 @@ import msgspec
 from gateway.config.editing.short_forms import Settings
 from gateway.config.kinds import ServerModels
 from gateway.config.parsing.scalars import clip, did_you_mean
+from gateway.config.parsing.table_dialect import (
+    COMMAND_AT,
+    CellError,
+    Cells,
+    Dialect,
+    OctetOrder,
+    OctetOrderError,
+)
 from gateway.config.secrets.secret_fields import fields_of
-from gateway.config.tags.dialect import COMMAND_AT, CellError, Cells, Dialect, OctetOrder, OctetOrderError
 from gateway.core.formatting import first_few
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.signal_list import HEADINGS

@@ -16,8 +16,8 @@ from gateway.config.editing.short_forms import Settings, merged
 from gateway.config.model import UID, Model
 from gateway.config.models import Device
 from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.table_dialect import CellError
 from gateway.config.resolve.identities import driver_of
-from gateway.config.tags.dialect import CellError
 from gateway.core.encoding.csv_reader import Row
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.site_tags import TagTables

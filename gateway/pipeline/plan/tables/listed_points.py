@@ -15,7 +15,7 @@ from gateway.config.model import Model
 from gateway.config.models import Exposed, Exposure
 from gateway.config.parsing.reader import read_text
 from gateway.config.parsing.scalars import format_value
-from gateway.config.tags.dialect import COMMAND_AT, CellError, Cells
+from gateway.config.parsing.table_dialect import COMMAND_AT, CellError, Cells
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.columns import Server
 from gateway.pipeline.plan.tables.signal_list import point_cells

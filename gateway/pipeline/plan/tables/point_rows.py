@@ -13,9 +13,9 @@ from gateway.config.editing.short_forms import Settings
 from gateway.config.editing.style import format_inline
 from gateway.config.editing.workspace import Workspace
 from gateway.config.imports.review import Review
+from gateway.config.parsing.table_dialect import COMMAND_AT, CellError
 from gateway.config.resolve.served_tables import source_tag
 from gateway.config.site import ExposedPoint, ExposeRule, Site
-from gateway.config.tags.dialect import COMMAND_AT, CellError
 from gateway.core.encoding.csv_reader import Row
 from gateway.pipeline.plan.tables.columns import NO_VALUE, Columns, Server
 from gateway.pipeline.plan.tables.listed_points import ListedPoint, build_point, values_of, without_defaults

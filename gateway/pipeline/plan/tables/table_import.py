@@ -11,8 +11,8 @@ from gateway.config.editing.operations import Operation
 from gateway.config.editing.short_forms import Settings
 from gateway.config.imports.review import Review
 from gateway.config.parsing.scalars import clip, did_you_mean
+from gateway.config.parsing.table_dialect import OctetOrder
 from gateway.config.site import Site
-from gateway.config.tags.dialect import OctetOrder
 from gateway.core.encoding.csv_reader import Row
 from gateway.core.formatting import first_few
 from gateway.core.point import INTERNAL_PREFIX

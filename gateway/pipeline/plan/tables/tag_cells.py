@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, Final
+
+from pydantic import BaseModel
 
 from gateway.config.editing.short_forms import Settings, with_value
 from gateway.config.editing.style import format_inline, format_scalar
@@ -13,9 +15,10 @@ from gateway.config.model import Model
 from gateway.config.models import Exposed
 from gateway.config.parsing.reader import read_text
 from gateway.config.parsing.scalars import ScalarError, clip, resolve
+from gateway.config.parsing.table_dialect import CellError
 from gateway.config.parsing.tree import to_python
+from gateway.config.secrets.secret_fields import fields_of
 from gateway.config.tag import Tag
-from gateway.config.tags.dialect import CellError
 from gateway.core.encoding.csv_reader import Row, clean_cell
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT
 from gateway.pipeline.plan.tables.spreadsheet import Cell, plain_cell
@@ -122,7 +125,7 @@ def value_of_cell(key: str, cell: str, *, uses_commas: bool = False) -> Any:
 
 def value_for(model: type[Model], key: str, cell: str, *, uses_commas: bool = False) -> Any:
     """Like `value_of_cell`, but the types that a model accepts for the key decide. Raises `CellError`."""
-    types, choices = _accepted(model).get(key, (set(), {}))
+    types, choices = _accepted(model, key)
     try:
         value = value_of_cell(key if issubclass(model, Tag | Exposed) else "", cell, uses_commas=uses_commas)
     except CellError as error:
@@ -139,17 +142,24 @@ def value_for(model: type[Model], key: str, cell: str, *, uses_commas: bool = Fa
     return cell if is_text and value is not None else value
 
 
+@lru_cache(maxsize=256)
+def _accepted(model: type[BaseModel], key: str) -> tuple[set[str], dict[str, str]]:
+    """Return the JSON Schema types of a key, other than null, and its choices by their lower case."""
+    first, dot, rest = key.partition(".")
+    if dot and first in fields_of(model) and (inner := fields_of(model)[first].models):
+        return _accepted(inner[0], rest)
+    schema = _properties(model).get(key, {})
+    options = schema.get("anyOf", [schema])
+    names = [name for option in options for name in option.get("enum", ()) if isinstance(name, str)]
+    choices = {name.lower(): name for name in names}
+    return {str(option.get("type")) for option in options} - {"null"}, choices if len(choices) == len(
+        names
+    ) else {}
+
+
 @cache
-def _accepted(model: type[Model]) -> dict[str, tuple[set[str], dict[str, str]]]:
-    """Return the JSON Schema types of each key, other than null, and its choices by their lower case."""
-    accepted = {}
-    for key, schema in model.model_json_schema().get("properties", {}).items():
-        options = schema.get("anyOf", [schema])
-        names = [name for option in options for name in option.get("enum", ()) if isinstance(name, str)]
-        choices = {name.lower(): name for name in names}
-        types = {str(option.get("type")) for option in options} - {"null"}
-        accepted[key] = types, choices if len(choices) == len(names) else {}
-    return accepted
+def _properties(model: type[BaseModel]) -> dict[str, Any]:
+    return dict(model.model_json_schema().get("properties", {}))
 
 
 def key_in(settings: Any, key: str) -> Any:

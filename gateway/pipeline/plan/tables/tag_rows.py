@@ -13,9 +13,9 @@ from gateway.config.editing.style import format_inline
 from gateway.config.imports.review import Review
 from gateway.config.model import UID
 from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.table_dialect import CellError, Cells
 from gateway.config.secrets.secret_fields import fields_of
 from gateway.config.tag import Tag
-from gateway.config.tags.dialect import CellError, Cells
 from gateway.config.tags.repeat import NUMBER
 from gateway.config.tags.virtual import INHERITED_VIRTUAL_KEYS
 from gateway.core.encoding.csv_reader import Row
@@ -81,16 +81,17 @@ class TagRows:
         for row in rows:
             cells = {key: cell_at(row, at) for key, at in self._columns.of_tags.items()}
             try:
-                cells = self._columns.read(cells, dialect)
-                parts.append((dialect.classify(cells.get("type"))[1], row, cells))
+                read = self._columns.read(cells, dialect)
+                parts.append((dialect.classify(read.get("type") or cells.get("type"))[1], row, read))
             except CellError as error:
                 self._error(row, error)
-        types = [current.get("type"), *(cells.get("type") for _, _, cells in parts)]
-        has_status = any(name and not dialect.classify(name)[1] for name in types)
+        shown = [current, *(cells for is_command, _, cells in parts if not is_command)]
+        kinds = [dialect.classify(keys.get("type") or keys.get("at")) for keys in shown]
+        has_status = any(kind and not is_command for kind, is_command in kinds)
         for index, (is_command, row, read) in enumerate(sorted(parts, key=lambda part: part[0])):
             cells = {key: cell for key, cell in read.items() if key not in {DEVICE, TAG}}
             if is_command and has_status:
-                command = {"write.at": cells.pop("at", ""), "write.type": cells.pop("type")}
+                command = {"write.at": cells.pop("at", ""), "write.type": cells.pop("type", "")}
                 cells = {
                     key: cell for key, cell in (cells | command).items() if cell and key != "description"
                 }

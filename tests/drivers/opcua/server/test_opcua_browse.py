@@ -256,7 +256,7 @@ def test_explain_and_the_signal_list_name_the_node(tmp_path):
     server_lines = [line for line in run("explain", "--value", "120", "press-1/count") if "server" in line]
     assert [line.split()[1:3] for line in server_lines] == [["2.0", "mes/ns=1;s=press-1/count,"]]
     rows = [row for row in run("points") if row.startswith("press-1/temp")]
-    assert [row.rpartition(",")[2] for row in rows] == ["ns=1;s=press-1/temp"]
+    assert [row.split(",")[-3:] for row in rows] == [["ns=1;s=press-1/temp", "", ""]]  # no write, no expr
 
 
 def test_supported_aggregates_can_be_browsed(site):
