@@ -31,6 +31,7 @@ class Dnp3Plugin(DriverPlugin):
         "drivers.dnp3.assemble:LinkParts": ("ReportingLink",),
         "drivers.dnp3.polling.driver:Dnp3Driver": (
             "OnDemandDriver",
+            "ResumingDriver",
             "RoundingTarget",
             "SelectTarget",
             "TagReader",
@@ -39,7 +40,7 @@ class Dnp3Plugin(DriverPlugin):
             "ValidatingTarget",
         ),
         "drivers.dnp3.assemble_server:ServerParts": (),
-        "drivers.dnp3.serving.server:Dnp3Server": ("LogsEvents",),
+        "drivers.dnp3.serving.server:Dnp3Server": ("AdaptingServer", "LogsEvents", "ReadsDevices"),
     }
 
     def connection_tester(self, model: object) -> Tester:

@@ -49,7 +49,7 @@ class Iec104Plugin(DriverPlugin):
             "ValidatingTarget",
         ),
         "drivers.iec104.assemble_server:ServerParts": (),
-        "drivers.iec104.serving.server:Iec104Server": (),
+        "drivers.iec104.serving.server:Iec104Server": ("AdaptingServer", "ReadsDevices"),
     }
 
     def connection_tester(self, model: object) -> Tester:

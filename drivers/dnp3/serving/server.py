@@ -70,7 +70,7 @@ class Dnp3Server:
         self.is_stream: Final = is_stream
         self.clock: Final = clock
         self.frames: Final = FrameLog(describe_log_entry)  # shared by all connections
-        self.adapt: Final = adapt  # implements `AdaptingServer`
+        self._adapt: Final = adapt
         self.exceptions: Final[Counter[str]] = Counter()  # rejected requests, by reason
         self.masters: Final[dict[tuple[int, int], Master]] = {}  # by (outstation address, master address)
         self.endpoint: Final = endpoint
@@ -144,6 +144,10 @@ class Dnp3Server:
         )
 
     # Lifecycle
+
+    def adapt(self, parts: CompiledServer) -> None:
+        """Replace the served points, while the masters stay connected. Implements `AdaptingServer`."""
+        self._adapt(parts)
 
     def bind(self, look: SnapshotGetter) -> None:
         """Set the source of current values."""
