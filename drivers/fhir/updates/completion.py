@@ -178,8 +178,8 @@ async def complete(
         await rule(pending)
     await record_empty_lists(pending, now_s=now_s)
     move = await move_records(pending, records, is_limited=not is_exclusive)
+    await join_merged_records(pending)  # first, because it skips the survivor's resources that are written
     move.types.update(await join_copies(move.survivors, pending, records))
-    await join_merged_records(pending)
     await pass_on_details(pending, now_s=now_s)
     optional = (_types_in(ready).intersection(CHART_TYPES) | move.types) - written
     # Without other optional entries, a rejection shows whether the server denies Location.
