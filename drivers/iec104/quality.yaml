@@ -162,6 +162,9 @@ controlled station:
   directory (126): {status: done, how: "request and response use cause 5 and the last file is marked, as in stations based on lib60870-C; Wireshark decodes only the header", proof: [*served_files]}
   files that clients send: {status: done, how: "stored in one folder with a limit, and confirmed once they are on disk; tested with the gateway's own client, using the same message sequence as lib60870-C", proof: [*served_files]}
   query log (127): {status: done, how: "returns what changed in a folder within a given period; tested with the gateway's own client, because no peer sends the request", proof: [*served_files]}
+  a signal list with scales, structured addresses and commands in their own rows: {status: done, proof: [tests/config/imports/test_utility_lists.py, tests/system/substation/test_workbook.py]}
+  structured addresses of two octets in a signal list, or in two orders: {status: todo, kind: not-planned, why: "a spreadsheet reads 10.20 as 10.2, so only three octets are accepted. One order applies to the source and the servers"}
+  a form requires the scale of a float while the draft has other errors: {status: todo, kind: defect, why: "the points of an invalid draft are not known, so a new scaled or normalized point is accepted without its scale"}
   a batch of flagged values passes served expressions in linear time: {status: todo, kind: defect, why: "each one searches the batch"}
   clients that request only changes learn that an unread tag is overdue: {status: todo, kind: defect, why: "its value and quality stay the same"}
   a tag whose pulse the gateway times performs the pulse of a double command, or rejects it: {status: done, proof: [tests/drivers/iec104/test_iec104_qualifiers.py, tests/conversions/test_every_pair.py]}

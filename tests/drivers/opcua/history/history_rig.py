@@ -8,6 +8,7 @@ from drivers.opcua.history.history_reading import HistoryReading
 from drivers.opcua.services import ServiceError
 from drivers.opcua.wire.values import BuiltInType, NodeId
 from gateway.core import quality as q
+from gateway.core.point import ValueType
 from gateway.pipeline.status.history import HistoryService
 from tests.drivers.opcua.served import Session
 from tests.pipeline.journal.historian_model import PUMP, HistoryModel
@@ -27,7 +28,7 @@ class Space:
     """One point with a history, and one without."""
 
     def __init__(self):
-        point = SimpleNamespace(device=PUMP.device, tag="t0")
+        point = SimpleNamespace(device=PUMP.device, tag="t0", type=ValueType.FLOAT)
         self.served = SimpleNamespace(point=point, kind=BuiltInType.DOUBLE)
         self.points = SimpleNamespace(has_history=lambda point: point is self.served)
 
