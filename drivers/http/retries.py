@@ -83,6 +83,10 @@ class Retries:
             is_answered, self._number = stored != _UNANSWERED, number
             self._recent[identity] = Progress(_ALL, 0, stored) if is_answered else Progress(doubtful=_ALL)
 
+    def doubt(self, identities: Sequence[bytes]) -> None:
+        """Note requests that an earlier run may have published without storing them."""
+        self._recent.update((identity, Progress(doubtful=_ALL)) for identity in identities)
+
     def attempt(self, path: str, key: str, body: bytes) -> Attempt:
         """Return the attempt for a request. `key` is its `Idempotency-Key`, or empty.
 

@@ -10,6 +10,7 @@ import logging
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from http import HTTPStatus
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import unquote
 
@@ -21,6 +22,7 @@ from drivers.http.models import webhook_path
 from drivers.http.read_only import ReadOnlyDriver
 from drivers.http.retries import Attempt, Retries
 from drivers.http.server_connection import Response, ServerConnection
+from drivers.http.unsaved_requests import UnsavedRequests
 from gateway.aio.http.server_session import RequestHead
 from gateway.aio.link_report import link_report
 from gateway.aio.server.listener import EvictionPolicy, Limits, Listener, Medium
@@ -94,6 +96,7 @@ class Webhook(ReadOnlyDriver):
         self._receipts: dict[int, Receipt] = {}  # those of all requests that may be uncommitted, by identity
         self._retries: Final = Retries(clock.wall_ns())
         self._positions: ResumePositions | None = None
+        self._unsaved: UnsavedRequests | None = None
         self._ignored: Final = IgnoredInput(parts.link.name, clock)
         self._rejections: Final = Counter[str]()
         self._warning = "", 0  # the text, and the monotonic time until which it is shown
@@ -134,11 +137,18 @@ class Webhook(ReadOnlyDriver):
         self._positions = positions
         self._retries.restore(positions)
 
+    def set_state_dir(self, state: Path) -> None:
+        """Set the gateway's state directory."""
+        self._unsaved = UnsavedRequests(self._parts.link.name, state)
+
     async def run(self) -> None:
         """Serve, and mark stale tags, until cancelled."""
         self._tasks = asyncio.TaskGroup()
         try:
             async with self._tasks:
+                if self._unsaved is not None:
+                    self._retries.doubt(await self._unsaved.load())
+                    self._tasks.create_task(self._unsaved.run(self._sink.is_blocked))
                 self._tasks.create_task(self._listener.serve())
                 await self._mark_stale_tags()
         finally:
@@ -302,5 +312,7 @@ class Webhook(ReadOnlyDriver):
             # With positions, it is not sent before it is on disk, so a retry of an unknown request is new.
             receipt = self._positions.put_all([batch], {}) if self._positions else self._sink.put(batch)
             self._receipts[id(receipt)] = receipt
+            if self._unsaved is not None:
+                self._unsaved.add(attempt.identity, receipt)
             self._counts["values"] += len(batch.values)
         return True

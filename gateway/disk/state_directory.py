@@ -47,6 +47,7 @@ BACKLOG_AT_STOP: Final = "backlog-at-stop"  # backlog of each journal directory 
 DOCUMENT_ROUTING: Final = "document-routing"  # lets documents be rerouted after a rollback
 LOSSES: Final = "losses"  # data losses that no operator has acknowledged
 UNSAVED_LOSSES: Final = "losses-unsaved"  # prefix of the marks of losses that `LOSSES` lacks
+UNSAVED_REQUESTS: Final = "requests-unsaved"  # prefix of the marks of webhook requests that are not stored
 UNSAVED_ALARMS: Final = "alarms-unsaved"  # marks of alarm changes that may be published but not saved
 OWNERLESS: Final = "ownerless"  # how long stored state has been without an owner
 OUTLINE: Final = "outline"  # the last active configuration, for the change plan of the next start

@@ -28,6 +28,7 @@ OTHER_WRITERS = {
         "drivers/dicom/index.py",
         "drivers/dicom/worklist/store.py",
         "drivers/fhir/server/store.py",
+        "drivers/http/unsaved_requests.py",
         "gateway/cluster/cache/file.py",
         "gateway/cluster/files/contents.py",
         "gateway/cluster/server/log.py",

@@ -46,6 +46,7 @@ OPERATING_DATA: Final[dict[str, tuple[str, ...]]] = {
         names.OWNERLESS,
         names.LOSSES,
         names.UNSAVED_LOSSES,
+        names.UNSAVED_REQUESTS,
         "budgets",
         "mqtt-sessions",
         "sparkplug",

@@ -15,6 +15,7 @@ from tests.simulation.gateway.oracle.repetition import is_marked
 from tests.simulation.gateway.oracle.timeline import Timeline
 from tests.simulation.gateway.oracle.transit import messages
 from tests.simulation.gateway.parts.camera import TOKEN
+from tests.simulation.gateway.parts.host import Disk
 from tests.simulation.gateway.peers.queueing_broker import Queued
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
@@ -128,6 +129,28 @@ def test_a_webhook_request_is_recognised_after_a_restart(tmp_path, has_key, how)
             last = [(2, True)] if how == "kill" else [] if has_key else [(2, False)]
             assert line.recorded()[2:] == ([] if has_key else [(1, False)]) + last
             assert line.marked_values() == ([2] if how == "kill" else [])
+
+    run(story())
+
+
+@pytest.mark.parametrize("how", ["stop", "kill"])
+@pytest.mark.parametrize("key", ["part-1", ""])
+def test_a_retry_is_marked_although_a_full_disk_has_stored_nothing(tmp_path, key, how):
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            await (disk := Disk(line.world, {})).do_fill()
+            request = asyncio.create_task(line.post(1, key))
+            await asyncio.sleep(2)
+            request.cancel()
+            await line.world.stop(how)
+            await disk.do_free()
+            await line.world.start()
+            await asyncio.sleep(5)
+            await line.post(2)
+            await line.post(1, key)
+            await asyncio.sleep(1)
+            assert line.recorded() == [(1, False), (2, False), (1, True)]
+            assert not list(line.world.machine.state.glob("requests-unsaved*"))
 
     run(story())
 
