@@ -91,11 +91,12 @@ in the gateway:
 a redundant pair:
   a pair does not repeat a command without an id that an unbroken connection delays: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair does not repeat a command without an id that arrives long after a reconnection: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
+  a pair does not repeat a command without an id that is delayed across a restart: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py::test_a_delayed_copy_is_still_expected_after_a_restart]}
   a pair never repeats a command without an id:
     status: todo
     kind: defect
     risk: write
-    when: "A command without an id can run twice if the broker delays it for more than 1,000 s, or for more than 30 s and across a restart of the gateway."
+    when: "A command without an id can run twice if the broker delays it for more than 1,000 s."
     remedy: "Give each command an `id`."
   a gateway that reconnects does not replace its partner's newer retained values: {status: done, proof: [tests/simulation/gateway/test_stories.py]}
   a retained value of a pair is restored after a delayed message: {status: done, proof: [tests/features/redundancy/test_pair_backlog.py]}
@@ -129,7 +130,7 @@ a redundant pair:
     kind: defect
     risk: lost
     when: "When a cloud session moves to the partner, the responses to commands that the former gateway had not sent yet are lost."
-    remedy: "Repeat the command with the same `id`, which returns its result."
+    remedy: "Repeat the command with the same `id`, which returns its result. The former gateway's audit log has it too."
   a disabled device on an exclusive link of a pair: {status: done, proof: [tests/features/redundancy/test_pair_links.py]}
   a pair warns of each bridged pulse that it misses:
     status: todo
@@ -149,7 +150,7 @@ a redundant pair:
     status: todo
     kind: defect
     risk: lost
-    when: "A standby cannot send its backlog to Sparkplug hosts, cloud services or uplinks from plug-ins. Values beyond the buffer's limits are dropped."
+    when: "A standby cannot send its backlog to Sparkplug hosts, cloud services or uplinks from plug-ins. Values beyond the buffer's size are dropped, and listed as a loss."
     remedy: "Run `gateway redundancy switch` when `gateway status` names such a receiver."
     why: "only the active gateway has the session, and records do not pass between the two"
   simultaneous edits in a pair keep both dashboards, and report a replaced change to a user: {status: done, proof: [tests/features/redundancy/test_pair_state.py, tests/features/redundancy/test_replica_model.py]}

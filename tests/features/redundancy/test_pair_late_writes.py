@@ -51,6 +51,28 @@ def test_a_copy_that_an_unbroken_connection_delays_is_not_executed(tmp_path, is_
     run(main())
 
 
+def test_a_delayed_copy_is_still_expected_after_a_restart(tmp_path):
+    async def main():
+        async with CommandRig(tmp_path, command_site(publish=[])) as rig:
+            await rig.lead(3)
+            await asyncio.sleep(4)
+            assert await rig.outcome(2) == "sent"
+            rig.cut(2, BROKER)
+            assert await rig.outcome(1) == "sent"
+            await rig.until(lambda: rig.service(1).pair.store.items(receipts.RECEIPTS))
+            await asyncio.sleep(35)
+            assert not rig.service(1).pair.store.items(receipts.RECEIPTS)
+            await rig[2].kill()
+            rig.heal()
+            await rig[2].start()
+            await asyncio.sleep(8)
+            await rig.switch()
+            await asyncio.sleep(4)
+            assert [await rig.outcome(value) for value in (2, 1, 1)] == ["sent", "unknown", "sent"]
+
+    run(main())
+
+
 @reaches("gateway.features.redundancy.commands.receipts.OVERDUE_MAX")
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_the_receipts_for_an_absent_standby_block_only_the_commands_that_it_missed(

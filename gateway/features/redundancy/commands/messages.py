@@ -121,7 +121,9 @@ class MessageTurns:
 
     async def run(self) -> None:
         """Take or discard the held messages until cancelled."""
+        await self._receipts.load()
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._receipts.keep_saved())
             tasks.create_task(self._maintain_receipts())
             while True:
                 self._due.clear()

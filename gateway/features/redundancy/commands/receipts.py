@@ -5,6 +5,7 @@ An id is not enough: a message may have none, and one that was rejected must not
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections import deque
 from collections.abc import Sequence
@@ -17,7 +18,9 @@ from gateway.api.ports import UplinkMessages
 from gateway.cluster.commanding.executor import BATCH, PREFIX
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.clock import NS_PER_S
+from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.ports import Pair
+from gateway.features.redundancy.state_file import PairFile
 from gateway.pipeline.flow.uplink import CommandMessage
 
 RECEIPTS: Final = PREFIX + b"receipts/"
@@ -27,6 +30,7 @@ KEPT_NS: Final = 30 * NS_PER_S
 OVERDUE_MAX: Final = 4096
 _DELAY_NS: Final = 1000 * NS_PER_S  # Linux ends a connection that it has retried for this long
 _PAUSE_NS: Final = 10 * NS_PER_S
+_SAVE_NS: Final = KEPT_NS // 3  # an unused receipt is saved at this age or twice it, before it expires
 _BACKLOG_NS: Final = 2 * NS_PER_S  # for the messages that were queued during an interruption to arrive
 
 
@@ -80,6 +84,11 @@ class Interruptions:
         return self._updated_ns - max(connection.since_ns, self._interrupted_ns) < _BACKLOG_NS
 
 
+class _Unused(NamedTuple):
+    seen_ns: int  # when the receipt first appeared
+    key: bytes
+
+
 class Receipts:
     """The recent receipts. Each of the partner's accounts for one local message."""
 
@@ -91,20 +100,42 @@ class Receipts:
         self._serial = 0
         self._dropped: Final[deque[str]] = deque(maxlen=OVERDUE_MAX)  # digests, since the last `read`
         self._seen_ns: dict[bytes, int] = {}  # by key
-        self._unused: dict[str, list[int]] = {}  # by digest: when each receipt was first seen
+        self._unused: dict[str, list[_Unused]] = {}  # by digest, oldest first
+        self._file: Final = PairFile(pair, "receipts", dict[str, list[bytes]])  # the keys, by digest
+
+    async def load(self) -> None:
+        """Expect the messages that the previous run was still expecting."""
+        saved, now_ns = await asyncio.to_thread(self._file.read), self._pair.ports.clock.monotonic_ns()
+        for digest, keys in saved.items():
+            self._unused[digest] = [_Unused(now_ns - _SAVE_NS, key) for key in keys]
+            self._seen_ns.update(dict.fromkeys(keys, now_ns))
+
+    async def keep_saved(self) -> None:
+        """Save the receipts whose messages are overdue, until cancelled. Normally there are none."""
+        saved = {digest: [item.key for item in items] for digest, items in self._unused.items()}
+        while True:
+            await asyncio.sleep(until_tick(_SAVE_NS / NS_PER_S))
+            due_ns = self._pair.ports.clock.monotonic_ns() - _SAVE_NS
+            overdue = {
+                digest: keys
+                for digest, items in self._unused.items()
+                if (keys := [item.key for item in items if item.seen_ns <= due_ns])
+            }
+            if overdue != saved:
+                await self._file.write(saved := overdue)
 
     def read(self) -> None:
         """Update the receipts from the local copy of the store."""
         now_ns, items = self._pair.ports.clock.monotonic_ns(), self._pair.store.items(RECEIPTS)
         self._unused = {
             digest: recent
-            for digest, times in self._unused.items()
-            if (recent := [seen_ns for seen_ns in times if now_ns - seen_ns < _DELAY_NS])
+            for digest, unused in self._unused.items()
+            if (recent := [item for item in unused if now_ns - item.seen_ns < _DELAY_NS])
         }
         for key, item in items.items():
             if key not in self._seen_ns and not key.startswith(self._own):
                 for digest in item.value.decode().split():
-                    self._unused.setdefault(digest, []).append(now_ns)
+                    self._unused.setdefault(digest, []).append(_Unused(now_ns, key))
         while self._dropped:
             self.use(self._dropped.pop())
         self._seen_ns = {key: self._seen_ns.get(key, now_ns) for key in items}
@@ -119,7 +150,7 @@ class Receipts:
         Older ones are for messages that this gateway has missed. A broker may still deliver those, even on
         a new connection, so their receipts stay for `_DELAY_NS`.
         """
-        return times.pop() if (times := self._unused.get(digest)) else None
+        return unused.pop().seen_ns if (unused := self._unused.get(digest)) else None
 
     async def commit(self, digests: Sequence[str]) -> None:
         """Take messages. A retry replaces the failed attempt. Raises the errors of `PairRole.commit`."""
