@@ -122,6 +122,8 @@ class Duplicates:
         except StorageError as error:
             self._warn(str(error))
             return
+        if len(data) % _RECORD.size:  # damage, or an interrupted write
+            self._warn(f"{self._file.path}: is corrupt: its last record is incomplete")
         doubtful: dict[_Key, int] = {}  # in the order of arrival
         for key, message_id, arrival_ns in _RECORD.iter_unpack(data[: len(data) - len(data) % _RECORD.size]):
             if arrival_ns == _STORED:

@@ -85,7 +85,7 @@ OWNERS = (
     Owner("gateway/features/shadows/storage.py", "shadows", use.shadows, raises=True),
     Owner("gateway/pipeline/commands/interventions.py", "interventions", use.overrides, raises=True),
     Owner("gateway/pipeline/flow/calculated/counters.py", "counters", use.totals, raises=True),
-    Owner("drivers/mqtt/duplicates.py", "mqtt-sessions/in.seen", use.duplicates, damage=""),
+    Owner("drivers/mqtt/duplicates.py", "mqtt-sessions/in.seen", use.duplicates),
     Owner(
         "drivers/opcua/client/backfill/unread_file.py",
         "opcua/link/unread-history.json",
@@ -94,7 +94,7 @@ OWNERS = (
     ),
     Owner("gateway/api/management/auth/sessions.py", "sessions.json", use.sessions),
     Owner("gateway/change/transaction_record.py", "configuration/reverted", use.rollback),
-    Owner("gateway/uplink/sparkplug/bd_seq.py", "sparkplug/host", use.bd_seq, damage="", guard=GATEWAY),
+    Owner("gateway/uplink/sparkplug/bd_seq.py", "sparkplug/host", use.bd_seq, guard=GATEWAY),
     Owner(
         "gateway/features/documents/patients/register.py",
         "patients",
@@ -328,6 +328,7 @@ OWNERS = (
         raises=True,
         damage="",
     ),
+    Owner("gateway/fleet/server/webhooks.py", "fleet-server/webhooks/e3b0c44298fc1c14", use.fleet_webhook),
     Owner("gateway/fleet/service.py", "fleet/settings.json", site_uses.fleet_settings, damage=""),
     Owner("gateway/fleet/service.py", "fleet-server/settings.json", site_uses.fleet_settings, damage=""),
     Owner(

@@ -55,6 +55,9 @@ from gateway.features.shadows.storage import ShadowStorage
 from gateway.fleet.agent.memory import read_memory, write_record
 from gateway.fleet.host.record import RecordFile
 from gateway.fleet.locations import Locations
+from gateway.fleet.server.views import RolloutEvent
+from gateway.fleet.server.webhooks import Webhook
+from gateway.fleet.settings import WebhookSettings
 from gateway.kit.mqtt.held_messages import HeldMessages
 from gateway.kit.mqtt.subscriber import Delivery
 from gateway.pipeline.commands.interventions import InterventionFile
@@ -253,6 +256,13 @@ async def sessions(ports):
     store = Sessions(SystemClock(), ports.state)
     store.load()
     store.write(store.serialize())
+
+
+async def fleet_webhook(ports):
+    webhook = Webhook(WebhookSettings(url=""), SystemClock(), ports.path.parent)
+    await webhook.load()
+    webhook.send("keeper", 1, RolloutEvent(event="stopped", rollout=1, title="maps", reason="", time_ms=0))
+    webhook.file.flush()
 
 
 async def bd_seq(ports):

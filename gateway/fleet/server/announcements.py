@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from gateway.aio.tasks.supervisor import Supervisor
@@ -17,11 +18,12 @@ if TYPE_CHECKING:
 class Announcements:
     """Sends the fleet server's notifications.
 
-    It lives as long as the process, so queued webhook messages survive a settings change or the loss of the
-    store.
+    It lives as long as the process, so webhook messages are still delivered after the loss of the store.
     """
 
-    def __init__(self, clock: Clock, supervisor: Supervisor) -> None:
+    def __init__(self, clock: Clock, supervisor: Supervisor, directory: Path) -> None:
+        """`directory` holds the waiting messages of the webhooks."""
+        self._directory: Final = directory
         self._clock: Final = clock
         self._supervisor: Final = supervisor
         self._webhooks: Final[dict[WebhookSettings, Webhook]] = {}
@@ -37,7 +39,8 @@ class Announcements:
         for new in set(settings.webhooks) - self._webhooks.keys():
             from gateway.fleet.server.webhooks import Webhook
 
-            webhook = self._webhooks[new] = Webhook(new, self._clock)
+            webhook = self._webhooks[new] = Webhook(new, self._clock, self._directory)
+            await webhook.load()
             self._supervisor.spawn(webhook.name, webhook.run)
 
     def publication(self, number: int) -> None:
@@ -59,4 +62,6 @@ class Announcements:
 
     def errors(self) -> list[str]:
         """Return the current errors of the webhooks."""
-        return [webhook.last_error for webhook in self._webhooks.values() if webhook.last_error]
+        return [
+            text for hook in self._webhooks.values() for text in (hook.last_error, hook.file.error) if text
+        ]

@@ -77,7 +77,7 @@ class ServerProcess:
         self._tick_s: Final = tick_s
         self._lease_s: Final = lease_s
         self._tasks: Final = Supervisor()
-        self._announcements: Final = Announcements(clock, self._tasks)
+        self._announcements: Final = Announcements(clock, self._tasks, locations.server / "webhooks")
         always = {
             announcer.ACTION: self._announcements.marks.wait_for_announcement,
             server_view.ACTION: self._view,

@@ -53,10 +53,5 @@ cluster:
 notifications:
   gRPC stream, including with grpcurl: {status: done, proof: [tests/fleet/server/test_notifications.py::test_stream_notifies_until_the_gateway_is_blocked, tests/fleet/server/test_notifications.py::test_grpcurl_reads_the_stream_with_a_certificate_and_not_without]}
   signed webhooks: {status: done, proof: [tests/fleet/server/test_notifications.py::test_webhook_gets_publication_and_stop_signed_per_standard_webhooks]}
-  webhooks that survive a restart:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "Webhook notifications that are waiting when the fleet server restarts are lost."
-    remedy: "Look up the events in the server's audit log."
+  webhooks that survive a restart: {status: done, proof: [tests/fleet/server/test_notifications.py::test_a_waiting_message_is_delivered_once_after_a_restart], how: "a message is saved just after its event, not in the same commit"}
   the stream with a wrong clock or through a proxy: {status: exempt, why: "grpcio always checks certificate dates; the gateway polls on its normal schedule instead"}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -12,11 +13,13 @@ from gateway.aio.transport.pump import Pump
 from gateway.config.permissions import describe_os_error
 from gateway.core.errors import StorageError
 from gateway.core.tasks import RunInThread
-from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.atomic_file import AtomicFile, CorruptFileError, PlainFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.state_file import StateFile, as_json
 from gateway.kit.sparkplug.wire.node import SEQUENCE_MODULUS
+
+_log = logging.getLogger("gateway.uplink")
 
 
 class _CountFile(AtomicFile):
@@ -24,9 +27,12 @@ class _CountFile(AtomicFile):
 
     def read(self) -> bytes:
         try:
-            return b"%d" % max(NumberFile(self.path, filesystem=self.filesystem).read())
+            count = max(NumberFile(self.path, filesystem=self.filesystem).read())
         except OSError as error:
             raise StorageError(f"{self.path}: cannot be read: {describe_os_error(error, 'read')}") from error
+        if not count and any(PlainFile(self.filesystem, self.path).read() or b""):
+            raise CorruptFileError(f"{self.path}: is corrupt: it has no valid number")
+        return b"%d" % count
 
     def write(self, body: bytes) -> None:
         try:
@@ -69,6 +75,9 @@ class BdSeqCounter:
     def _reserve(self) -> None:
         try:
             stored = self._file.load() or 0
+        except CorruptFileError as error:
+            _log.warning("the stored bdSeq is lost", extra={"reason": str(error)})
+            stored = 0
         except StorageError:  # saving reads the file too, and reports the error
             stored = 0
         count = max(self._count, stored) + 1

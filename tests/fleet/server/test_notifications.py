@@ -16,11 +16,14 @@ from typing import Any
 
 import pytest
 
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.api.certificates import GENERATED
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy
 from gateway.fleet.server import service, webhooks
-from gateway.fleet.settings import Address, ProxySettings, WebhookSettings
+from gateway.fleet.server.announcements import Announcements
+from gateway.fleet.server.views import RolloutEvent
+from gateway.fleet.settings import Address, ProxySettings, ServerSettings, WebhookSettings
 from tests.fleet.server.servers import TICK_S, RunningServer, ShiftedClock
 from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
 from tests.support.peers import require
@@ -116,9 +119,33 @@ def test_webhook_gets_publication_and_stop_signed_per_standard_webhooks(
     assert len({fields["webhook-id"] for _, fields, body in receiver.posts if b"stopped" in body}) == 1
 
 
-def test_only_the_latest_queued_publication_is_sent(receiver: Receiver) -> None:
+def test_a_waiting_message_is_delivered_once_after_a_restart(receiver: Receiver, tmp_path: Path) -> None:
+    async def run_server(is_done, *events: RolloutEvent) -> None:
+        async with Supervisor() as tasks:
+            announcements = Announcements(ShiftedClock(), tasks, tmp_path)
+            hooks = (WebhookSettings(url=f"{receiver.url}/taken"),)
+            settings = ServerSettings(
+                listen=Address(host="127.0.0.1", port=1), repository="/", webhooks=hooks
+            )
+            await announcements.apply_settings(settings)
+            for event in events:
+                announcements.rollout(event)
+            announcements.publication(1)
+            await asyncio.to_thread(until, lambda: is_done(announcements), "the posts")
+
+    receiver.status = 503
+    stop = RolloutEvent(event="stopped", rollout=7, title="maps", reason="no values", time_ms=0)
+    asyncio.run(run_server(Announcements.errors, stop))
+    receiver.status = 200
+    asyncio.run(run_server(lambda _: len(receiver.accepted()) >= 2))
+    asyncio.run(run_server(lambda _: len(receiver.accepted()) >= 3))
+    assert [message["event"] for message in receiver.accepted()] == ["stopped", "news", "news"]
+    assert len({fields["webhook-id"] for _, fields, body in receiver.posts if b"stopped" in body}) == 1
+
+
+def test_only_the_latest_queued_publication_is_sent(receiver: Receiver, tmp_path: Path) -> None:
     async def deliver() -> None:
-        webhook = webhooks.Webhook(WebhookSettings(url=receiver.url), ShiftedClock())
+        webhook = webhooks.Webhook(WebhookSettings(url=receiver.url), ShiftedClock(), tmp_path)
         for publication in range(1, 500):
             webhook.send("keeper", publication)
         await webhook.run()
