@@ -316,7 +316,7 @@ server: # sources
     status: todo
     kind: defect
     risk: lost
-    when: "If crash recovery completed a write to the gateway's FHIR server, repeating that request does not resend the resource to a destination that has rejected it."
+    when: "If crash recovery completed a write to the gateway's FHIR server, repeating that request does not resend the resource to a destination that has rejected it. It stays a dead letter."
     remedy: "Use `gateway documents retry` or `gateway documents replay`."
   the CapabilityStatement lists exactly what is supported: {status: done, proof: [tests/drivers/fhir/server/test_fhir_capabilities.py]}
   an OperationOutcome for every error: {status: done, proof: *server}
