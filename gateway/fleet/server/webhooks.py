@@ -72,7 +72,8 @@ class Webhook:
     async def load(self) -> None:
         """Queue the messages that an earlier run has left for this URL. Call it before `send`."""
         try:
-            self._queue.update(await asyncio.to_thread(self.file.load) or {})
+            saved = await asyncio.to_thread(self.file.load)
+            self._queue.update(saved or {})
         except StorageError as error:
             _log.error("the waiting webhook messages are lost", extra={"reason": str(error)})
 
