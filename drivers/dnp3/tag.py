@@ -12,9 +12,9 @@ from drivers.dnp3.point_address import PointAddress, PointAddressField
 from drivers.dnp3.quality import Flags
 from drivers.dnp3.wire.terms import Flag
 from gateway.config.form_hints import FormHints
-from gateway.config.keys.intermediate_key import SwitchgearTag
 from gateway.config.model import Model, Name
 from gateway.config.parsing.table_dialect import Dialect
+from gateway.config.switchgear_tag import SwitchgearTag
 from gateway.config.tag import Write
 from gateway.config.values import Duration
 from gateway.core.errors import Problem

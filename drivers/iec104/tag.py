@@ -22,10 +22,10 @@ from drivers.iec104.information import (
 from drivers.iec104.wire.elements import QL_MASK, QOC_MASK, CounterFlag, Pulse
 from drivers.iec104.wire.terms import TypeId
 from gateway.config.form_hints import FormHints
-from gateway.config.keys.intermediate_key import SwitchgearTag
 from gateway.config.model import Model
 from gateway.config.parsing.scalars import did_you_mean, format_choices, format_value
 from gateway.config.parsing.table_dialect import Dialect
+from gateway.config.switchgear_tag import SwitchgearTag
 from gateway.config.tag import Write
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem

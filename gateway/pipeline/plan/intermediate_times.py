@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from gateway.config.keys.intermediate_key import SwitchgearTag
 from gateway.config.site import Site
+from gateway.config.switchgear_tag import SwitchgearTag
 from gateway.core.point import Layout
 
 

@@ -10,7 +10,7 @@ from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.stages.intermediate_states import IntermediateStates
 from gateway.pipeline.flow.streams.receipts import COMMITTED
-from tests.drivers.iec104.serving.test_iec104_switching import CONFIRMED, DONE, MOVING, OFF, ON, play
+from tests.drivers.iec104.bay import CONFIRMED, DONE, MOVING, OFF, ON, play
 
 LAYOUT = Layout(
     device="bay", scan="", points=[Point(device="bay", tag=tag, type=ValueType.INT) for tag in "ab"]
