@@ -56,7 +56,7 @@ from drivers.fhir.results.orders import has_same_procedure
 from drivers.fhir.results.organisms import link_organisms
 from drivers.fhir.results.originals import with_original
 from drivers.fhir.results.presented_forms import present_reports
-from drivers.fhir.updates.merging import merge_resource
+from drivers.fhir.updates.merging import merge_resource, with_later_times
 from drivers.fhir.updates.pending import PendingState, with_list
 
 
@@ -240,7 +240,7 @@ async def _join_orders(moved_path: str, own_path: str, state: PendingState) -> N
         details = {
             name: value for name, value in without_identity(older).items() if name not in {"meta", "text"}
         }
-        joined = merge_resource(details, newer, {}, now_s=0)
+        joined = with_later_times(merge_resource(details, newer, {}, now_s=0), older)
         state.put(path_of(newer), newer, {**joined, "id": newer["id"], "status": status})
         state.put(path_of(older), older, _given_up(older))
         await _refer_to(newer, older, state)

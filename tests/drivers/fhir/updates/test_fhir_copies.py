@@ -128,3 +128,18 @@ def test_a_numbered_entry_is_joined_only_if_it_has_overtaken_the_merge(at: int, 
     history.accept(*entries("AU", patient=B, at=at), merge())
     assert contents(history).keys() == before.keys()
     assert len(valid(history, "DocumentReference")) == count
+
+
+@pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
+def test_an_order_is_joined_together_with_its_visit(order: tuple[int, ...]) -> None:
+    report = segment("OBR", {2: "P1", 3: "F1", 4: "K", 7: NOON, 25: "F"})
+    sent = [
+        feed("O01", pv1("V1"), "ORC|NW|P1||||||||||5^ANN", "OBR|1|P1||K"),
+        merge(),
+        feed("R01", pv1("V1"), "ORC|RE|P1|F1||CM", report, "OBX|1|NM|K||4||||||F", patient=B, at=20),
+    ]
+    history = after(*(sent[at] for at in order))
+    (visit,), (service,) = valid(history, "Encounter"), valid(history, "ServiceRequest")
+    assert (service["status"], service["requester"]["display"]) == ("completed", "ANN")
+    data = [service, *valid(history, "DiagnosticReport"), *valid(history, "Observation")]
+    assert [item["encounter"]["reference"] for item in data] == [f"Encounter/{visit['id']}"] * 3
