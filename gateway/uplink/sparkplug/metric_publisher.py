@@ -206,7 +206,7 @@ class MetricPublisher:
             (row := current[column]).value == value
             and row.quality == item_at(batch.quality, index)
             and row.source_time_ns == item_at(batch.source_time_ns, index)
-            and abs(row.received_ns - batch.received_ns) < _SAME_TIME_NS
+            and abs(row.received_ns - batch.time_ns()) < _SAME_TIME_NS
             for index, (column, value) in enumerate(zip(columns_of(batch), batch.values, strict=True))
         )
 

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
 
+from gateway.pipeline.delivery.listeners import LISTENERS_MAX
 from tests.simulation.gateway import runner
+from tests.simulation.gateway.peers.broker import BrokerConnection
 from tests.simulation.gateway.story import Story
 from tests.simulation.gateway.trace import Trace
 from tests.simulation.gateway.world import World
+from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
@@ -100,3 +104,46 @@ def test_a_retired_host_never_pauses_the_reading_and_can_be_forgotten(tmp_path):
     assert any(104 < at_s < 108 for value in trace.values.values() for at_s in value.sent_s)
     assert "expected scada of scada" in str(unknown)
     assert not any("absent" in warning for warning in trace.samples[-1].warnings)
+
+
+@reaches("gateway.pipeline.delivery.listeners.LISTENERS_MAX")
+def test_hosts_beyond_the_limit_are_logged_and_get_no_backlog(tmp_path):
+    async def main():
+        async with World(1, Trace(SITE), tmp_path) as world:
+            await runner.start_parts(world)
+            await world.start()
+            for is_online in (True, False):
+                await runner.perform(world, "wait 3")
+                for number in range(LISTENERS_MAX):
+                    state = json.dumps({"online": is_online, "timestamp": 1})
+                    assert world.parts["scada"].publish(f"spBv1.0/STATE/h{number}", state.encode())
+            await runner.perform(world, "wait 40")
+            await world.stop()
+            return world.trace
+
+    trace = run(main())
+    assert sum("is absent" in warning for warning in trace.samples[-1].warnings) == LISTENERS_MAX - 1
+    assert any("too many Sparkplug hosts" in log.message and "host=h15" in log.message for log in trace.logs)
+
+
+@pytest.mark.parametrize("denial", ["disconnect", "reject"])
+def test_a_broker_that_denies_the_state_of_hosts_still_gets_verified_values(denial, monkeypatch):
+    change_filters = BrokerConnection._change_filters
+
+    def deny(connection, kind, body):
+        if b"/STATE/" not in body:
+            change_filters(connection, kind, body)
+        elif denial == "disconnect":
+            connection.writer.close()
+        else:
+            connection._send(0x90, body[:2] + b"\0\x87")
+
+    monkeypatch.setattr(BrokerConnection, "_change_filters", deny)
+    trace, violations = story("wait 40")
+    assert violations == []
+    state, remark = trace.samples[-1].components["uplink/scada"]
+    assert (state, remark) == (
+        "ok",
+        "no values are kept for absent hosts, as the broker denies spBv1.0/STATE/+",
+    )
+    assert len(trace.noted("connection", "scada")) == 1 + (denial == "disconnect")

@@ -248,3 +248,11 @@ def hospital(folder: Path, server: Server, routes: Sequence[object] = ()) -> Ite
         no_tracebacks([site.gateway])
     finally:
         background.close()
+
+
+# Runs an earlier release. Fails if Python finds the installed gateway first.
+PROGRAM = """
+import os, gateway.cli.main as cli
+assert cli.__file__.startswith(os.environ["PYTHONPATH"])
+cli.main()
+"""

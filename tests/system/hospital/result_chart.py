@@ -1,6 +1,18 @@
-"""Reads from a FHIR server's resources what `result_model.chart` returns."""
+"""Orders of arrival for the messages of `result_model`, and the chart that a FHIR server then has."""
 
-from tests.system.hospital.result_model import STATUSES
+from random import Random
+
+from tests.system.hospital.result_model import MERGE, STATUSES
+
+
+def arrivals(messages, seed):
+    """Yield the order of sending and others. A correction within a series follows the series' values."""
+    yield messages
+    if any(item.status == MERGE for item in messages):
+        yield sorted(messages, key=lambda item: item.status == MERGE)
+    for number in range(2):
+        shuffled = Random(f"{seed} {number}").sample(messages, len(messages))
+        yield sorted(shuffled, key=lambda item: item.status == "C" and item.lines[0].code == "GLU")
 
 
 def read_chart(resources):

@@ -1,26 +1,14 @@
 """In any order of arrival, the FHIR server has the results that `result_model.py` gives."""
 
-from random import Random
-
 import pytest
 
 from tests.drivers.fhir.results.result_messages import Records
 from tests.drivers.fhir.validation.map_rig import bundle
 from tests.support.seeds import seeds
-from tests.system.hospital.result_chart import read_chart
-from tests.system.hospital.result_model import MERGE, Laboratory, chart, hl7
+from tests.system.hospital.result_chart import arrivals, read_chart
+from tests.system.hospital.result_model import Laboratory, chart, hl7
 
 pytestmark = pytest.mark.slow
-
-
-def arrivals(messages, seed):
-    """Yield the order of sending and others. A correction within a series follows the series' values."""
-    yield messages
-    if any(item.status == MERGE for item in messages):
-        yield sorted(messages, key=lambda item: item.status == MERGE)
-    for number in range(2):
-        shuffled = Random(f"{seed} {number}").sample(messages, len(messages))
-        yield sorted(shuffled, key=lambda item: item.status == "C" and item.lines[0].code == "GLU")
 
 
 @seeds(8, of=300)

@@ -15,10 +15,9 @@ from tests.support.outside_data import require_data
 from tests.support.release import unpack_release
 from tests.system.hospital.feed_replay import replay
 from tests.system.hospital.hapi import hapi_server
-from tests.system.hospital.result_chart import read_chart
+from tests.system.hospital.harness import PROGRAM
+from tests.system.hospital.result_chart import arrivals, read_chart
 from tests.system.hospital.result_model import MERGE, Laboratory, chart, hl7
-from tests.system.hospital.test_result_contract import arrivals
-from tests.system.hospital.test_upgrade import PROGRAM
 
 TYPES = ("Patient", "ServiceRequest", "DiagnosticReport", "Observation")
 NEW_WEEK, CONTINUED_WEEK = range(7), range(7, 14)  # a patient for each day

@@ -9,17 +9,10 @@ import pytest
 from script.releases import PREVIOUS_RELEASE, Release
 from tests.support.release import unpack_release
 from tests.system.hospital.colliding import CollidingGenerator
-from tests.system.hospital.harness import hospital
+from tests.system.hospital.harness import PROGRAM, hospital
 from tests.system.hospital.histories import STEPS, Generator
 from tests.system.hospital.server import MemoryServer
 from tests.system.process import Gateway
-
-# Fails if Python finds the installed gateway first.
-PROGRAM = """
-import os, gateway.cli.main as cli
-assert cli.__file__.startswith(os.environ["PYTHONPATH"])
-cli.main()
-"""
 
 
 @pytest.mark.integration
