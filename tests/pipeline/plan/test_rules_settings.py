@@ -114,7 +114,7 @@ def test_journal_section_is_applied_to_the_journal_settings(tmp_path: Path) -> N
 def test_alarms_can_have_their_own_retention_and_size_limit(tmp_path: Path) -> None:
     buffer = site(tmp_path, buffer=", alarms: {keep: 30d, max: 5MB}").publish[0].model.buffer
     day_ns = 86_400 * 10**9
-    assert [keep_ns(buffer, lane) // day_ns for lane in LANES] == [30, 7]
+    assert [keep_ns(buffer, lane) // day_ns for lane in LANES] == [30, 3650]
     loaded = site(tmp_path)
     assert [buffer_bytes(loaded, buffer, lane) for lane in LANES] == [5_000_000, buffer.max_bytes]
     inherited = site(tmp_path, buffer=", keep: 2d, alarms: {max: 5MB}").publish[0].model.buffer
