@@ -38,7 +38,7 @@ class HttpPlugin(DriverPlugin):
             "TopicLink",
         ),
         "drivers.http.poller:Poller": ("OnDemandDriver",),
-        "drivers.http.webhook:Webhook": ("AdaptingDriver",),
+        "drivers.http.webhook:Webhook": ("AdaptingDriver", "KeepsFiles", "ResumingDriver"),
     }
 
     def connection_tester(self, model: object) -> Tester:

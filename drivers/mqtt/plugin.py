@@ -36,6 +36,7 @@ class MqttPlugin(DriverPlugin):
             "DeviceDiscoveryDriver",
             "KeepsFiles",
             "ReadsHistory",
+            "ResumingDriver",
             "ValidatingTarget",
         ),
     }

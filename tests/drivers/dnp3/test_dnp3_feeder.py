@@ -112,7 +112,7 @@ def test_the_position_verifies_open(tmp_path):
     ],
 )
 def test_an_unclear_breaker_is_rejected(tmp_path, keys):
-    with pytest.raises(ConfigErrors, match="gateway.yaml:25:"):
+    with pytest.raises(ConfigErrors, match=r"gateway\.yaml:25:"):
         load(Bay(tmp_path, keys).config, kinds())
 
 

@@ -46,7 +46,11 @@ class MonitoredUplinks:
         self.now_ns = 0
         self.fakes = {"one": FakeUplink(), "two": FakeUplink()}
         host = {
-            Deliveries: SimpleNamespace(lanes_of=lambda _name: [[]], for_consumer=lambda _name: []),
+            Deliveries: SimpleNamespace(
+                lanes_of=lambda _name: [[]],
+                for_consumer=lambda _name: [],
+                listeners=SimpleNamespace(each_second=lambda *_, **__: None),
+            ),
             Probation: Probation(),
             Hub: SimpleNamespace(take_throttled_count=lambda _streams: 0),
         }

@@ -30,6 +30,13 @@ class Falsification(NamedTuple):
         if field == "arrivals" and self.old[0].receiver == "history":
             lost = {arrival.number for arrival in self.old} - {arrival.number for arrival in self.new}
             falsified.notes = [_without(note, lost) if note.kind == "query" else note for note in trace.notes]
+        if field == "arrivals" and self.edit == "delete":  # a birth may have delivered the value too
+            copy = self.old[0].receiver, "first reading", self.old[0].number
+            falsified.notes = [
+                note
+                for note in falsified.notes
+                if (note.part, note.kind) != copy[:2] or note.data.number != copy[2]
+            ]
         return falsified
 
 

@@ -202,8 +202,8 @@ receipts-ignored:
   with: [pair]
   edits:
     - file: gateway/features/redundancy/commands/receipts.py
-      old: "times.pop() if (times :="
-      new: "times.pop() if False and (times :="
+      old: "seen_ns if (unused :="
+      new: "seen_ns if False and (unused :="
 inhibit-confirmed-at-once:
   with: [pair]
   edits:

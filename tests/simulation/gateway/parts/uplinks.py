@@ -123,6 +123,7 @@ class Scada(BrokerUplink):
     WILL_S = 80
     is_listening = is_announced = True
     session = 1
+    _data_s = 0.0  # when the last DDATA arrived
     _is_known = False  # whether the gateway has had time to store that this host exists
 
     @classmethod
@@ -173,6 +174,8 @@ class Scada(BrokerUplink):
     def on_message(self, topic: str, payload: bytes) -> bool:
         levels = topic.split("/")
         kind, device = levels[2], levels[-1]
+        if kind == "DDATA":
+            self._data_s = self.world.now_s()
         if not self.is_listening or (kind == "DDATA" and self.session > 1 and device not in self._births):
             return True
         if kind == "NBIRTH":
@@ -214,8 +217,19 @@ class Scada(BrokerUplink):
             is_response=is_birth,
             is_historical=bool(metric.is_historical),
         )
-        if is_birth and self._has_original_time(self.trace.arrivals[-1].number, metric.timestamp):
+        if (
+            is_birth
+            and self._is_new_node()
+            and self._has_original_time(self.trace.arrivals[-1].number, metric.timestamp)
+        ):
             self.world.note(self.name, "first reading", self.trace.arrivals[-1])
+
+    def _is_new_node(self) -> bool:
+        """Return whether the uplink has sent no DDATA since its last start."""
+        steps = (
+            at_s for at_s, step in self.trace.steps if step == "scada retune" or step.startswith("engineer")
+        )
+        return self._data_s <= max(self.trace.runs[-1].from_s, *steps, 0)
 
     def _has_original_time(self, number: object, time_ms: int) -> bool:
         """Return whether a birth has a value with the time of its first reading, so that no DDATA is owed."""
