@@ -35,6 +35,7 @@ class Progress:
     readings: int = 0  # taken so far, in the order of the body
     doubtful: int = 0  # the first readings, which may have been stored without a response
     stored_records: int = 0
+    is_open: bool = False  # an attempt has had no response yet, so its sender may have timed out
 
 
 class Attempt:
@@ -96,7 +97,9 @@ class Retries:
         digest = hashlib.sha256(repr((path, key)).encode())
         digest.update(body)
         earlier = self._recent.get(identity := digest.digest()[:12])
-        progress = earlier if key and earlier else Progress(doubtful=earlier.doubtful if earlier else 0)
+        doubtful = 0 if earlier is None else _ALL if earlier.is_open else earlier.doubtful
+        progress = earlier if key and earlier else Progress(doubtful=doubtful)
+        progress.is_open = True
         self._recent[identity] = progress
         if len(self._recent) > REMEMBERED_MAX:
             self._recent.popitem(last=False)
@@ -113,6 +116,7 @@ class Retries:
     def end(self, attempt: Attempt, *, is_answered: bool) -> None:
         """Note whether an attempt has had status 200."""
         progress = attempt.progress
+        progress.is_open = False
         if not is_answered:
             progress.doubtful = max(progress.doubtful, progress.readings)
             return

@@ -118,7 +118,7 @@ def discard(uplink: str, topics: tuple[str, ...], state: Path | None, *, is_all:
 def forget(state: Path | None, **fields: str) -> None:
     """Stop keeping values for a Sparkplug host, and delete those that wait for it.
 
-    The host is remembered again when it next comes online. The request is audited.
+    Values are kept again whenever the host is online. The request is audited.
     """
     records = format_count(change_rejected(state, {"do": "forget", **fields}).messages, "record")
     write_out(f"forgot the host {fields['host']}, and discarded {records}")

@@ -35,7 +35,7 @@ class ListenerState(msgspec.Struct, frozen=True, array_like=True):
 class _Sample(NamedTuple):
     """How far the records had been sent at one moment."""
 
-    at_ns: int
+    due_ns: int  # when the listener is known to have them
     repeated: Position  # the missed ones
     sent: Position  # those of the rule
 
@@ -93,6 +93,7 @@ class ListenerBacklog:
         self._journal: Final = journal
         self._samples: Final[deque[_Sample]] = deque()
         self._repetition: tuple[Outbox, _Progress] | None = None
+        cursor.is_spare = not self.has_missed
 
     @property
     def state(self) -> ListenerState:
@@ -118,6 +119,7 @@ class ListenerBacklog:
         if (leader := self.cursor.leader) is not None:
             sent += [*(upto for _, upto in leader.ranges), *leader.in_doubt()]
         self.missed_upto = max(self.missed_upto, *sent)
+        self.cursor.is_spare = False
         self._samples.clear()
         self.close()
 
@@ -126,18 +128,19 @@ class ListenerBacklog:
         return self._journal.end(self.lane) if leader is None else leader.low
 
     def confirm(self, now_ns: int, silence_ns: int) -> None:
-        """Release the records that were sent at least `silence_ns` ago. Call it while the session lasts."""
+        """Release the records whose silence is over, and start it for the others."""
         sent, cursor = self._sent_upto(), self.cursor
         repeated = cursor.low if self._repetition is None else self._repetition[1].low
         if repeated >= self.missed_upto or not self.has_missed:
             repeated = sent if self._repetition is None else max(sent, repeated)
-        self._samples.append(_Sample(now_ns, repeated, sent))
+        self._samples.append(_Sample(now_ns + silence_ns, repeated, sent))
         self._journal.close_slice(cursor, self.lane, reached=sent)
-        while self._samples and self._samples[0].at_ns + silence_ns <= now_ns:
+        while self._samples and self._samples[0].due_ns <= now_ns:
             sample = self._samples.popleft()
             cursor.acknowledge_slices(_START, sample.repeated)
             cursor.acknowledge_slices(self.missed_upto, sample.sent)
-        if not self.has_missed:
+        cursor.is_spare = not self.has_missed
+        if cursor.is_spare:
             self.close()
 
     def take(self, open_outbox: OpenOutbox) -> DeliveryEntry | None:

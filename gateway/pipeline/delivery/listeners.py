@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from gateway.aio.tasks.threads import Worker
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.batch import Batch
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import StorageError
 from gateway.core.formatting import format_count
 from gateway.core.point import Priority
@@ -32,7 +35,10 @@ _log = logging.getLogger("gateway.uplink")
 # Limit (Sparkplug): Hosts for which one uplink keeps the values that they miss.
 # Beyond: Further hosts get only the values that are sent while they are online. This is logged.
 LISTENERS_MAX: Final = 16
+# A broker that lost power together with a listener still shows it as online. It has this long to return.
+_RETURN_S: Final = 900
 _CONFIRM_EVERY_S: Final = 5
+_SAVE_S: Final = 5
 _ABSENT_S: Final = 30  # a restart that is shorter causes no warning
 
 
@@ -140,7 +146,7 @@ class Listeners:
         known = {(item.name, name): item for item in self._uplinks.values() for name in item.names()}
         if (uplink, listener) not in known:
             expected = ", ".join(f"{name} of {owner}" for owner, name in known) or "none, as no host was seen"
-            raise ValueError(f"host: found {listener!r} of {uplink}, expected {expected}")
+            raise ValueError(f"found the host {listener} of the uplink {uplink}, expected {expected}")
         return known[uplink, listener]
 
     def warnings(self) -> Iterator[str]:
@@ -186,6 +192,7 @@ class UplinkListeners:
         self._silence_ns = 0
         self._present: dict[str, int] | None = None  # the sessions seen on this connection, if there is one
         self._absent_s: dict[str, int] = {}
+        self._doubt_s: dict[str, int] = {}  # how long each present one may still turn out to be gone
 
     def names(self) -> list[str]:
         """Return the listeners that have a backlog, even an empty one."""
@@ -213,20 +220,28 @@ class UplinkListeners:
         """As `ListenerQueue.session_of`."""
         return (self._present or {}).get(listener)
 
-    def announce(self, listener: str, session: int | None) -> None:
+    def announce(self, listener: str, session: int | None, *, is_stored: bool = False) -> None:
         """As `ListenerQueue.announce`."""
         if (present := self._present) is None:
             return
         if session is None:
             present.pop(listener, None)
+            self._doubt_s.pop(listener, None)
         elif len({*self.names(), *present, listener}) <= LISTENERS_MAX:
             present[listener] = session
+            self._doubt_s[listener] = _RETURN_S if is_stored else 0
         else:
             extra = {"uplink": self.name, "host": listener, "limit": LISTENERS_MAX}
             _log.warning("too many Sparkplug hosts: no values are kept for this one", extra=extra)
         if any([item.set_session(session) for item in self.backlogs if item.listener == listener]):  # noqa: C419
             self._owner.save()
         self.follow_rules()
+
+    def repeat(self) -> None:
+        """As `ListenerQueue.repeat`."""
+        for backlog in self.backlogs:
+            backlog.mark_missed()
+        self._owner.save()
 
     def take(self) -> DeliveryEntry | None:
         """As `ListenerQueue.take`."""
@@ -272,14 +287,18 @@ class UplinkListeners:
     def confirm(self, now_ns: int, *, is_serving: bool) -> None:
         """Release what the listeners have, and remove the empty backlogs of removed rules."""
         present = self._present or {}
+        self._doubt_s = {name: max(0, self._doubt_s[name] - _CONFIRM_EVERY_S) for name in present}
         if present.keys() - self.names():
             self.follow_rules()
         configured = {(item.stream.name, item.lane) for item in self.rules if item.cursor.is_configured}
         for backlog in list(self.backlogs):
             if backlog.listener in present or not is_serving:
-                backlog.confirm(now_ns, self._silence_ns)
+                doubt_ns = self._doubt_s.get(backlog.listener, 0) * NS_PER_S
+                backlog.confirm(now_ns, max(self._silence_ns, doubt_ns))
             elif backlog.session is None:
                 backlog.mark_missed()
+            elif self._present is not None:  # the broker has no STATE for it
+                backlog.cursor.is_spare = False
             if not backlog.cursor.waiting and (backlog.stream, backlog.lane) not in configured:
                 self._remove(backlog)
         is_observed = self._present is not None or not self.is_configured
@@ -289,17 +308,26 @@ class UplinkListeners:
             if name not in present and (is_serving or not self.is_configured)
         }
 
-    def forget(self, listener: str) -> int:
-        """Remove a listener, and return the number of records that waited for it."""
-        (self._present or {}).pop(listener, None)
-        return sum(self._remove(item) for item in list(self.backlogs) if item.listener == listener)
+    async def forget(self, listener: str) -> int:
+        """Discard a listener's backlog, and return its number of records. Raises `StorageError`.
+
+        A listener that is present stays known.
+        """
+        backlogs = [item for item in self.backlogs if item.listener == listener]
+        records = sum(map(self._remove, backlogs))
+        self.follow_rules()
+        for lane in sorted({item.lane for item in backlogs}, key=lambda lane: lane.name):
+            is_saved = asyncio.Event()
+            self._owner.journal.save_cursors(lane).on_commit(is_saved.set)
+            await wait_at_most(_SAVE_S, is_saved)
+            if not is_saved.is_set():
+                raise StorageError("the host is forgotten, but that is not on disk yet: check the free space")
+        return records
 
     def _remove(self, backlog: ListenerBacklog) -> int:
         """Remove a backlog. The records that the listener has missed are listed as a loss, and counted."""
-        records = backlog.cursor.waiting if backlog.has_missed else 0
+        records = 0 if backlog.cursor.is_spare else backlog.cursor.waiting
         backlog.close()
-        if not records:
-            backlog.cursor.backlog.remove_upto(self._owner.journal.end(backlog.lane))
         self.backlogs.remove(backlog)
         self._owner.journal.remove_cursor(backlog.cursor.name, lane=backlog.lane)
         self._owner.save()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import Final
@@ -148,14 +148,14 @@ class RejectedRequestHandler:
     async def _forget(
         self,
         request: RejectedActionRequest,
-        forget: Callable[[str], int],
+        forget: Callable[[str], Awaitable[int]],
         done: Callable[[RejectedActionResult], None],
         on_rejected: Callable[[int, str], None],
     ) -> None:
         try:
             async with self._lock:
                 await self._audit(request, "asked")
-                records = forget(request.host)
+                records = await forget(request.host)
                 await self._audit(request, "done", messages=records)
         except StorageError as error:
             on_rejected(503, str(error))

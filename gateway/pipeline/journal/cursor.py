@@ -52,6 +52,7 @@ class Cursor:
         self.full = full
         self.is_configured = True
         self.leader: Cursor | None = None  # the cursor of the same records that this one trails
+        self.is_spare = False  # its receiver probably has the waiting records, so dropping them is no loss
         self.dropped = 0  # records dropped, over all runs
         self.dropped_upto: Position = (0, 0)  # position up to which records were dropped
         self.thinned = 0  # values removed by thinning, over all runs
@@ -142,7 +143,7 @@ class Cursor:
         """Drop the waiting records up to `position`, which is the end of a slice."""
         lost = self.backlog.remove_upto(position)
         self.skip_to(position)
-        self._count_dropped(cause, lost, position)
+        self._count_dropped(cause, 0 if self.is_spare else lost, position)
 
     def record_missing(self, count: int, upto: Position) -> None:
         """Count undelivered records that are missing from the disk as dropped."""

@@ -88,11 +88,11 @@ class SparkplugUplink(BrokerUplink):
         "which needs read access and doubles the traffic. false: no check.",
     )
     host_silence_ns: Annotated[int, Duration(high="1h")] = Field(
-        "90s",
+        "2m",
         validate_default=True,
         alias="host_silence",
         description="Maximum time between a failure of a host and its offline STATE: 1.5 times its "
-        "keep-alive. Values sent during this time are resent. 0s: none are resent.",
+        "keep-alive, and a margin. Values sent during this time are resent. 0s: none are resent.",
     )
 
     def address(self, names: dict[str, str]) -> Address:

@@ -9,6 +9,13 @@ from gateway.kit.mqtt.wire.events import Message
 from gateway.kit.sparkplug.wire.commands import HostState, read_state
 from gateway.kit.sparkplug.wire.topics import HostVersion, state_topic
 from gateway.pipeline.flow.outboxes.listener_queue import ListenerQueue
+from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
+
+# A broker drops what a host does not read in time. So missed records are sent at this rate, plus one for each
+# live record, and at half of that after each overrun.
+_RECORDS_PER_S: Final = 100
+_BURST: Final = 500  # fewer historical records do not fill a broker's queue, such as mosquitto's 1,000
+_QUIET_S: Final = 60  # without historical records; then a burst is over
 
 
 class Hosts:
@@ -21,6 +28,34 @@ class Hosts:
         self._prefix: Final = state_topic("", version)
         self._is_untimed: Final = version == "2.2"
         self._primary: Final = primary
+        self._credit, self._share = 0.0, 1.0
+        self._burst, self._quiet_s = 0, 0
+
+    def each_second(self) -> None:
+        """Allow further missed records."""
+        self._credit = self._share * _RECORDS_PER_S
+        self._quiet_s += 1
+        if self._quiet_s >= _QUIET_S:
+            self._burst, self._share = 0, 1.0
+
+    def count(self, entry: DeliveryEntry) -> None:
+        """Count a record that is sent."""
+        if entry.is_historical:
+            self._burst, self._quiet_s = self._burst + 1, 0
+        else:
+            self._credit += self._share
+
+    def take(self) -> DeliveryEntry | None:
+        """Return the next record that a host has missed, if one may be sent now."""
+        entry = self.queue.take() if self._credit >= 1 else None
+        self._credit -= entry is not None
+        return entry
+
+    def on_rebirth_request(self) -> None:
+        """Send a backlog again if a host may have found a gap in it."""
+        if self._burst >= _BURST:
+            self._burst, self._share = 0, max(self._share / 2, 1 / _RECORDS_PER_S)
+            self.queue.repeat()
 
     def is_state(self, topic: str) -> bool:
         """Return whether a topic is the STATE of one of these hosts."""
@@ -35,7 +70,7 @@ class Hosts:
         session = state.timestamp_ms if state.online else None
         if session is not None and before is None and not message.retain:
             self.queue.announce(host, None)  # it was absent, even if it uses the same timestamp again
-        self.queue.announce(host, session)
+        self.queue.announce(host, session, is_stored=message.retain)
         return session not in {None, before} and not message.retain
 
     def _parse(self, payload: bytes) -> HostState | None:

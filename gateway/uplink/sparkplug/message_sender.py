@@ -10,7 +10,6 @@ from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.kit.mqtt.wire.session import State
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outboxes.listener_queue import ListenerQueue
 from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.outboxes.rejected import RejectedStore
 from gateway.pipeline.flow.uplink import Counters
@@ -18,6 +17,7 @@ from gateway.uplink.congestion_window import CongestionWindow
 from gateway.uplink.mqtt.broker import BrokerConnection
 from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.sparkplug.echo import Echoes
+from gateway.uplink.sparkplug.hosts import Hosts
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher, metric_bytes_max
 from gateway.uplink.sparkplug.record_encoder import MessageQueue, RecordEncoder
 from gateway.uplink.sparkplug.rejections import ForbiddenDevices
@@ -40,7 +40,7 @@ class MessageSender:
         publisher: MetricPublisher,
         feed: DeliveryQueue,
         held: UnconfirmedDeliveries,
-        missed: ListenerQueue | None,
+        hosts: Hosts | None,
         forbidden: ForbiddenDevices,
         refused: RejectedStore | None,
         echoes: Echoes | None,
@@ -79,7 +79,7 @@ class MessageSender:
             publisher=publisher,
             feed=feed,
             held=held,
-            missed=missed,
+            hosts=hosts,
             clock=connection.clock,
             refused=refused,
             counters=counters,

@@ -22,7 +22,7 @@ uplink:
   nothing is lost at a broker that drops QoS 0 for a slow host:
     status: exempt
     risk: lost
-    when: "Sparkplug uses QoS 0 and has no acknowledgement. A broker can drop messages unnoticed if the host reads too slowly, as with a large backlog after an outage."
+    when: "Sparkplug uses QoS 0 and has no acknowledgement. A broker can drop messages if the host reads too slowly. They are sent again only if they belong to a backlog, and a host other than `primary_host` then requests a rebirth."
     remedy: "Enlarge the broker's queue (`max_queued_messages` in Mosquitto). Send values that must not be lost through another kind of uplink too."
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
   by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/publishing/test_sparkplug_access.py]}
@@ -55,7 +55,7 @@ uplink:
   values wait for every absent host:
     status: exempt
     risk: lost
-    when: "Nothing is kept for a host whose online STATE this gateway has not seen: one that publishes none, one that the access rules hide, or one that left before a takeover. An absent host also misses rejected messages that are resent, and calculated values that waited for a dead device."
+    when: "Nothing is kept for a host whose online STATE this gateway has not seen: one that publishes none, one that the access rules hide, or one that left before the first start or a takeover. A host that loses power together with its broker, and returns over 15 minutes after it, gets only the last `host_silence`. An absent host also misses rejected messages that are resent, and calculated values that waited for a dead device."
     remedy: "Set [`primary_host`](../send/sparkplug.md#outages) on the uplink."
 
 payload:

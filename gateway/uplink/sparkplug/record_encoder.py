@@ -11,12 +11,12 @@ from gateway.core.clock import Clock
 from gateway.core.health.accounting import DropReason
 from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outboxes.listener_queue import ListenerQueue
 from gateway.pipeline.flow.outboxes.outbox import DeliveryEntry
 from gateway.pipeline.flow.outboxes.rejected import RejectedStore, Rejection, RejectionScope
 from gateway.pipeline.flow.reporting.batch_rows import select_rows
 from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.mqtt.hangups import HANG_UP
+from gateway.uplink.sparkplug.hosts import Hosts
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher
 from gateway.uplink.sparkplug.rejections import RejectedRecords
 from gateway.uplink.sparkplug.unconfirmed import UnconfirmedDeliveries
@@ -39,7 +39,7 @@ class RecordEncoder:
         publisher: MetricPublisher,
         feed: DeliveryQueue,
         held: UnconfirmedDeliveries,
-        missed: ListenerQueue | None,
+        hosts: Hosts | None,
         clock: Clock,
         refused: RejectedStore | None,
         counters: Counters,
@@ -53,7 +53,7 @@ class RecordEncoder:
         self._publisher: Final = publisher
         self._feed: Final = feed
         self._held: Final = held
-        self._missed: Final = missed
+        self._hosts: Final = hosts
         self._clock: Final = clock
         self._rejected: Final = None if refused is None else RejectedRecords(refused)
         self._counters: Final = counters
@@ -72,13 +72,15 @@ class RecordEncoder:
         entry = self._publisher.deferred.take(self._publisher.needs_birth) or (
             self._feed.take() if rejected is None else self._take_alternately(rejected)
         )
-        if entry is None and self._missed is not None and not (rejected and rejected.store.is_full):
-            entry = self._missed.take()
+        if entry is None and self._hosts is not None and not (rejected and rejected.store.is_full):
+            entry = self._hosts.take()
         if entry is None:
             if self._publisher.needs_rebirth and not self._feed.is_behind:
                 self._node.renew()
                 self._wake()
             return False
+        if self._hosts is not None:
+            self._hosts.count(entry)
         self._encode(entry, rejected)
         return True
 

@@ -161,7 +161,7 @@ class SparkplugUplink:
             publisher=self._publisher,
             feed=self._feed,
             held=self._held,
-            missed=None if hosts is None else hosts.queue,
+            hosts=hosts,
             forbidden=self._forbidden,
             refused=ports.refused,
             echoes=self._echoes,
@@ -416,7 +416,7 @@ class SparkplugUplink:
 
     def _on_message(self, message: Message) -> None:
         """Handle a command or the primary host's STATE, and acknowledge it at once, as no response is due."""
-        now_ns = self._clock.monotonic_ns()
+        now_ns, rebirth_requests = self._clock.monotonic_ns(), self.node.rebirth_requests
         try:
             with isolated():
                 events = self.node.receive(
@@ -424,6 +424,8 @@ class SparkplugUplink:
                 )
         except PoisonInputError as error:
             events = [RejectedMetric("", str(error))]
+        if self._hosts is not None and self.node.rebirth_requests > rebirth_requests:
+            self._hosts.on_rebirth_request()
         requests = []
         for event in events:
             if isinstance(event, HostOffline):
@@ -502,18 +504,7 @@ class SparkplugUplink:
         self._check_rebirth(now_ns)
         self._subscriptions.retry(now_ns)
         if self._feed.is_online and self.node.is_alive:
-            self._forbidden.check(now_ns)
-            if not self.node.is_host_doubtful:
-                self._held.release(now_ns)
-            self._sender.out.extend((message, None) for message in self._publisher.changes(self._feed))
-            if self._store is not None:
-                self._store.save(self._publisher.dead, self._publisher.deferred, now_ns)
-            self._checks += 1
-            failures = self._commands.failures
-            is_due = self._checks % NODE_DATA_EVERY_CHECKS == 0 or failures != self._published_failures
-            self._published_failures = failures
-            if is_due and (message := self._publisher.node_data()):
-                self._sender.out.append((message, None))
+            self._check_online(now_ns)
         if self._has_more_brokers and self.node.waiting_reason:
             self._checks_without_host += 1
             if self._checks_without_host >= HOST_WAIT_CHECKS:
@@ -524,6 +515,22 @@ class SparkplugUplink:
             self._check_timer.set(
                 min(now_ns + CHECK_INTERVAL_NS, self.node.deadline_ns() or now_ns + CHECK_INTERVAL_NS)
             )
+
+    def _check_online(self, now_ns: int) -> None:
+        self._forbidden.check(now_ns)
+        if self._hosts is not None:
+            self._hosts.each_second()
+        if not self.node.is_host_doubtful:
+            self._held.release(now_ns)
+        self._sender.out.extend((message, None) for message in self._publisher.changes(self._feed))
+        if self._store is not None:
+            self._store.save(self._publisher.dead, self._publisher.deferred, now_ns)
+        self._checks += 1
+        failures = self._commands.failures
+        is_due = self._checks % NODE_DATA_EVERY_CHECKS == 0 or failures != self._published_failures
+        self._published_failures = failures
+        if is_due and (message := self._publisher.node_data()):
+            self._sender.out.append((message, None))
 
     def _check_rebirth(self, now_ns: int) -> None:
         if self._has_rival:  # this gateway still has the role, so hosts must return to its session

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from dataclasses import replace
 
 import pytest
 
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
 from gateway.pipeline.delivery.listeners import LISTENERS_MAX
 from tests.simulation.gateway import runner
+from tests.simulation.gateway.parts.uplinks import Scada
 from tests.simulation.gateway.peers.broker import BrokerConnection
 from tests.simulation.gateway.story import Story
 from tests.simulation.gateway.trace import Trace
@@ -16,7 +19,7 @@ from tests.simulation.gateway.world import World
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 SITE = {"plc": {}, "scada": {}}
 
@@ -44,16 +47,51 @@ def test_the_host_gets_every_value(steps):
     assert any(arrival.is_historical for arrival in trace.arrivals)
 
 
-def test_a_host_that_stays_online_is_sent_only_the_last_90_s_again():
-    trace, violations = story(
-        "wait 100,gateway restart,wait 10,scada reset,wait 100,scada host stops,wait 35"
-    )
+def test_a_host_is_sent_only_its_last_silence_again():
+    trace, violations = story("wait 8,scada host stops,scada host returns,wait 200,scada host stops,wait 40")
     assert violations == []
     *_, warning = (text for sample in trace.samples for text in sample.warnings if "absent" in text)
-    returned_s = trace.healed_s
-    repeated = [a for a in trace.arrivals if a.is_historical and a.at_s >= returned_s]
-    assert 100 < returned_s - min(trace.values[a.number].made_s for a in repeated) < 35 + 90 + 15
+    repeated = [a for a in trace.arrivals if a.is_historical and a.at_s >= trace.healed_s]
+    assert 40 + 115 < trace.healed_s - min(trace.values[a.number].made_s for a in repeated) < 40 + 120 + 15
     assert warning.endswith("run `gateway uplinks forget scada scada`")
+
+
+def test_a_host_that_loses_power_with_its_broker_gets_every_value(monkeypatch):
+    monkeypatch.setattr(Scada, "WILL_S", 10_000)  # the broker has stored the online STATE, but not the will
+    steps = (
+        "wait 8,scada host fails,scada goes refuse,wait 4,scada goes up,wait 200,scada host returns,wait 5"
+    )
+    assert story(steps)[1] == []
+
+
+def test_a_backlog_that_overruns_the_host_is_sent_again_more_slowly(tmp_path, monkeypatch):
+    """The broker drops a part of the first attempt, and the host notices the gap."""
+    monkeypatch.setattr("gateway.uplink.sparkplug.hosts._BURST", 30)
+    monkeypatch.setattr("gateway.uplink.sparkplug.hosts._RECORDS_PER_S", 10)
+    rebirth = Metric(name="Node Control/Rebirth", datatype=DataType.BOOLEAN, boolean_value=True)
+
+    async def main():
+        async with World(1, Trace(SITE), tmp_path) as world:
+            await runner.start_parts(world)
+            await world.start()
+            for step in ("wait 8", "scada host stops", "wait 250", "scada host returns", "wait 2"):
+                await runner.perform(world, step)
+            scada = world.parts["scada"]
+            scada.is_listening = False
+            await runner.perform(world, "wait 3")
+            scada.is_listening = True
+            assert scada.publish("spBv1.0/plant/NCMD/gw", encode_payload(Payload(metrics=[rebirth])))
+            await runner.perform(world, "wait 30")
+            await world.stop()
+            return world.trace
+
+    trace = run(main())
+    arrivals = [arrival for arrival in trace.arrivals if arrival.receiver == "scada"]
+    assert {n for n, value in trace.values.items() if value.made_s < 290} <= {a.number for a in arrivals}
+    per_second = Counter(int(a.at_s) for a in arrivals if a.is_historical and a.tag == "plc/a")
+    assert (
+        max(count for at_s, count in per_second.items() if at_s > 264) <= 6 < max(per_second.values()) <= 11
+    )
 
 
 def test_the_backlog_of_an_edited_rule_is_delivered_after_a_restart(tmp_path):
@@ -74,6 +112,16 @@ def test_the_backlog_of_an_edited_rule_is_delivered_after_a_restart(tmp_path):
     assert {trace.values[number].tag for number in waited} == {"plc/a", "plc/b"}
     assert waited <= {arrival.number for arrival in trace.arrivals if arrival.receiver == "scada"}
     assert not trace.samples[-1].warnings
+
+
+@pytest.mark.parametrize("is_absent", [False, True])
+def test_a_full_buffer_is_a_loss_only_for_an_absent_host(is_absent):
+    steps = ("wait 8", *(["scada host stops"] * is_absent), "wait 60")
+    trace, _ = runner.run(Story(1, SITE | {"scada": {"keep": 10}}, steps))
+    assert (
+        any("records dropped" in log.message and "(host scada)" in log.message for log in trace.logs)
+        == is_absent
+    )
 
 
 def test_a_short_restart_of_the_host_raises_no_warning():

@@ -155,6 +155,17 @@ def test_a_retry_is_marked_although_a_full_disk_has_stored_nothing(tmp_path, key
     run(story())
 
 
+def test_a_request_that_is_repeated_before_its_response_is_marked(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            await asyncio.gather(line.post(1), line.post(1))
+            await line.post(1)
+            await asyncio.sleep(1)
+            assert line.recorded() == [(1, False), (1, True), (1, False)]
+
+    run(story())
+
+
 @reaches("drivers.http.retries.SAVED_MAX")
 def test_only_the_last_webhook_requests_are_saved(tmp_path):
     async def story():

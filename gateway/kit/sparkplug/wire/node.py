@@ -96,6 +96,7 @@ class EdgeNode:
         self.is_host_doubtful = False  # the host's last STATE was offline, but older than its online STATE
         self._born_ns: int | None = None
         self._rebirth_ns: int | None = None  # when a requested rebirth is due
+        self.rebirth_requests = 0  # accepted so far
         self._node_metrics: NodeMetrics = {}  # node metrics as last published
         self.is_alive = False  # whether data may be published
         self.define(layouts)
@@ -366,6 +367,7 @@ class EdgeNode:
             return Ignored(topic, f"found {REBIRTH} {command.value!r}, expected true")
         if self._born_ns is None:
             return Ignored(topic, "found a rebirth request before the first NBIRTH, which is still pending")
+        self.rebirth_requests += 1
         due_ns = self._born_ns + REBIRTH_EVERY_NS
         self._rebirth_ns = due_ns
         self.on_deadline(now_ns)

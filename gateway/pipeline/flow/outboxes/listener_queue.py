@@ -23,8 +23,15 @@ class ListenerQueue(Protocol):
         """End the connection."""
         ...
 
-    def announce(self, listener: str, session: int | None) -> None:
-        """Record the number of a listener's session, or None if it is offline."""
+    def announce(self, listener: str, session: int | None, *, is_stored: bool = False) -> None:
+        """Record the number of a listener's session, or None if it is offline.
+
+        `is_stored` means that the broker had kept this message, perhaps across a power cut of both.
+        """
+        ...
+
+    def repeat(self) -> None:
+        """Send again what the listeners are not known to have, because one has reported a gap."""
         ...
 
     def session_of(self, listener: str) -> int | None:
