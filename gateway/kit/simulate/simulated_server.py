@@ -91,7 +91,7 @@ class SimulatedValues:
         server.bind(self._image.snapshot)
         for feed in server.feeds.values():
             self._outboxes.append(_outbox(feed.wake))
-            feed.connect([[self._outboxes[-1]]])
+            feed.connect([[self._outboxes[-1]], []])
         self.move()
         async with asyncio.TaskGroup() as self._group:
             self._group.create_task(server.run())
