@@ -97,6 +97,7 @@ class Webhook(ReadOnlyDriver):
         self._retries: Final = Retries(clock.wall_ns())
         self._positions: ResumePositions | None = None
         self._unsaved: UnsavedRequests | None = None
+        self._knows_earlier_requests: Final = asyncio.Event()
         self._ignored: Final = IgnoredInput(parts.link.name, clock)
         self._rejections: Final = Counter[str]()
         self._warning = "", 0  # the text, and the monotonic time until which it is shown
@@ -146,10 +147,11 @@ class Webhook(ReadOnlyDriver):
         self._tasks = asyncio.TaskGroup()
         try:
             async with self._tasks:
+                self._tasks.create_task(self._listener.serve())
                 if self._unsaved is not None:
                     self._retries.doubt(await self._unsaved.load())
                     self._tasks.create_task(self._unsaved.run(self._sink.is_blocked))
-                self._tasks.create_task(self._listener.serve())
+                self._knows_earlier_requests.set()
                 await self._mark_stale_tags()
         finally:
             self._retries.save()
@@ -241,6 +243,7 @@ class Webhook(ReadOnlyDriver):
 
     async def handle(self, head: RequestHead, body: bytes, peer: str) -> Response:
         """Store the values of a request. Status 200 means that they are on disk."""
+        await self._knows_earlier_requests.wait()
         if self._counts["in progress"] >= self._parts.model.connections_max:
             # their senders have disconnected
             return self.reject(503, "too many requests are waiting for the disk", peer)

@@ -202,6 +202,8 @@ def waiting_values_arrive(timeline: Timeline) -> Iterator[Violation]:
     for arrival in trace.arrivals:
         if not arrival.is_response:
             arrived[arrival.receiver, arrival.number].add(arrival.topic)
+    for note in trace.noted("first reading"):  # only a Sparkplug birth has it
+        arrived[note.part, note.data.number].add(note.data.topic)
     for value, possible in _accepted(timeline, editions):
         later, point, missing = editions.during(value.sent_s[0]), value.tag, []
         for mark, rule in possible[0].rules.items():

@@ -128,11 +128,12 @@ def readings_are_not_stale(timeline: Timeline) -> Iterator[Violation]:
     """A value that arrives as stale also arrives as it was accepted, unless it was deferred or dropped."""
     trace = timeline.trace
     for name, receiver in trace.receivers.items():
+        births = [note.data for note in trace.noted("first reading", name)]
         for number, arrivals in timeline.deliveries[name].items():
-            value = trace.values.get(number)
+            value, copies = trace.values.get(number), [birth for birth in births if birth.number == number]
             if (
                 value is not None
-                and all("stale" in arrival.quality for arrival in arrivals)
+                and all("stale" in arrival.quality for arrival in (*arrivals, *copies))
                 and timeline.is_due(value, spills=receiver.spills)
                 and not (receiver.min_s and trace.tags[value.tag].scan_s)
                 and not Backlog(timeline, name).dropped()
