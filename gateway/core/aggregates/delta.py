@@ -207,7 +207,8 @@ def _was_idle(older: Delta, newer: Delta) -> bool:
     """Return whether an outage from an earlier span ends with the reading with which it began."""
     is_out = older.is_doubtful and not older.has_value
     is_out = is_out and not any(level.after < level.before for level in older.meter.levels)
-    return is_out and newer.has_value and newer.first == older.meter.last == older.first
+    is_read = newer.has_value and not newer.gap  # with a gap, its `first` was carried through that outage
+    return is_out and is_read and newer.first == older.meter.last == older.first
 
 
 def _add_step(delta: Delta, reading: Any) -> Step:

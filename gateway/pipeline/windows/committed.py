@@ -5,6 +5,7 @@ A group needs this if a start from an older state would contradict a result. A b
 
 from __future__ import annotations
 
+from collections import Counter
 from functools import cache
 from math import ceil
 from typing import Final
@@ -24,7 +25,13 @@ def committed_layouts(plan: WindowPlan) -> frozenset[Layout]:
     """Return the layouts of the groups to commit: first those that count, and the cheapest first."""
     groups = {group.layout: group for group in plan.groups}
     inputs = {point.shown.point.name: point.sources for point in plan.points}
-    summed = {total.result.layout for total in plan.meter_sums}  # only the file has the state of their meters
+    # Only the file has the state of summed meters, so their `delta` is left out of its group's record.
+    sums = Counter(total.result.layout for total in plan.meter_sums)
+    summed = {
+        layout
+        for layout, count in sums.items()
+        if count == len(layout) or groups[layout].every is None or groups[layout].late_ns
+    }
 
     @cache
     def with_inner(group: WindowGroup) -> frozenset[WindowGroup]:

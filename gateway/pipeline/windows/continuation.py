@@ -11,6 +11,7 @@ from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, end_input, upg
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.quality import SPAN_START
+from gateway.pipeline.windows.calendar_group import CalendarGroup
 from gateway.pipeline.windows.group import Group
 from gateway.pipeline.windows.kept import KeptSpans
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan
@@ -178,6 +179,11 @@ class Continuation:
             is_set_back = at.stopped_ns > at.wall_ns and isinstance(group, SpanGroup)
             for column in range(len(plan.tags)) if is_set_back else returned:
                 group.mark_partial(column)
+            # A value that is sent again ends the backfill early, which only a `delta` makes up for.
+            if has_crashed and isinstance(group, CalendarGroup) and at.stopped_ns > group.start_ns:
+                for column, tag in enumerate(plan.tags):
+                    if tag.function != "delta" and plan.sources[tag.source] not in self.plan.of_spans:
+                        group.mark_partial(column)
             group.pack()
             last = republish_batch(plan.layout, group.results.inherited, at.wall_ns, at.monotonic_ns)
             if last is not None and not plan.so_far:

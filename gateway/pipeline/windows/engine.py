@@ -47,6 +47,7 @@ from gateway.pipeline.windows.saved import (
     with_committed,
 )
 from gateway.pipeline.windows.scans import LATE_NS, Source
+from gateway.pipeline.windows.shown_bounds import ShownBounds
 from gateway.pipeline.windows.sliding_group import SlidingGroup
 from gateway.pipeline.windows.snapshot import (
     Resumption,
@@ -95,6 +96,7 @@ class TimeWindows:
         self._groups: Final = [self._create_group(group, wall_ns, monotonic_ns) for group in plan.groups]
         self._sliding: Final = [group for group in self._groups if isinstance(group, SlidingGroup)]
         self._gaps: Final = HiddenGaps(plan, self._groups)
+        self._bounds: Final = ShownBounds(plan, self._groups)
         self._sums: Final = SumCorrections(plan, self._groups)
         self.meter_layouts: Collection[Layout] = self._sums.meters.layouts
         self.counted_inputs: Collection[str] = {
@@ -247,7 +249,8 @@ class TimeWindows:
             until_ns = max(self._aggregate(group, monotonic_ns - LATE_NS), self._aggregated_ns)
             group.aggregate_until(until_ns)
         until_ns = max(until_ns, min(group.start_ns - group.clock_offset_ns, monotonic_ns))
-        plan, tags = group.plan, group.snapshot(until_ns)
+        plan, sums = group.plan, self._sums.sums  # these must stay as old as the state of their meters
+        tags = {at: tag for at, tag in group.snapshot(until_ns).items() if (plan.layout, at) not in sums}
         group.pack()
         inner = list(inner_spans_to_save(self.plan, plan, tags, until_ns + group.clock_offset_ns))
         moment = Moment(self._epoch, until_ns)
@@ -347,9 +350,9 @@ class TimeWindows:
 
     # Processing
 
-    def connect(self, image: Callable[[], Image]) -> None:
-        """Set the function that returns the current image."""
-        self._proven.image = image
+    def connect(self, image: Callable[[], Image], proven: Callable[[str, Value], Value]) -> None:
+        """Set the functions that return the current image, and what is proven of a tag's value."""
+        self._proven.image, self._bounds.open_side = image, proven
 
     def proven(self, name: str, value: Value) -> Value:
         """Return what the readings prove if a partial value of a tag is an estimate, or else None."""
@@ -388,6 +391,8 @@ class TimeWindows:
         if source is not None and not source.is_of_spans:
             source.add_batch(batch)
         self._gaps.mark_short_steps(batch)
+        if batch.quality and batch.layout in self._bounds.extremes:
+            self._bounds.add_batch(batch)
         if self._has_openings and batch.layout not in self.plan.calculated:
             self._has_openings = False
             yield from self._openings([group for group in self._so_far if group.plan.condition is not None])

@@ -8,6 +8,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterator, Mapping
 from datetime import tzinfo
+from operator import attrgetter
 from typing import Final, Self
 
 from gateway.core.aggregates.time_functions import (
@@ -88,8 +89,9 @@ class Group(ABC):
         if at.cause is Cause.TAKEOVER:
             self._followed = self._followed.union(tags)
         else:
-            saved = {column: tag.saved for column, tag in tags.items()}
-            first = next(iter(saved.values()))
+            # A tag that is not committed with its group may be of an earlier span.
+            first = max([tag.saved for tag in tags.values()], key=attrgetter("until_ns"))
+            saved = {at: tag.saved for at, tag in tags.items() if tag.saved.start_ns == first.start_ns}
             is_superseded = has_ended(first, self.plan.every, self._zone, min(at.stopped_ns, at.wall_ns))
             if not (is_superseded or (at.is_behind and self.plan.has_unscheduled_results)):
                 self.results.correct(

@@ -37,7 +37,7 @@ class InterruptedSpan:
         for column, tag in saved.items():
             if self._start_ns <= tag.start_ns < self._end_ns:
                 self._states[column] = tag.state
-                self._start_ns, self._from_ns = tag.start_ns, tag.until_ns
+                self._start_ns, self._from_ns = tag.start_ns, max(self._from_ns, tag.until_ns)
 
     def missing(self) -> Iterator[BackfillRequest]:
         """Yield the query for the part that was not saved."""

@@ -96,6 +96,11 @@ class RunningTags:
         """
         return None if self._unpacked_tags is not None else (self._befores, self._states)
 
+    @property
+    def has_packed_gap(self) -> bool:
+        """Whether any of the packed tags lacks a part of its span."""
+        return any(each.is_partial or each.known_from_ns is not None for each in self._progresses)
+
     def pack(self) -> None:
         """Pack the tags until they are needed again."""
         unpacked_tags = self._unpacked_tags

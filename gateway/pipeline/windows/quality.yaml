@@ -11,9 +11,14 @@ figures:
     status: todo
     kind: defect
     risk: lost
-    when: "After a crash, a count or peak can fall back by up to a minute, marked as partial. This applies to a `delta` of several meters, and to sites with over about 200 tags or 50 devices with `so_far`, `late`, `while` or inner windows."
+    when: "After a crash, a count or peak can fall back by up to a minute, marked as partial. This applies to a `delta` of several meters, to windows of it, and to sites with over about 200 tags or 50 devices with `so_far`, `late`, `while` or inner windows."
     remedy: "For billed demand, take the peak from the history of the inner window."
     why: "each result would write the state again, which wears the card"
+  a backlog or an earlier gap is not hidden by a restart:
+    status: done
+    proof:
+      - tests/pipeline/windows/test_marks_and_alarms.py::test_a_backlog_after_a_kill_gives_no_wrong_and_good_span
+      - tests/pipeline/windows/test_marks_and_alarms.py::test_the_history_of_a_restart_hides_no_earlier_gap
   a correction is not taken back after a power cut: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_kill_takes_back_no_finished_span]}
   a delayed event takes effect at its own time without late:
     status: exempt
@@ -63,6 +68,39 @@ counters:
   a later standby and a sum with late know of that outage:
     status: done
     proof: [tests/pipeline/windows/test_continuity.py::test_a_standby_that_started_later_learns_of_the_outage, tests/pipeline/windows/test_continuity.py::test_a_sum_with_late_remembers_the_outage]
+  a sliding delta alarms after an outage only with proof: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_sliding_delta_alarms_after_an_outage_only_with_proof]}
+  a backlog raises no alarm of a delta:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "Without `late`, the readings that a device or broker has buffered during a restart count in the span in which they arrive. Its `delta` is marked, but can raise a `high` alarm. If the backlog continues into the next span, that span is too high and good."
+    remedy: "Use `every` with `late`."
+  a crash in the first minute raises no alarm of a delta:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A new `delta` is first saved after a minute. After an earlier crash, a meter that wrongly reads 0 across the crash counts its whole reading when it returns. The result is marked, but can raise a `high` alarm."
+    remedy: "Set `invalid: [0]` on a counter that is never really 0."
+  a sum of inner spans raises no alarm after a crash:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "After a crash, the `sum` of a `delta` of several meters can contain the increase of the downtime without knowing that it began in an earlier span. It is marked, but can raise a `high` alarm."
+    remedy: "Put the alarm on a `delta` with the longer span."
+  a too fast rise of one summed meter is marked: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_too_fast_rise_marks_a_sum_as_it_marks_its_meter]}
+  a too fast rise of a summed meter is marked before it has shown its pace:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "In the `delta` of a sum, a too fast rise of one meter is exact if that meter has not counted since the last start or reload."
+    remedy: "Use a `delta` for each meter, and add these."
+  an extreme counts the bound that its input showed: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_an_extreme_includes_the_bound_that_its_input_showed]}
+  every window counts what the known inputs justify:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "While an input is bad, the marked value with which a calculated tag raises its alarm is a gap for windows with `late`, and for all functions but `max` and `min`. These two count only a bound, not a result of `usable`. The window's own alarm can then be missing."
+    remedy: "Put the alarm on the calculated tag."
   a tag with prev knows of that outage:
     status: todo
     kind: defect

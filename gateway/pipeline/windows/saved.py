@@ -65,6 +65,7 @@ class SavedTag(msgspec.Struct, frozen=True, array_like=True):
     basis: str = ""  # this and the following are as in `StateKey`
     units: tuple[str, ...] = ()
     origin: str = ""
+    has_gap: bool = False  # before `until_ns`, so that no backfill can complete the span
 
     @classmethod
     def of(
@@ -146,6 +147,7 @@ class SavedPackedGroup(msgspec.Struct, frozen=True, array_like=True):
     states: bytes
     told: GroupResult | None
     place: str = ""  # as in `WindowGroup`
+    has_gap: bool = False
 
     def each(self, names: Names) -> Iterator[SavedTag]:
         """Yield the unpacked state of each tag."""
@@ -161,7 +163,8 @@ class SavedPackedGroup(msgspec.Struct, frozen=True, array_like=True):
             [complete_origin(origin, self.place) for origin in names.origins] or repeat(""),
             strict=False,
         ):
-            yield SavedTag(tag, text, self.start_ns, self.until_ns, -1, state, result, basis, units, origin)
+            span = self.start_ns, self.until_ns, -1, state, result
+            yield SavedTag(tag, text, *span, basis, units, origin, self.has_gap)
 
 
 class SavedMeter(msgspec.Struct, frozen=True, array_like=True):

@@ -463,6 +463,9 @@ class Source:
         for tags in self.columns.values():
             for tag in tags:
                 tag.record_first_value(now_ns, time_ns)
+                # The first value may begin a backlog, whose steps belong to earlier spans.
+                if now_ns <= tag.begins_ns < batch.monotonic_ns and tag.function.carry is not None:
+                    tag.mark_gap()
 
 
 def _event_time(event: tuple[int, int, Value, Quality]) -> int:

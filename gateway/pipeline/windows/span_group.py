@@ -7,6 +7,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import Final, Self
 
+from msgspec.structs import replace
+
 from gateway.core.aggregates.delta import (
     corrected_rise,
     correction_for,
@@ -239,6 +241,8 @@ class SpanGroup(Group):
             saved = self._saved_tag(
                 key, column, running.combined_state(), now_ns=now_ns, spans_until_ns=until_ns
             )
+            if running.is_partial or running.known_from_ns is not None:
+                saved = replace(saved, has_gap=True)
             tags[column] = SharedTag(saved, is_whole, is_reading, estimate=estimate)
         return tags
 
@@ -257,7 +261,7 @@ class SpanGroup(Group):
             running.known_from_ns = at.monotonic_ns  # a lower bound: the span may end without a value
             # The history can close the gap, unless inner spans or the end of a `while` span are missing.
             running.is_partial = running.spans is not None or self.plan.every is None
-            if running.bridges_gaps:
+            if running.bridges_gaps or saved.has_gap:
                 running.mark_gap()
         if running.spans is not None:
             running.spans.discard_before(saved.spans_until_ns + 1)
@@ -275,6 +279,7 @@ class SpanGroup(Group):
             until_ns=max(self._covered_ns, monotonic_ns + self.clock_offset_ns),
             befores=packed[0],
             states=packed[1],
+            has_gap=self.tags.has_packed_gap,
             told=group_result(self.results.last, self.results.inherited, len(self.plan.tags)),
         )
 

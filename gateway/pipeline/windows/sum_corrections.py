@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from gateway.core.batch import Batch, BatchCause, columns_of
+from gateway.core.clock import NS_PER_S
 from gateway.core.quality import LEVEL_MASK, of_value
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.windows.group import Group
@@ -28,13 +29,19 @@ class SumCorrections:
     """Connects `SummedMeters` to the groups of the `delta` tags."""
 
     def __init__(self, plan: WindowPlan, groups: Sequence[Group]) -> None:
-        self.meters: Final = SummedMeters(plan.meter_sums)
+        self.meters: Final = SummedMeters(plan.meter_sums, self._span_ns)
         self.sums: Final[dict[ValuePosition, MeterSum]] = {total.result: total for total in plan.meter_sums}
         self._groups: Final = {group.plan.layout: group for group in groups if plan.meter_sums}
         # A span that ends or starts with the same scan is known only later.
         self.queue: Final[deque[_Queued]] = deque()
         # by group and column: the wall-clock time until which a scan class may delay the step
         self._delayed: Final[dict[Group, dict[int, int]]] = {}
+
+    def _span_ns(self, total: MeterSum, now_ns: int) -> int:
+        group = self._groups[total.result.layout]
+        if group.plan.every is not None:
+            return group.plan.every.nominal_s * NS_PER_S
+        return group.plan.over_ns or max(0, now_ns + group.clock_offset_ns - group.start_ns)
 
     def add_batch(self, batch: Batch) -> None:
         """Take the pending corrections of the sums in a batch. Call it before the groups get the batch."""

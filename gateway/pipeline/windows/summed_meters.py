@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from gateway.core.aggregates.counter_steps import WRAP_PART, are_small_rises
+from gateway.core.aggregates.counter_steps import WRAP_PART, are_small_rises, is_steep
 from gateway.core.aggregates.meter import Meter, advance, dump_meter, load_meter, pass_over
+from gateway.core.aggregates.meter_pace import is_too_fast_for_span
 from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
@@ -29,7 +30,7 @@ class Correction(NamedTuple):
 class _Number:
     """A meter or a factor, with the sums that contain it."""
 
-    __slots__ = ("factors", "formula", "meter", "rose_ns", "terms")
+    __slots__ = ("factors", "formula", "meter", "rose_ns", "since", "terms")
 
     def __init__(self, formula: Formula) -> None:
         self.formula = formula
@@ -37,6 +38,7 @@ class _Number:
         self.factors: list[tuple[MeterSum, _Number | None]] = []  # with the other operand of a product
         self.meter: Meter | None = None
         self.rose_ns = -1  # monotonic time of the last rise
+        self.since: tuple[int, Any] | None = None  # monotonic time and total of the first reading that it saw
 
 
 class _LayoutInputs:
@@ -72,8 +74,10 @@ class _LayoutInputs:
 class SummedMeters:
     """The meters and factors within the arguments of `delta`. It sees each batch before the sums do."""
 
-    def __init__(self, sums: Sequence[MeterSum]) -> None:
+    def __init__(self, sums: Sequence[MeterSum], span_ns: Callable[[MeterSum, int], int]) -> None:
+        """`span_ns` returns the length of a sum's span at a monotonic time."""
         self._sums: Final = sums
+        self._span_ns: Final = span_ns
         self._numbers: Final[dict[tuple[str, bool], _Number]] = {}
         self._values: Final[dict[ValuePosition, Any]] = {}  # the last good values of the inputs
         self.pending: Final[dict[MeterSum, Correction]] = {}
@@ -112,6 +116,8 @@ class SummedMeters:
                 number.rose_ns = batch.monotonic_ns if reading > old.last else number.rose_ns
                 number.meter = advance(old, reading, may_fall=number.formula.may_fall)[0]
                 steps.append((number, old, number.meter))
+            if number.since is None and number.meter is not None:
+                number.since = batch.monotonic_ns, number.meter.total
         for number, old, new in steps:
             self._on_change(number, old, new, batch.monotonic_ns)
         if before or not batch.quality:
@@ -151,6 +157,8 @@ class SummedMeters:
             if other is None or other.meter is None or abs(old.last) <= abs(other.meter.last):
                 self.add_correction(total, Correction(None, 1))
         if (old.offset, old.jumps) == (new.offset, new.jumps):
+            if is_steep(old.last, new.last) and not number.formula.may_fall:
+                self._mark_too_fast(number, old, new.last, now_ns)
             return
         if new.last < old.last and new.jumps > old.jumps:
             highs = [
@@ -164,6 +172,15 @@ class SummedMeters:
         for total, term in number.terms:
             amount = None if term.scope else term.weight * (new.offset - old.offset)
             self.add_correction(total, Correction(amount, 1 if term.scope else new.jumps - old.jumps))
+
+    def _mark_too_fast(self, number: _Number, old: Meter, reading: Any, now_ns: int) -> None:
+        """Make a rise an estimate in each sum for whose span it dwarfs the meter's own average."""
+        assert number.since is not None
+        since_ns, start = number.since
+        for total, _ in number.terms:
+            rest = (old.total - start) * min(1, self._span_ns(total, now_ns) / max(now_ns - since_ns, 1))
+            if is_too_fast_for_span(old.last, reading, old.last, reading, reading - old.last + rest):
+                self.add_correction(total, Correction(0, 1))
 
     def _highs(self, total: MeterSum, low: MeterTerm) -> Iterator[tuple[_Number, float]]:
         """Yield the terms that may be the high part of the same counter, each with its relative weight."""
@@ -201,6 +218,7 @@ class SummedMeters:
             self.layouts[formula.inputs[0].layout].unpack_scan()
             is_same_input = saved is not None and (total is not None or saved.origin in {"", formula.origin})
             number.meter = _meter_of(saved) if saved is not None and is_same_input else None
+            number.since = None
         for owner in self._sums if total is None else (total,):
             self.pending.pop(owner, None)
             if (saved := previous.get(_PENDING + owner.identity)) is not None:

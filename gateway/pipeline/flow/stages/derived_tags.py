@@ -156,7 +156,7 @@ class DerivedTags:
         self.windows = windows
         if windows is not None:
             windows.update_inputs = self._update_window_inputs
-            windows.connect(lambda: self._hub.image)
+            windows.connect(lambda: self._hub.image, self.proven_value)
         names = set() if windows is None else set(windows.counted_inputs)
         for point in reversed(self.calculated.plan.points) if self.calculated else ():
             if "prev" in point.names or point.shown.point.name in names:
